@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use scheduler_core::template::{Mount, Template};
+use scheduler_core::template::{Mount, Resources, Template};
 
 /// The volumes and the deployed mounts of a project.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +20,7 @@ pub struct Existing {
 #[derive(Clone, Debug)]
 pub(super) struct Deployed {
     pub(super) mounts: Vec<Mount>,
+    pub(super) resources: Resources,
     /// The hostname of one of its instances.
     pub(super) host: Option<String>,
 }
@@ -45,7 +46,8 @@ impl Existing {
     pub fn add(&mut self, id: &str, template: &Template, host: Option<&str>) {
         let mounts = template.containers.iter().flat_map(|it| it.mounts.clone()).collect();
         let host = host.filter(|it| !it.is_empty()).map(str::to_owned);
-        self.workloads.insert(id.into(), Deployed { mounts, host });
+        let resources = template.containers.first().map(|it| it.resources).unwrap_or_default();
+        self.workloads.insert(id.into(), Deployed { mounts, resources, host });
     }
 
     /// Returns the deployed mount of a service or job at a path.

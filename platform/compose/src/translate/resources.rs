@@ -1,13 +1,14 @@
 //! Translates reservations and limits. A service requests little, and has no limit that Docker would not set.
 
 use docker_options::Flag;
-use scheduler_core::template::{Container, Limit};
+use scheduler_core::template::{Amount, Container, Limit};
 
 use super::context::{Context, Draft, megabytes, number};
 use crate::node::Node;
 
-const DEFAULT_CPUS: f64 = 0.05;
-const DEFAULT_MEGABYTES: f64 = 64.0;
+/// Each with the default of release 0.3.0, which a deployed service keeps, so that an unchanged file restarts nothing.
+const DEFAULT_CPUS: [f64; 2] = [0.005, 0.05];
+const DEFAULT_MEGABYTES: [f64; 2] = [8.0, 64.0];
 /// The smallest amount that the scheduler represents.
 const AMOUNT_MIN: f64 = 0.001;
 
@@ -20,18 +21,21 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         draft.take("mem_reservation").or(of(reservations, "memory")),
         draft.take("mem_limit").or(of(limits, "memory")),
     );
+    let deployed = context.deployed(draft.name).map(|it| it.resources).unwrap_or_default();
     let Container { resources, limits: ceilings, .. } = &mut draft.container;
     let ceilings = ceilings.get_or_insert_default();
-    for (name, (request, limit), default, resource, ceiling) in [
-        ("cpus", cpus, DEFAULT_CPUS, &mut resources.cpus, &mut ceilings.cpus),
-        ("mem", memory, DEFAULT_MEGABYTES, &mut resources.mem, &mut ceilings.mem),
+    for (name, (request, limit), defaults, current, resource, ceiling) in [
+        ("cpus", cpus, DEFAULT_CPUS, deployed.cpus, &mut resources.cpus, &mut ceilings.cpus),
+        ("mem", memory, DEFAULT_MEGABYTES, deployed.mem, &mut resources.mem, &mut ceilings.mem),
     ] {
         let amount = |node: Option<&Node>| {
             let given = node.map(number).filter(|it| *it > 0.0)?;
             Some(if name == "mem" { megabytes(given) } else { given.max(AMOUNT_MIN) })
         };
         let maximum = amount(limit);
-        let requested = amount(request).unwrap_or(default.min(maximum.unwrap_or(default)));
+        let [default, former] = defaults.map(|it| it.min(maximum.unwrap_or(it)));
+        let default = if current == Amount::of(former) { former } else { default };
+        let requested = amount(request).unwrap_or(default);
         if let Some(it) = request.filter(|_| maximum.is_some_and(|it| it < requested)) {
             context.error(it, "it exceeds the limit; lower it");
         }

@@ -34,11 +34,22 @@ fn container(keys: &str) -> Value {
 #[test]
 fn a_service_requests_little_and_has_only_its_own_limits() {
     let plain = container("");
-    assert_eq!(plain["resources"], json!({"cpus": 0.05, "mem": 64.0}));
+    assert_eq!(plain["resources"], json!({"cpus": 0.005, "mem": 8.0}));
     assert_eq!(plain["limits"], json!({"cpus": "unlimited", "mem": "unlimited"}));
     let limited = container("mem_limit: 32m\ndeploy: {resources: {reservations: {cpus: 2}}}");
-    assert_eq!(limited["resources"], json!({"cpus": 2.0, "mem": 32.0}));
+    assert_eq!(limited["resources"], json!({"cpus": 2.0, "mem": 8.0}));
     assert_eq!(limited["limits"], json!({"cpus": "unlimited", "mem": {"atMost": 32.0}}));
+}
+
+#[test]
+fn a_deployed_service_keeps_the_requests_of_release_0_3_0() {
+    for (deployed, expected) in [("64m", 64.0), ("65m", 8.0)] {
+        let old = web(&format!("mem_reservation: {deployed}")).expect("valid").workloads.remove(0);
+        let mut target = Target::default();
+        target.existing.add(&old.id, old.template(), None);
+        let new = translate("services: {web: {image: a}}", &target).expect("valid");
+        assert_eq!(json!(new.workloads[0].template().containers[0].resources.mem), json!(expected));
+    }
 }
 
 #[test]
