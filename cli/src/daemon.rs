@@ -21,6 +21,9 @@ pub(crate) struct ParentWatch {
 /// How long an exiting daemon waits for blocking work. A disk may never respond.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Periodic work visits the idle blocking threads in turn, so a longer time would keep those of a burst, with their heaps.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(2);
+
 /// Flag that makes a process die with its parent.
 pub(crate) const PARENT_PID: &str = "--parent-pid";
 
@@ -49,7 +52,8 @@ where
 {
     parent_watch.install()?;
     disable_huge_pages();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build()?;
     let ended = runtime.block_on(async {
         let mut interrupts = Interrupts::new()?;
         let shutdown = async move {
@@ -62,7 +66,7 @@ where
     ended
 }
 
-fn disable_huge_pages() {
+pub(crate) fn disable_huge_pages() {
     if std::env::var_os("MIMALLOC_ALLOW_THP").is_some() {
         return;
     }

@@ -33,6 +33,10 @@ fn main() -> ExitCode {
     if words.get(1).is_some_and(|verb| verb == "shim") {
         return ExitCode::from(agent::shim_main(&words.split_off(2)) as u8);
     }
+    // Parsing the flags alone would fill five huge pages.
+    if words.get(1).is_some_and(|verb| verb == "master" || verb == "agent") {
+        daemon::disable_huge_pages();
+    }
     if words.get(1).is_some_and(|verb| verb == network::host::helper::VERB) {
         return ExitCode::from(agent::network_helper_main(&words.split_off(2)) as u8);
     }

@@ -171,6 +171,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         },
         () = unregister_signal => Ok(()),
         () = reloads => Ok(()),
+        () = return_freed_memory() => Ok(()),
         () = protect_memory(cgroups.as_deref().ok()) => Ok(()),
         () = http::serve(listener, socket, tls, Arc::new(api)) => Ok(()),
         () = session.run() => Ok(()),
@@ -204,6 +205,15 @@ async fn protect_memory(cgroups: Option<&Cgroups>) {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     }
     std::future::pending::<()>().await;
+}
+
+/// Returns freed pages to the kernel, because mimalloc has no background thread for that. Never completes.
+async fn return_freed_memory() {
+    loop {
+        tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+        // Joining fails only at shutdown.
+        let _ = tokio::task::spawn_blocking(|| mimalloc::collect(true)).await;
+    }
 }
 
 /// Requests unregistration on each signal, until the event loop stops.
