@@ -43,7 +43,7 @@ def small_site(mesolith: str, count: int) -> Iterator[Site]:
     if not (shutil.which("busybox") and shutil.which("mkfs.ext4") and Path("/dev/loop-control").exists()):
         raise SkipTest("needs busybox-static, e2fsprogs and loop devices")
     with Hosts(mesolith, count) as hosts, contextlib.ExitStack() as stack:
-        host, image = hosts.all[0], hosts.directory / "disk"
+        host, image = hosts.all[0], hosts.directory / "disk.img"
         host.work_dir.mkdir()
         # A tmpfs would count as memory.
         cli("mkfs.ext4", "-q", "-m0", "-b4096", image, f"{DISK_MB}M")
@@ -135,8 +135,9 @@ def check_full_volume(site: Site, name: str, cause: str) -> None:
 def check_full_disk(site: Site) -> None:
     """Something other than a task takes every block, and each one that is freed."""
     Project(site, "doomed", IDLE)
+    # With the allowance of command tasks, the ratio would be about 10.
     weights = sorted(int(it.read_text()) for name in ("shares", "weight") for it in cgroup(site.host, "cpu").glob(f"*/*/cpu.{name}"))
-    assert weights[-1] >= 100 * weights[-2], weights
+    assert weights[-1] >= 15 * weights[-2], weights
     ballast = site.host.work_dir / "ballast"
     filler = subprocess.Popen(["sh", "-c", f"while :; do cat /dev/zero >> {ballast}; sleep 0.1; done"], stderr=subprocess.DEVNULL)
     wait("a full disk", lambda: shutil.disk_usage(site.host.work_dir).free < 8192)

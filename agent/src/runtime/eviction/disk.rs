@@ -101,6 +101,7 @@ impl DiskMonitor {
         if spare_mb > 0 && budgets.disk.is_empty() {
             (self.last, self.baselines) = (None, BTreeMap::new());
             self.workloads.containerizer.set_full_volumes(BTreeMap::new());
+            self.workloads.feed.report(DISK_TOPIC, &Report::new());
             return pause;
         }
         let is_due = self.last.as_ref().is_none_or(|last| {
@@ -146,9 +147,7 @@ impl DiskMonitor {
         for (namespace, budget) in &budgets.disk {
             let own = || users.iter().filter(|user| user.namespace.as_ref() == Some(namespace));
             let used = own().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
-            if used > 0 {
-                report.insert(namespace.clone(), Usage::new(used, own().map(weight)));
-            }
+            let mut remaining: Vec<&DiskUser> = own().collect();
             let mut deficit = budget.deficit(agent, used);
             for user in own() {
                 let Kind::Volume(path) = &user.kind else { continue };
@@ -167,6 +166,15 @@ impl DiskMonitor {
                     format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
                 self.stop(victim, own(), (&shortage, deficit), relief);
                 deficit = deficit.saturating_sub(weight(victim));
+                // Otherwise the leader could choose another agent for the same shortage.
+                remaining.retain(|user| {
+                    matches!(user.kind, Kind::Volume(_)) || !std::ptr::eq(*user, victim)
+                });
+            }
+            let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
+            if used > 0 {
+                report
+                    .insert(namespace.clone(), Usage::new(used, remaining.into_iter().map(weight)));
             }
         }
         self.workloads.feed.report(DISK_TOPIC, &report);
@@ -214,7 +222,12 @@ impl DiskMonitor {
                 relief.evicted.push(workload);
             }
             Kind::Volume(path) => {
-                let cause = format!("{shortage}, and the volume '{}' {amounts}", name_of(path, 0));
+                // The scheduler's ids have the volume's name in the middle.
+                let id = name_of(path, 0);
+                let cause = format!(
+                    "{shortage}, and the volume '{}' {amounts}",
+                    id.split('#').nth(1).unwrap_or(id)
+                );
                 for neighbor in neighbors {
                     if let Kind::Running(workload, mounts) = &neighbor.kind
                         && mounts.iter().any(|mount| mount.starts_with(path))

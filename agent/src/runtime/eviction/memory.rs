@@ -95,7 +95,11 @@ impl MemoryMonitor {
             pause_ms = pause_ms.max(all.len() as u64);
         }
         let pause = Duration::from_millis(pause_ms.clamp(PAUSE_MS.0, PAUSE_MS.1));
-        if has_quotas { pause.min(QUOTA_INTERVAL) } else { pause }
+        if has_quotas {
+            return pause.min(QUOTA_INTERVAL);
+        }
+        self.workloads.feed.report(MEMORY_TOPIC, &Report::new());
+        pause
     }
 
     fn memory(&self) -> Headroom {
@@ -167,15 +171,18 @@ impl MemoryMonitor {
         let (mut report, mut evicted) = (Report::new(), Vec::new());
         for (namespace, budget) in &budgets.memory {
             let own = all.iter().filter(|it| it.namespace.as_ref() == Some(namespace));
-            let users: Vec<_> = own.map(|it| self.measure(it)).collect();
-            let used: u64 = users.iter().map(|(_, (_, used))| *used).sum();
-            if used > 0 {
-                report.insert(namespace.clone(), Usage::new(used, users.iter().map(|user| user.0)));
-            }
-            for victim in heaviest(users, budget.deficit(agent, used)) {
+            let mut users: Vec<_> = own.map(|it| self.measure(it)).collect();
+            let mut used: u64 = users.iter().map(|(_, (_, used))| *used).sum();
+            for victim in heaviest(users.clone(), budget.deficit(agent, used)) {
                 let shortage =
                     format!("namespace '{namespace}' exceeded its quota of mem:{}", budget.quota);
                 evicted.push(self.evict(victim, &shortage));
+                // Otherwise the leader could choose another agent for the same shortage.
+                users.retain(|(_, (workload, _))| workload.id != victim.0.id);
+                used -= victim.1;
+            }
+            if used > 0 {
+                report.insert(namespace.clone(), Usage::new(used, users.iter().map(|user| user.0)));
             }
         }
         self.workloads.feed.report(MEMORY_TOPIC, &report);
