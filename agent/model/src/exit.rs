@@ -54,6 +54,10 @@ pub enum LimitedResource {
     Disk {
         limit_mb: u64,
     },
+    /// A volume that it writes to. Unlike after `Disk`, its writable layer stays.
+    Volume {
+        limit_mb: u64,
+    },
     /// Inclusive ranges of ports that were used but not allocated.
     Ports(Vec<(u64, u64)>),
     /// The container's limits could not be updated.

@@ -174,7 +174,6 @@ def check_releases(site: Site, rng: random.Random) -> None:
 def run(mesolith: str, _: random.Random) -> None:
     with small_site(mesolith, 1) as site:
         Project(site, "memory", f"for i in $(seq 18); do {hold(25)} sleep 0.1; done; {IDLE}").check_evicted("the host ran out of memory")
-        Project(site, "forks", f"(for i in $(seq 280); do sleep 1000 & done); {IDLE}").check_evicted("the host ran out of processes")
         Project(site, "layer", fill("/big")).check_evicted("the host ran out of disk space")
         check_logs(site)
         set_quota(site, "mem:256;disk:100")
@@ -184,6 +183,7 @@ def run(mesolith: str, _: random.Random) -> None:
 
 def run_long(mesolith: str, rng: random.Random) -> None:
     with small_site(mesolith, 2) as site:
+        Project(site, "forks", f"(for i in $(seq 280); do sleep 1000 & done); {IDLE}").check_evicted("the host ran out of processes")
         check_full_volume(site, "volume", "the host ran out of disk space")
         Project(site, "unlinked", f"exec 3> /big; rm /big; {fill('/dev/fd/3')}").check_evicted("the host ran out of disk space")
         check_full_disk(site)

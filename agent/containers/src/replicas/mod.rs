@@ -42,6 +42,15 @@ pub struct Replicas {
     adoption: Mutex<()>,
 }
 
+/// Where a replica uses disk space.
+#[derive(Debug)]
+pub struct ReplicaFiles {
+    pub layer: PathBuf,
+    pub volumes: PathBuf,
+    pub role: String,
+    pub container_id: Option<String>,
+}
+
 /// Returns the directory of a replica's writable layer.
 pub(crate) fn layer(work_dir: &Path, launch: &ReplicaLaunch) -> PathBuf {
     work_dir.join(REPLICAS).join(&launch.status.id).join(LAYER)
@@ -166,6 +175,18 @@ impl Replicas {
     pub(crate) fn has_volume(&self, container_id: &str, path: &Path) -> bool {
         self.used_by(container_id)
             .is_some_and(|it| self.volumes_directory(&it).join(directory_name(path)).exists())
+    }
+
+    /// Lists the directories of all replicas.
+    pub fn files(&self) -> Vec<ReplicaFiles> {
+        let records: Vec<Record> = lock(&self.records).values().cloned().collect();
+        let files = |record: Record| ReplicaFiles {
+            layer: layer(&self.work_dir, &record.launch),
+            volumes: self.volumes_directory(&record),
+            role: record.launch.role,
+            container_id: record.user,
+        };
+        records.into_iter().filter(|it| check_names(&it.launch).is_ok()).map(files).collect()
     }
 
     /// Checks the volumes of a container for data.

@@ -36,7 +36,7 @@ pub(super) fn limit_exceeded(exit: &Exit, gone: v1::TaskState) -> Option<Termina
         | LimitedResource::UnreservedMemory { reserved_mb: limit_mb } => {
             (Reason::ContainerLimitationMemory, megabytes("mem", limit_mb))
         }
-        LimitedResource::Disk { limit_mb } => {
+        LimitedResource::Disk { limit_mb } | LimitedResource::Volume { limit_mb } => {
             (Reason::ContainerLimitationDisk, megabytes("disk", limit_mb))
         }
         LimitedResource::Ports(ranges) => {

@@ -232,7 +232,11 @@ impl DiskMonitor {
                     if let Kind::Running(workload, mounts) = &neighbor.kind
                         && mounts.iter().any(|mount| mount.starts_with(path))
                     {
-                        self.workloads.evict(workload, LimitedResource::Disk { limit_mb }, &cause);
+                        self.workloads.evict(
+                            workload,
+                            LimitedResource::Volume { limit_mb },
+                            &cause,
+                        );
                         relief.evicted.push(workload);
                     }
                 }

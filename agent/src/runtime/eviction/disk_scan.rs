@@ -6,11 +6,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use agent_config::Flags;
+use agent_containers::containerizer::Containerizer;
+use agent_containers::replicas::ReplicaFiles;
 use agent_containers::storage::volume_paths::VolumePath;
 use agent_model::allocation::scalar;
 use agent_model::container_id;
 use agent_model::sandbox_layout::{self, LATEST};
-use agent_model::volume::Volume;
+use agent_model::volume::{ROLES, Volume};
 use agent_sys::du;
 use protocol::v1;
 use task_usage::{Budgets, prefix_of_task};
@@ -75,16 +77,22 @@ impl Scanner {
             sandboxes.entry(id).or_default().push(path);
         }
         sandboxes.remove(LATEST);
-        let mut users = Vec::new();
+        let (mut users, mut replicas) = (Vec::new(), workloads.containerizer.replicas().files());
         // Listed after the sandboxes, since a container is in the state before it has one.
         for workload in workloads.list(budgets) {
             let own = sandboxes.remove(&workload.id);
             let own = own
                 .unwrap_or_else(|| vec![sandbox_layout::standalone(&self.work_dir, &workload.id)]);
+            let position =
+                replicas.iter().position(|it| it.container_id.as_ref() == Some(&workload.id));
+            let replica = position.map(|position| replicas.swap_remove(position));
             if is_wanted(workload.namespace.as_deref()) {
-                users.push(running(workloads, workload, own));
+                users.push(running(workloads, workload, own, replica));
             }
         }
+        // The layer of a stopped container counts, but nothing of it can be stopped.
+        let stopped = replicas.into_iter().filter(|it| it.container_id.is_none());
+        let stopped = stopped.map(|it| (it.layer, Some(it.role), u64::MAX));
         let known = std::mem::take(&mut self.terminated);
         let mut left = BTreeMap::<Option<String>, Vec<(u64, PathBuf)>>::new();
         for path in sandboxes.into_values().flatten() {
@@ -100,7 +108,7 @@ impl Scanner {
             let bytes = own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add);
             users.push(DiskUser { kind: Kind::Terminated(own), namespace, bytes, reserved_mb: 0 });
         }
-        for (path, namespace, reserved_mb) in self.volumes(workloads) {
+        for (path, namespace, reserved_mb) in stopped.chain(self.volumes(workloads)) {
             if is_wanted(namespace.as_deref()) {
                 users.push(DiskUser {
                     bytes: measure(&path),
@@ -115,13 +123,20 @@ impl Scanner {
 
     /// Lists the directories of the volumes on this disk, with their namespaces and sizes.
     fn volumes(&self, workloads: &Workloads) -> Vec<(PathBuf, Option<String>, u64)> {
-        let (total, mut all) = (workloads.data.read().state.total.clone(), Vec::new());
+        let total = workloads.data.read().state.total.clone();
+        let (mut sizes, mut all) = (BTreeMap::new(), Vec::new());
         for resource in &total {
             let resource: &v1::Resource = resource;
             if let Some(volume) = Volume::of(resource).filter(|it| it.disk.is_work_dirs()) {
                 let size = scalar(std::slice::from_ref(resource), "disk").ceil() as u64;
-                all.push((volume.directory(&self.work_dir), Some(volume.role), size));
+                sizes.insert(volume.directory(&self.work_dir), size);
             }
+        }
+        // An anonymous volume has a directory before it is a resource.
+        for path in gc::descend(&self.work_dir, &[ROLES, "*", "*"]).unwrap_or_default() {
+            let (role, size) =
+                (name_of(&path, 1).to_owned(), sizes.get(&path).copied().unwrap_or(0));
+            all.push((path, Some(role), size));
         }
         for path in gc::descend(&self.docker_volumes, &["*"]).unwrap_or_default() {
             let namespace = name_of(&path, 0).split_once('_').map(|(prefix, _)| prefix.to_owned());
@@ -133,7 +148,12 @@ impl Scanner {
     }
 }
 
-fn running(workloads: &Workloads, workload: Workload, mut directories: Vec<PathBuf>) -> DiskUser {
+fn running(
+    workloads: &Workloads,
+    workload: Workload,
+    mut directories: Vec<PathBuf>,
+    replica: Option<ReplicaFiles>,
+) -> DiskUser {
     let (mut mounts, mut unlinked_bytes) = (Vec::new(), 0);
     for footprint in
         workload.containers.iter().filter_map(|id| workloads.containerizer.footprint(id))
@@ -141,6 +161,11 @@ fn running(workloads: &Workloads, workload: Workload, mut directories: Vec<PathB
         directories.extend(footprint.layers);
         mounts.extend(footprint.mounts);
         unlinked_bytes += footprint.unlinked_bytes;
+    }
+    // The spec of a container that became a replica while it ran has the former paths.
+    if let Some(replica) = replica {
+        directories.push(replica.layer);
+        mounts.push(replica.volumes);
     }
     directories.sort();
     directories.dedup_by(|inner, outer| inner.starts_with(outer));

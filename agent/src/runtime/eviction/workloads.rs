@@ -94,7 +94,7 @@ impl Workloads {
     pub(super) fn await_removal(&self, evicted: &[&Workload], timeout: Duration) {
         let began = Instant::now();
         for id in evicted.iter().flat_map(|workload| &workload.containers) {
-            while self.containerizer.directory(id).0.exists() && began.elapsed() < timeout {
+            while self.containerizer.exists(id) && began.elapsed() < timeout {
                 std::thread::sleep(EXIT_POLL_INTERVAL);
             }
         }

@@ -25,7 +25,14 @@ pub struct Footprint {
 impl MesosContainerizer {
     /// Kills a container with those nested in it, and reports `limitation` as the cause.
     pub fn evict(&self, container_id: &str, limitation: Limitation) {
-        self.parts.forced_stops.add(container_id, limitation);
+        if self.exists(container_id) {
+            self.parts.forced_stops.add(container_id, limitation);
+        }
+    }
+
+    /// Returns whether a container is not completely removed yet.
+    pub fn exists(&self, container_id: &str) -> bool {
+        self.parts.containers().contains_key(container_id)
     }
 
     /// Replaces the volumes that no new container may fill further.
