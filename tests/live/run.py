@@ -23,6 +23,7 @@ from scenarios import (
     compose_comparison,
     compose_containers,
     compose_mounts,
+    compose_pipes,
     compose_proof,
     compose_second_day,
     configuration,
@@ -187,6 +188,7 @@ SCENARIOS = {
     "compose-comparison": compose_comparison.run,
     "compose-build": compose_build.run,
     "compose-containers": compose_containers.run,
+    "compose-pipes": compose_pipes.run,
     "volume-archives": volume_archives.run,
     "leave-marathon": leave_marathon.run,
     "postgres": services.run_postgres,
@@ -243,6 +245,7 @@ ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.ru
 ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"eviction-long": eviction.run_long}
 ON_REQUEST |= {"tutorials": tutorials.run}
+ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}

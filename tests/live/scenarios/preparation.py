@@ -23,14 +23,14 @@ services:
     command: sleep 86399
     network_mode: host
     stop_grace_period: 1s
-    volumes: ["rows:/rows", "./db.conf:/db.conf:ro"]
+    volumes: ["rows:/rows", "./db.conf:/db.conf:ro", {mount}]
     {setting}
 volumes: {{rows: }}
 """
 
 
-def up(user: User, *flags: str, image: str = "plain", setting: str = "", status: int = 1) -> str:
-    (user.directory / "compose.yaml").write_text(FILE.format(image=image, setting=setting))
+def up(user: User, *flags: str, image: str = "plain", setting: str = "", mount: str = "", status: int = 1) -> str:
+    (user.directory / "compose.yaml").write_text(FILE.format(image=image, setting=setting, mount=mount and f'"{mount}"'))
     result = user.run("compose", "up", "-d", *flags, status=status, cwd=user.directory)
     return result.stdout + result.stderr
 
@@ -52,6 +52,13 @@ def check_rejections(user: User) -> None:
     for change, cause in (
         ({"image": "missing"}, "cannot provision image 'missing'"),
         ({"image": "missing", "setting": "deploy: {update_config: {failure_action: rollback}}"}, "cannot provision image"),
+        ({"setting": "entrypoint: [slep]"}, "cannot run 'slep': the image has no such program"),
+        ({"setting": "entrypoint: [/etc]"}, "not an executable file"),
+        ({"setting": "environment: {PATH: /sbin}"}, "no such program"),
+        ({"setting": "working_dir: /bin/sh"}, "is not a directory"),
+        ({"setting": "working_dir: /etc/passwd/below"}, "is not a directory"),
+        *(({"mount": it}, "the source is a file") for it in ("./db.conf:/home:ro", "./start:/home", "/etc/passwd:/home:ro")),
+        ({"mount": "./tools:/etc/group:ro"}, "the source is a directory"),
         ({"setting": "user: stranger"}, "stranger"),
         ({"setting": "devices: [/dev/missing]"}, "matches no device"),
         ({"setting": "sysctls: {fs.mqueue.msg_maximum: 10}"}, "this kernel lacks"),
@@ -59,6 +66,18 @@ def check_rejections(user: User) -> None:
     ):
         output = up(user, **change)
         assert "cannot start the new version" in output and cause in output, output
+
+
+def check_acceptances(user: User) -> None:
+    """Mounts provide or hide these paths. In the image, /lib is a symlink to usr/lib."""
+    for mount, setting in (
+        ("./start:/bin/start:ro", "entrypoint: [start]\n    working_dir: /new/directory"),
+        ("./tools:/usr/lib:ro", "entrypoint: [../lib/start]\n    working_dir: /etc"),
+        ("./tools:/capable:ro", "working_dir: /capable/grep"),
+    ):
+        before = pids()
+        up(user, mount=mount, setting=setting, status=0)
+        wait("the new process", lambda before=before: pids() not in ([], before))
 
 
 def check_restarts(user: User) -> None:
@@ -86,6 +105,10 @@ def run(mesolith: str, _: random.Random) -> None:
     ):
         save_all(Path(directory, "images"))
         (user.directory / "db.conf").write_text("first")
+        (user.directory / "tools/grep").mkdir(parents=True)
+        for name in ("start", "tools/start", "tools/grep/start"):
+            (user.directory / name).write_text('#!/bin/sh\nexec "$@"\n')
+            (user.directory / name).chmod(0o755)
         up(user, status=0)
         before = wait("the process", pids)
         for check in (check_rejections, check_restarts):
@@ -97,3 +120,4 @@ def run(mesolith: str, _: random.Random) -> None:
         up(user, setting="sysctls: {kernel.shmmax: 100000}", status=0)
         (after,) = pids()
         assert [after] != before and Path(f"/proc/{after}/root/db.conf").read_text() == "second"
+        check_acceptances(user)
