@@ -40,7 +40,10 @@ impl Components {
     /// Runs the steps of a launch that cannot disturb the container which it replaces.
     pub(super) async fn validate(self: Arc<Self>, container: Container) -> Result<(), LaunchError> {
         let id = container.id.clone();
-        let resolved = Box::pin(self.resolve(container)).await;
+        let mut resolved = Box::pin(self.resolve(container)).await;
+        if let Ok(container) = &mut resolved {
+            Box::pin(self.describe_group_volumes(container)).await;
+        }
         let verdict = resolved.and_then(|container| self.validate_resolved(container));
         self.images.release(&id);
         verdict
