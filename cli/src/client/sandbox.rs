@@ -3,7 +3,7 @@
 
 use std::io::{self, IsTerminal};
 
-use agent_shim::container::log::truncation_marker;
+use agent_shim::container::log::{DROP_MARKER, truncation_marker};
 use protocol::v1::ContainerId;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
@@ -79,6 +79,16 @@ impl Sandbox {
     /// Returns whether the copied output may lack a part. A warning was printed then.
     pub(crate) fn has_gap(&self) -> bool {
         self.stdout.0.has_gap || self.stderr.0.has_gap
+    }
+
+    /// Checks whether the agent has dropped output, which counts as a gap.
+    pub(crate) async fn check_drops(&mut self) -> Result<(), OutputError> {
+        let Some(files) = self.locate().await? else { return Ok(()) };
+        if !self.has_gap() && files.read(DROP_MARKER, 0).await?.is_some() {
+            self.stdout.0.has_gap = true;
+            say("warning: the output is incomplete: the agent's disk was full");
+        }
+        Ok(())
     }
 
     /// Makes a missing sandbox an error. Otherwise it has no output yet.

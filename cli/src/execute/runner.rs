@@ -294,7 +294,13 @@ impl Runner<'_> {
 
     /// Copies the remaining output, and warns if that fails. Returns false if output that the principal may read is missing.
     async fn copy_rest(&mut self) -> anyhow::Result<bool> {
-        let Some(error) = self.copy().await? else {
+        let mut failure = self.copy().await?;
+        for sandbox in self.sandboxes.values_mut() {
+            if failure.is_none() {
+                failure = sandbox.check_drops().await.err();
+            }
+        }
+        let Some(error) = failure else {
             return Ok(!self.sandboxes.values().any(Sandbox::has_gap));
         };
         let is_denied = error.is_denial();

@@ -145,6 +145,8 @@ def check_logs(project: Project) -> None:
     for verb in ("logs", "start"):
         output = project.run(verb, "team.my--shop.rows", noun="job", status=INCOMPLETE, error="stdout is incomplete")
         assert output.endswith(b"\n100000\n")
+    project.run("run", "-d", "--name", "full", "db", "touch", "/mnt/mesos/sandbox/.output-dropped")
+    project.run("logs", "-f", "team.my--shop.full", noun="job", status=INCOMPLETE, error="disk was full")
 
 
 @contextlib.contextmanager

@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::log_driver::Forwarder;
 use super::program::context;
 
+/// The empty file which shows that output could not be written.
+pub const DROP_MARKER: &str = ".output-dropped";
+
 /// The maximum size of a log file, and the number of rotated files to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
@@ -79,7 +82,7 @@ impl Log {
             forwarder.write(data);
         }
         let Some(rotation) = self.rotation else {
-            let _ = self.file.write_all(data);
+            self.append(data);
             return;
         };
         if rotation.size_bytes == 0 {
@@ -89,8 +92,15 @@ impl Log {
             if self.size_bytes + chunk.len() as u64 > rotation.size_bytes {
                 self.rotate(rotation.kept);
             }
-            let _ = self.file.write_all(chunk);
+            self.append(chunk);
             self.size_bytes += chunk.len() as u64;
+        }
+    }
+
+    fn append(&mut self, data: &[u8]) {
+        if self.file.write_all(data).is_err() {
+            // An empty file needs no block.
+            let _ = open(&self.sandbox, DROP_MARKER, self.owner.as_ref(), OFlag::O_EXCL);
         }
     }
 
@@ -187,6 +197,18 @@ mod tests {
         check(2, &words, &[marker, last, ("stdout.1", "cccccccccc"), ("stdout.2", "bbbbbbbbbb")]);
         check(0, &words, &[marker, last]);
         check(1, &[&"e".repeat(25)], &[marker, ("stdout", "eeeee"), ("stdout.1", "eeeeeeeeee")]);
+    }
+
+    #[test]
+    fn a_failed_write_leaves_a_marker() {
+        let sandbox = tempfile::tempdir().expect("a temporary directory");
+        let path = sandbox.path().canonicalize().expect("a path");
+        let mut log = Log::open(&path, "stdout", None, None).expect("opened");
+        log.write(b"kept");
+        assert!(!path.join(DROP_MARKER).exists());
+        log.file = File::options().write(true).open("/dev/full").expect("opened");
+        log.write(b"dropped");
+        assert!(path.join(DROP_MARKER).exists());
     }
 
     #[test]

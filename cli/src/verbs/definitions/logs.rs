@@ -1,6 +1,6 @@
 //! Prints the output of a changing set of tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use protocol::v1::master::call::Type;
@@ -22,6 +22,8 @@ pub(crate) struct Logs {
     follows: bool,
     /// Whether rotation has deleted output before it was printed.
     has_gap: bool,
+    /// The tasks that are located as ended for the next call.
+    ended: BTreeSet<String>,
     /// The unreported errors of the latest call, by task.
     failures: Vec<(String, OutputError)>,
 }
@@ -33,7 +35,7 @@ impl Logs {
             last: String::new(),
             tail,
             follows,
-            has_gap: false,
+            has_gap: false, ended: BTreeSet::new(),
             failures: Vec::new(),
         }
     }
@@ -65,6 +67,7 @@ impl Logs {
             });
         if has_ended {
             sandbox.require();
+self.ended.insert(ids.1.to_owned());
         }
     }
 
@@ -82,7 +85,7 @@ impl Logs {
         self.failures.clear();
         for (id, sandbox) in &mut self.sandboxes {
             let copied = match sandbox {
-                Some(sandbox) => copy(sandbox, id, &mut self.last, tail).await.map_err(Some),
+                Some(sandbox) => copy(sandbox, id, &mut self.last, tail, self.ended.remove(id)).await.map_err(Some),
                 None => Err(None),
             };
             self.has_gap |= sandbox.as_ref().is_some_and(Sandbox::has_gap);
@@ -132,6 +135,7 @@ async fn copy(
     id: &str,
     last: &mut String,
     tail: Option<u64>,
+has_ended: bool,
 ) -> Result<(), OutputError> {
     if let Some(lines) = tail {
         sandbox.seek_tail(lines).await?;
@@ -143,5 +147,8 @@ async fn copy(
         }
         sandbox.copy().await?;
     }
+if has_ended {
+sandbox.check_drops().await?;
+}
     Ok(())
 }
