@@ -125,7 +125,8 @@ fn exit_code(run: &Run) -> anyhow::Result<Option<u8>> {
         return Ok(Some(0));
     }
     let message = attempt.message.as_deref().unwrap_or("its task was lost");
-    let code = exit_status::reported(message);
+    // Masters of release 0.3.0 have only the message.
+    let code = attempt.exit_code.or_else(|| exit_status::reported(message));
     // A command that was stopped has not written all its output, even if it exits with 0.
     let code =
         code.filter(|it| *it != 0).with_context(|| format!("it did not complete: {message}"))?;
