@@ -245,6 +245,7 @@ export type Instance = {
   launchedAt: string;
   outdated: boolean;
   ports: Array<number>;
+  replica: number | null;
   state: InstanceState;
   stopCause: string | null;
   tasks: Array<InstanceTask>;

@@ -70,7 +70,8 @@ async fn running(
     let mut all = Vec::new();
     for service in &services {
         let name = deployed.names.of_service(&service.summary.id).unwrap_or_default();
-        for (number, instance) in (1_u32..).zip(&service.instances) {
+        for (position, instance) in (1_u32..).zip(&service.instances) {
+            let number = instance.replica.unwrap_or(position);
             let own = instance.tasks.iter().find(|it| it.state.as_deref() == Some("TASK_RUNNING"));
             let task = tasks.iter().find(|it| {
                 own.is_some_and(|own| own.id == it.task_id.value)

@@ -35,7 +35,8 @@ impl Logs {
             last: String::new(),
             tail,
             follows,
-            has_gap: false, ended: BTreeSet::new(),
+            has_gap: false,
+            ended: BTreeSet::new(),
             failures: Vec::new(),
         }
     }
@@ -67,7 +68,7 @@ impl Logs {
             });
         if has_ended {
             sandbox.require();
-self.ended.insert(ids.1.to_owned());
+            self.ended.insert(ids.1.to_owned());
         }
     }
 
@@ -85,7 +86,9 @@ self.ended.insert(ids.1.to_owned());
         self.failures.clear();
         for (id, sandbox) in &mut self.sandboxes {
             let copied = match sandbox {
-                Some(sandbox) => copy(sandbox, id, &mut self.last, tail, self.ended.remove(id)).await.map_err(Some),
+                Some(sandbox) => copy(sandbox, id, &mut self.last, tail, self.ended.remove(id))
+                    .await
+                    .map_err(Some),
                 None => Err(None),
             };
             self.has_gap |= sandbox.as_ref().is_some_and(Sandbox::has_gap);
@@ -135,7 +138,7 @@ async fn copy(
     id: &str,
     last: &mut String,
     tail: Option<u64>,
-has_ended: bool,
+    has_ended: bool,
 ) -> Result<(), OutputError> {
     if let Some(lines) = tail {
         sandbox.seek_tail(lines).await?;
@@ -147,8 +150,8 @@ has_ended: bool,
         }
         sandbox.copy().await?;
     }
-if has_ended {
-sandbox.check_drops().await?;
-}
+    if has_ended {
+        sandbox.check_drops().await?;
+    }
     Ok(())
 }

@@ -177,6 +177,7 @@ fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> typ
     types::Instance {
         id: instance_name(&service.id, instance.id),
         index: instance.index,
+        replica: instance.replica.as_ref().map(|it| it.number),
         adopted: instance.is_adopted,
         state,
         stop_cause: instance.stopping.map(|it| format!("{:?}", it.cause)),

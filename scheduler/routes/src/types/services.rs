@@ -188,6 +188,8 @@ body! {
         pub id: String,
         /// Numbers the instances of a stateful service from 0. It stays with the volumes.
         pub index: Option<u32>,
+        /// Numbers the containers of a service that keeps them, from 1.
+        pub replica: Option<u32>,
         /// Whether it was launched after the backup that the masters were restored from. Its version is then unknown.
         pub adopted: bool,
         pub state: InstanceState,

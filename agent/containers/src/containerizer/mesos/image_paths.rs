@@ -42,11 +42,15 @@ enum Found {
 impl Components {
     /// Adds the uploads of group volumes to the container's contents, because they show which mounts are single files.
     pub(super) async fn describe_group_volumes(&self, container: &mut Container) {
-        let Container { task: Some(task), info: Some(info), message, contents, .. } = container else { return };
+        let Container { task: Some(task), info: Some(info), message, contents, .. } = container
+        else {
+            return;
+        };
         let task = (task.framework_id.as_str(), task.task_id.as_str());
         for (index, volume) in info.volumes.iter().enumerate() {
             if matches!(message.mounts.get(&index), Some(Mount::Group(_))) {
-                let fetched = self.store.fetch(task, Reference::Mount(&volume.container_path)).await;
+                let fetched =
+                    self.store.fetch(task, Reference::Mount(&volume.container_path)).await;
                 contents.extend(fetched.ok().map(|content| (index, content)));
             }
         }
@@ -125,9 +129,14 @@ fn mount_points(root: &Root, container: &Container) -> Vec<PathBuf> {
 /// Returns whether the source of a volume is a file, if that is known.
 fn is_file(container: &Container, index: usize, volume: &v1::Volume) -> Option<bool> {
     if let Some(content) = container.contents.get(&index) {
-        let Content::Tree(entries, layout) = content else { return Some(matches!(content, Content::File(_))) };
-let path = layout.subpath.as_deref().unwrap_or_default();
-return entries.iter().find(|it| it.path == path && it.link.is_none()).map(|it| !it.digest.is_empty());
+        let Content::Tree(entries, layout) = content else {
+            return Some(matches!(content, Content::File(_)));
+        };
+        let path = layout.subpath.as_deref().unwrap_or_default();
+        return entries
+            .iter()
+            .find(|it| it.path == path && it.link.is_none())
+            .map(|it| !it.digest.is_empty());
     }
     let source = volume.source.as_ref();
     if source.is_some_and(|it| it.secret.is_some()) {
