@@ -7,7 +7,7 @@ use scheduler_core::template::{Disk, GroupVolume, Mount, MountSource, Rule, Volu
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION};
 use super::existing::Backing;
-use super::identity::{ANCHOR_PREFIX, anchors, describe};
+use super::identity::{ANCHOR_PREFIX, anchors, describe, group_name};
 use super::names::{BIND_SUFFIX, label};
 use crate::node::Node;
 
@@ -133,6 +133,21 @@ fn anchor_each(draft: &mut Draft<'_>) {
     draft.service.template.volumes.push(volume);
 }
 
+fn own_anchor(service: &str) -> String {
+    format!("{ANCHOR_PREFIX}.{:.40}{BIND_SUFFIX}", label(service))
+}
+
+/// Returns whether an anchor belongs to a service of the files, and was not left by `down` or a rename.
+fn is_taken(context: &Context<'_>, anchor: &str) -> bool {
+    context.project.service_names.iter().any(|name| {
+        own_anchor(name) == anchor
+            || context
+                .deployed_at(name, ANCHOR_PATH)
+                .and_then(group_name)
+                .is_some_and(|it| it == anchor)
+    })
+}
+
 /// Keeps all instances on one agent: that of the other services with host paths, unless it selects or already has its own.
 fn anchor_all(context: &Context<'_>, draft: &mut Draft<'_>, service: &str, writes: bool) {
     let existing = &context.target.existing;
@@ -140,24 +155,21 @@ fn anchor_all(context: &Context<'_>, draft: &mut Draft<'_>, service: &str, write
     let has_path = |it: &Mount| matches!(&it.source, MountSource::Host(path) if paths.contains(&path.as_str()));
     let running = context.deployed(service).filter(|it| writes && it.mounts.iter().any(has_path));
     let host = running.and_then(|it| it.host.clone()).filter(|_| !existing.has_older_masters);
-    let own = format!("{ANCHOR_PREFIX}.{:.40}{BIND_SUFFIX}", label(service));
+    let own = own_anchor(service);
     let (name, host) = match context.deployed_at(service, ANCHOR_PATH) {
         Some(MountSource::Group(it)) if context.has_volume(&it.name) => {
             (it.name.clone(), it.host.clone())
         }
         Some(MountSource::Group(it)) => (it.name.clone(), host),
-        _ if host.is_some()
-            || context.has_volume(&own)
-            || !draft.service.placement.constraints.iter().all(spreads) =>
-        {
-            (own, host)
-        }
+        _ if host.is_some() || context.has_volume(&own) => (own, host),
         _ => {
-            let known = existing
-                .volumes
-                .keys()
-                .find(|name| paths.iter().any(|it| anchors(existing, name, it)));
-            (known.cloned().unwrap_or_else(|| format!("{ANCHOR_PREFIX}{BIND_SUFFIX}")), None)
+            let selects = !draft.service.placement.constraints.iter().all(spreads);
+            let known = existing.volumes.keys().find(|name| {
+                paths.iter().any(|it| anchors(existing, name, it))
+                    && !(selects && is_taken(context, name))
+            });
+            let new = if selects { own } else { format!("{ANCHOR_PREFIX}{BIND_SUFFIX}") };
+            (known.cloned().unwrap_or(new), None)
         }
     };
     let exclusive = writes

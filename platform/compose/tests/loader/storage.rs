@@ -90,3 +90,15 @@ fn the_local_driver_mounts_only_network_and_memory_filesystems() {
         assert_eq!(volume(&text, &Target::default()).is_ok(), is_valid, "{options}");
     }
 }
+
+#[test]
+fn a_host_path_keeps_its_agent_after_a_rename_or_a_new_constraint() {
+    let text = "services: {web: {image: a, volumes: ['/srv/db:/a'], deploy: {placement: {constraints: [node.labels.a == b]}}}}";
+    for (existing, origin, expected) in [
+        ("host-paths.bind", "/srv/a:/srv/db", "host-paths.bind"),
+        ("host-paths.former.bind", "/srv/db", "host-paths.former.bind"),
+        ("host-paths.bind", "/srv/a", "host-paths.web.bind"),
+    ] {
+        assert_eq!(volume(text, &having(existing, Some(origin))), Ok(expected.to_owned()));
+    }
+}
