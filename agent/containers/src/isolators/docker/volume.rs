@@ -1,7 +1,7 @@
 //! Isolator `docker/volume`: mounts local named volumes and the volumes of Docker plugins.
 //!
-//! A volume of a plugin, or a local one with options, is recorded as `<checkpoint dir>/<container>/<driver>/<name>` before it is mounted, so that it
-//! is unmounted even if the agent crashes. Volume data is never deleted.
+//! A volume of a plugin, or a local one with options, is recorded as `<checkpoint dir>/<container>/<driver>/<name>` before
+//! it is mounted, so that it is unmounted even if the agent crashes. Volume data is never deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
