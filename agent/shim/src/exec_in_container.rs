@@ -115,8 +115,10 @@ fn apply_hook_settings(spec: &mut Spec, first: Process) -> Result<(), String> {
     if !spec.docker.as_ref().is_some_and(|it| it.has_root_authority) {
         return Err("a hook's user requires the task user root, or --docker-user=image".to_owned());
     }
+    // An image need not have `/etc/passwd`.
+    let name = if name == "root" { "0" } else { name.as_str() };
     let root = Root::open(Path::new(&format!("/proc/{}/root", first.pid)));
-    let user = passwd::look_up(&name, &root.map_err(context("cannot open the container's root"))?)?;
+    let user = passwd::look_up(name, &root.map_err(context("cannot open the container's root"))?)?;
     if let Some(capabilities) = &mut spec.capabilities {
         capabilities.effective = if user.user == 0 { capabilities.bounding } else { 0 };
     }

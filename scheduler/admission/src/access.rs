@@ -114,7 +114,12 @@ fn authorize_change(context: Context<'_>, change: &services::Change) -> Result<(
         return Err(Error::Forbidden(permissions::denial(context.permissions)));
     }
     change.services.iter().try_for_each(|it| authorize_service(context, &it.id, &it.spec))?;
-    let named = defined.chain(&change.deleted).filter_map(|it| state.services.get(it));
+    // A sidecar reaches the loopback ports of the service that it joins.
+    let joined = change.services.iter().filter_map(|it| {
+        let name = it.spec.template.network.joined()?;
+        Some(&state.service(&it.id.parent()?.join(name).ok()?)?.id)
+    });
+    let named = defined.chain(&change.deleted).chain(joined).filter_map(|it| state.services.get(it));
     let mut affected =
         named.chain(change.deleted_groups.iter().flat_map(|it| state.services_in(it)));
     affected.try_for_each(|it| authorize_service(context, &it.id, &it.current.spec))?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler_core::model::{self, Amounts, Constraint, DiskType, Field, Needs, Operator};
+use scheduler_core::model::{STATEFUL_ROLE, self, Amounts, Constraint, DiskType, Field, Needs, Operator};
 use scheduler_core::pattern::Pattern;
 use scheduler_core::template::{Disk, Placement, Port, Resources, Rule, Template, Volume};
 use statemachine::framework::ROLE_BYTES_MAX;
@@ -11,8 +11,6 @@ use statemachine::resources::Scalar;
 use super::{Reader, Source};
 use crate::schema::ITEMS_MAX;
 
-/// The role of a stateful service that would otherwise have `*`, for which nothing can be reserved.
-const STATEFUL_ROLE: &str = "marathon";
 const PRIORITY_MAX: i32 = 1_000_000;
 /// The maximum number of regular expressions in one definition. Each takes up to 9 KB once it is used.
 const PATTERNS_MAX: usize = 64;

@@ -11,6 +11,9 @@ use statemachine::resources::{Name, Scalar};
 
 use crate::pattern::Pattern;
 
+/// The role of a stateful service that would otherwise have `*`, for which nothing can be reserved.
+pub const STATEFUL_ROLE: &str = "marathon";
+
 /// The resources and constraints of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Needs {

@@ -3,7 +3,7 @@
 use super::dependants::dependants;
 use super::survey::{Condition, condition, is_in_contact};
 use crate::host::View;
-use crate::model::{Instance, Path, Service, Spec, State};
+use crate::model::{Instance, Path, STATEFUL_ROLE, Service, Spec, State};
 use crate::placement::Site;
 use crate::volumes::anonymous::home;
 use crate::volumes::site;
@@ -14,7 +14,15 @@ pub(super) fn owner_id(sidecar: &Path, spec: &Spec) -> Option<Path> {
     sidecar.parent()?.join(name).ok()
 }
 
-/// Returns the instance whose namespace a new instance of a sidecar joins. ACLs separate the users of a group by role.
+/// Returns whether two definitions in the group of `id` may share a network namespace. Outside a team's namespace,
+/// ACLs separate the users of a group by role, and a volume changes the default role.
+fn is_same_team(state: &State, id: &Path, specs: [&Spec; 2]) -> bool {
+    state.platform.namespaces.namespace_of(id.as_str()).is_some()
+        || specs[0].needs.role == specs[1].needs.role
+        || specs.iter().all(|it| ["*", STATEFUL_ROLE].contains(&&*it.needs.role))
+}
+
+/// Returns the instance whose namespace a new instance of a sidecar joins.
 pub(crate) fn network_owner<'a>(
     state: &'a State,
     view: View<'_>,
@@ -23,8 +31,8 @@ pub(crate) fn network_owner<'a>(
 ) -> Option<&'a Instance> {
     let owner = state.service(&owner_id(sidecar, spec)?)?;
     let joinable = owner.instances.values().filter(|instance| {
-        let own = &owner.version_of(instance).spec;
-        own.needs.role == spec.needs.role
+        let own = &*owner.version_of(instance).spec;
+        is_same_team(state, sidecar, [own, spec])
             && own.template.network.cluster().is_some_and(|it| it.joins.is_none())
             && instance.stopping.is_none()
             && is_in_contact(view.cluster, instance)
@@ -49,7 +57,7 @@ pub(super) fn site_of_sidecars(
 ) -> Option<Site> {
     let mut sidecars = dependants(state, owner).filter(|it| {
         !it.is_removed
-            && it.current.spec.needs.role == spec.needs.role
+            && is_same_team(state, owner, [&*it.current.spec, spec])
             && owner_id(&it.id, &it.current.spec).as_ref() == Some(owner)
     });
     let anonymous = |sidecar: &Service| {

@@ -27,7 +27,7 @@ pub struct ClusterNetwork {
     /// Rejects its connections to addresses outside the network, and resolves no other names for it.
     #[serde(skip_serializing_if = "is_default")]
     pub internal: bool,
-    /// A prerequisite with the same role, by the last segment of its id. Instances run in the network namespace of its
+    /// A prerequisite in the same namespace or role, by the last segment of its id. Instances run in the network namespace of its
     /// newest instance, and restart after that one has terminated.
     #[serde(skip_serializing_if = "is_default")]
     pub joins: Option<String>,
