@@ -119,7 +119,8 @@ fn authorize_change(context: Context<'_>, change: &services::Change) -> Result<(
         let name = it.spec.template.network.joined()?;
         Some(&state.service(&it.id.parent()?.join(name).ok()?)?.id)
     });
-    let named = defined.chain(&change.deleted).chain(joined).filter_map(|it| state.services.get(it));
+    let named =
+        defined.chain(&change.deleted).chain(joined).filter_map(|it| state.services.get(it));
     let mut affected =
         named.chain(change.deleted_groups.iter().flat_map(|it| state.services_in(it)));
     affected.try_for_each(|it| authorize_service(context, &it.id, &it.current.spec))?;

@@ -1,7 +1,10 @@
 """A Compose project on two hosts has Docker's health checks, names, hooks, shared networks and stop order."""
 
 import json
+import os
 import random
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -105,6 +108,18 @@ def check_order(project: Project) -> None:
     assert (rows := project.sh("the_log", "cat /home/app/log").split()) == ["0/etc+", "app", "saved"] * 2, rows
 
 
+def check_interrupted_hook(project: Project) -> None:
+    """Only the second run of the hook exits, so the deployment succeeds only if a restarted agent repeats it."""
+    hook = {"command": ["sh", "-c", "! mkdir $$MESOS_SANDBOX/hooked || sleep 1000"]}
+    with ThreadPoolExecutor() as pool:
+        deployment = pool.submit(project.up, {"slow": {"post_start": [hook]}})
+        marker = "agent/slaves/*/frameworks/*/executors/*/runs/*/hooked"
+        [host] = wait("the hook", lambda: [it for it in project.hosts if any(it.work_dir.glob(marker))])
+        os.kill(host.daemon("agent"), signal.SIGKILL)
+        deployment.result()
+    assert project.events("InstanceLaunched", "slow") == 1
+
+
 def check_failures(project: Project) -> None:
     assert "keeps it stopped" in project.up({"once": {"command": "false"}}, status=1)
     assert project.events("InstanceLaunched", "once") == 1
@@ -119,5 +134,5 @@ def run(mesolith: str, _: random.Random) -> None:
         first, second = hosts
         second.join(first.init()[0])
         project = Project(hosts, hosts.directory / "shop")
-        for step in (check_health, check_sidecar, check_scaling, check_order, check_failures):
+        for step in (check_health, check_sidecar, check_scaling, check_order, check_interrupted_hook, check_failures):
             step(project)

@@ -433,6 +433,7 @@ fn no_key_is_dropped_silently() {
         "command: []",
         "command: null",
         "ports: []",
+        "restart: no",
         "read_only: false",
         "pull_policy: if_not_present",
         "x-note: {a: 1}",

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use scheduler_core::model::{STATEFUL_ROLE, self, Amounts, Constraint, DiskType, Field, Needs, Operator};
+use scheduler_core::model::{
+    self, Amounts, Constraint, DiskType, Field, Needs, Operator, STATEFUL_ROLE,
+};
 use scheduler_core::pattern::Pattern;
 use scheduler_core::template::{Disk, Placement, Port, Resources, Rule, Template, Volume};
 use statemachine::framework::ROLE_BYTES_MAX;

@@ -42,7 +42,9 @@ pub use job::{
     Verdict,
 };
 pub use job_task::JobTask;
-pub use needs::{STATEFUL_ROLE, Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
+pub use needs::{
+    Amounts, Constraint, DiskType, Field, Needs, Operator, Port, STATEFUL_ROLE, Volume,
+};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
 pub use replica::Replica;
 pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};

@@ -116,7 +116,7 @@ pub(super) fn send_home(
             replica.has_data
                 || !state.faults.contains_key(&agent.id)
                     && failure.is_none_or(|it| it.agent != agent.id || it.at < instance.launched_at)
-                                        && trial.fit(view, agent, &available(agent), 0).is_ok()
+                    && trial.fit(view, agent, &available(agent), 0).is_ok()
         });
         if let Some(agent) = suitable {
             trial.place(view, agent.id, None);
