@@ -74,6 +74,9 @@ fn operation(route: &Route, path: &str, generator: &mut SchemaGenerator) -> Valu
 fn parameters(route: &Route) -> Vec<Value> {
     let parameter = |name: &str, place: &str| {
         let (r#type, description) = match name {
+            "forceUnsatisfiable" => {
+                ("boolean", "Supersedes a deployment of only this service, if it can never fit.")
+            }
             "force" => ("boolean", "Supersedes the deployments that lock a service."),
             "dryRun" => ("boolean", "Returns what would happen, and changes nothing."),
             "ifVersion" => (

@@ -51,6 +51,7 @@ impl Submission {
     ) -> anyhow::Result<R> {
         let mut request = self.request.clone();
         request.add_query("force", &force);
+        request.add_query("forceUnsatisfiable", &true);
         request.add_query("dryRun", &is_dry_run);
         let sent = leader.call_as(request).await;
         match &self.label {

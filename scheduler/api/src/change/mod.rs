@@ -102,7 +102,9 @@ pub fn prepare(
     let checked = reader.finish().and_then(|(ignored, ports)| {
         let Intent { mut command, status, body } = intent?;
         restrict_to_level(context, &mut command)?;
-        oversize::unlock(context, api, &mut command);
+        if request.flag("forceUnsatisfiable", false)? {
+            oversize::unlock(context, &mut command);
+        }
         let events = admit(context, &command, request.flag("dryRun", false)?);
         // A client must learn of another's change before it overrides that deployment's lock.
         if matches!(events, Ok(_) | Err(Error::Locked(_))) {

@@ -5,8 +5,6 @@ use scheduler_core::model::Spec;
 use scheduler_core::placement::never_fits;
 use scheduler_core::{jobs, services};
 
-use crate::dispatch::Api;
-
 /// Returns why the run that a command creates from the latest definition cannot start.
 pub(super) fn of_run(context: Context<'_>, command: &jobs::Command) -> Option<String> {
     let spec = match command {
@@ -17,13 +15,9 @@ pub(super) fn of_run(context: Context<'_>, command: &jobs::Command) -> Option<St
     never_fits(context.view, &spec.task.needs)
 }
 
-/// Lets a definition that fits supersede a deployment that only waits for one that never does. Marathon's API keeps
-/// Marathon's locks.
-pub(super) fn unlock(context: Context<'_>, api: Api, command: &mut Command) {
-    let (Api::Workloads, Command::Services(services::Command::Change(change))) = (api, command)
-    else {
-        return;
-    };
+/// Lets a definition that fits supersede a deployment that only waits for one that never does.
+pub(super) fn unlock(context: Context<'_>, command: &mut Command) {
+    let Command::Services(services::Command::Change(change)) = command else { return };
     let [new] = &change.services[..] else { return };
     let Some(service) = context.state.service(&new.id) else { return };
     let lock =

@@ -18,7 +18,7 @@ routes! {
     /// Show a service with its instances and versions
     SERVICE = GET "services/{id}", () => Service, Member, LARGE, Safe;
     /// Create or replace services
-    DEFINE_SERVICES = PUT "services" [force, sharesWith], DefineServices => Started | Plan, Member, LARGE, Replayed;
+    DEFINE_SERVICES = PUT "services" [force, forceUnsatisfiable, sharesWith], DefineServices => Started | Plan, Member, LARGE, Replayed;
     /// Stop and delete a service
     DELETE_SERVICE = DELETE "services/{id}" [force, destroyVolumes], () => Started | Plan, Member, LARGE, Replayed;
     /// Change the number of instances
@@ -26,7 +26,7 @@ routes! {
     /// Replace all instances
     RESTART_SERVICE = POST "services/{id}/restart" [force, sharesWith], () => Started | Plan, Member, LARGE, Replayed;
     /// Return to an earlier version
-    ROLL_BACK_SERVICE = POST "services/{id}/rollback" [force, sharesWith], RollBackService => Started | Plan, Member, LARGE, Replayed;
+    ROLL_BACK_SERVICE = POST "services/{id}/rollback" [force, forceUnsatisfiable, sharesWith], RollBackService => Started | Plan, Member, LARGE, Replayed;
     /// Create, replace and delete services of a group
     DEFINE_GROUP = PUT "groups/{id}" [force, destroyVolumes, sharesWith, recreate, renew, noRecreate],
         DefineGroup => Started | Plan, Member, LARGE, Replayed;
@@ -38,11 +38,11 @@ routes! {
     ROLL_BACK_GROUP = POST "groups/{id}/rollback" [force], () => Started | Plan, Member, LARGE, Replayed;
 
     /// Create or replace a list of Marathon apps
-    MARATHON_APPS = PUT "marathon/apps" [force, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
+    MARATHON_APPS = PUT "marathon/apps" [force, forceUnsatisfiable, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
     /// Create or replace a Marathon app
-    MARATHON_APP = PUT "marathon/apps/{id}" [force, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
+    MARATHON_APP = PUT "marathon/apps/{id}" [force, forceUnsatisfiable, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
     /// Create or replace a Marathon pod
-    MARATHON_POD = PUT "marathon/pods/{id}" [force, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
+    MARATHON_POD = PUT "marathon/pods/{id}" [force, forceUnsatisfiable, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
     /// Replace the lists of Marathon's root group
     MARATHON_ROOT = PUT "marathon/groups" [force, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
     /// Create a Marathon group, or replace its lists
