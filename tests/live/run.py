@@ -94,6 +94,7 @@ from scenarios import (
     services_access,
     serving,
     sessions,
+    shares,
     spark,
     stored_data,
     stored_host,
@@ -205,6 +206,7 @@ SCENARIOS = {
     "task-slots": task_slots.run,
     "preemption": jobs.run_preemption,
     "queue": batch_queue.run,
+    "shares": shares.run,
     "sessions": sessions.run,
     "drain": drain.run,
     "past": past.run,
@@ -247,7 +249,7 @@ ON_REQUEST |= {"eviction-long": eviction.run_long}
 ON_REQUEST |= {"tutorials": tutorials.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}
-ON_REQUEST |= {"mpi": batch_queue.run_mpi}
+ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"second-day": compose_second_day.run}

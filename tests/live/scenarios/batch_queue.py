@@ -24,6 +24,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         quarter = agent["resources"]["cpus"] / 4
         check_backfill(user, quarter)
         check_gang(user, quarter)
+        check_gang_ports(user, quarter)
+        check_oversized(user)
 
 
 def submit(user: User, name: str, cpus: float, *words: str, status: int = 0) -> subprocess.CompletedProcess:
@@ -67,6 +69,26 @@ def check_gang(user: User, quarter: float) -> None:
     wait("the gang", lambda: state(user, "gang") == "succeeded")
     lines = sorted(log.read_text().splitlines())
     assert lines == [f"{attempt}.{rank} 127.0.0.1,127.0.0.1,127.0.0.1" for attempt in (0, 1) for rank in range(3)], lines
+
+
+def check_gang_ports(user: User, quarter: float) -> None:
+    """Two gangs share a host. Their first ranks exit once all four tasks have started, and the others never do."""
+    log = user.directory / "ports"
+    for name in ("one", "two"):
+        command = f"echo {name} $MESOLITH_GANG_PORT >> {log}; until test $MESOLITH_JOB_INDEX$(wc -l < {log}) = 04; do sleep 0.1; done"
+        submit(user, name, quarter, "--gang", "--count=2", "--end-with-leader", "--", command)
+    wait("both gangs", lambda: state(user, "one") == state(user, "two") == "succeeded")
+    first, second = (int(line.split()[1]) for line in set(log.read_text().splitlines()))
+    assert first != second
+
+
+def check_oversized(user: User) -> None:
+    for noun, command in (("job", "true"), ("service", "sleep 600")):
+        for flag in ("--dry-run", "--detach"):
+            warning = user.run(noun, "run", "typo", "--cpus=0.1", "--mem=40000000", flag, "--", command).stderr
+            assert "can never start on this cluster: it needs 40000000 of mem" in warning, warning
+        assert "never" not in user.run(noun, "run", "typo", "--cpus=0.1", "--mem=40", "--", command).stderr
+    assert sorted(run["state"] for run in user.show("job", "typo")["runs"]) == ["cancelled", "succeeded"]
 
 
 def run_mpi(mesolith: str, rng: random.Random) -> None:
