@@ -25,14 +25,15 @@ pub struct Share {
     tenant: String,
     mean: f64,
     fair: f64,
-    /// A tenth of `fair`, or the size of the largest task or gang in the mix.
+    /// A tenth of `fair`, or one of its tasks or gangs.
     tolerance: f64,
 }
 
 impl Share {
-    /// Returns whether the mean is within the tolerance of the model, and not below half of it.
+    /// Returns whether the mean falls short of the model by at most the tolerance, and by at most half. An excess
+    /// is unfair only as another tenant's shortfall.
     pub fn is_fair(&self) -> bool {
-        (self.mean - self.fair).abs() <= self.tolerance && self.mean >= self.fair / 2.0
+        self.fair - self.mean <= self.tolerance && self.mean >= self.fair / 2.0
     }
 }
 
@@ -50,18 +51,13 @@ pub fn measure(mix: &Mix, seed: u64, bug: Option<&'static str>) -> Result<Vec<Sh
     scheduler_core::PLANTED.set(bug);
     let task_ms = simulate(mix, seed);
     scheduler_core::PLANTED.set(None);
-    let largest = mix
-        .tenants
-        .iter()
-        .map(|tenant| mix.share(tenant) * f64::from(tenant.together()))
-        .fold(0.0, f64::max);
     let shares =
         mix.tenants.iter().zip(task_ms?).zip(model::fair_tasks(mix)).map(|((tenant, ms), fair)| {
             Share {
                 tenant: format!("{}:{:?}", tenant.role, tenant.work),
                 mean: ms as f64 / MEASURED_MS as f64,
                 fair,
-                tolerance: f64::max(fair / 10.0, largest / mix.share(tenant)),
+                tolerance: f64::max(fair / 10.0, f64::from(tenant.together())),
             }
         });
     Ok(shares.collect())

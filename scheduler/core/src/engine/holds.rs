@@ -24,6 +24,17 @@ const PATIENCE_MS: u64 = 30_000;
 /// The number of classes for which one decision seeks agents to hold.
 pub(super) const HOLD_SEARCHES_MAX: usize = 4;
 
+/// Awaits only the tasks of the bound roles, if those free enough. A holder that awaited its own would never grow.
+fn prefer_bound(
+    bound: Option<&BTreeSet<Role>>,
+    search: impl Fn(Option<&BTreeSet<Role>>) -> Option<Proposal>,
+) -> Option<Proposal> {
+    bound
+        .filter(|roles| !roles.is_empty())
+        .and_then(|roles| search(Some(roles)))
+        .or_else(|| search(None))
+}
+
 impl Step<'_> {
     /// Gives the queue of a new leader the order that the replicated state implies.
     pub(super) fn restore_order(&mut self) {
@@ -62,7 +73,7 @@ impl Step<'_> {
     pub(super) fn hold_for(&mut self, class: ClassId, bound: BTreeSet<Role>) {
         let Some((id, waiting)) = self.scheduler.agenda.waiting.head(class) else { return };
         let (id, demand) = (id.clone(), waiting.demand.clone());
-        match self.first_proposal(&demand) {
+        match self.first_proposal(&demand, &bound) {
             Some(proposal) => {
                 let bound = self.host.view().has_sharing_level().then(|| Arc::new(bound));
                 self.hold(&id, CapacityHold { bound, ..proposal.into_hold(&demand, self.now()) });
@@ -73,12 +84,12 @@ impl Step<'_> {
         }
     }
 
-    fn first_proposal(&mut self, demand: &Demand) -> Option<Proposal> {
+    fn first_proposal(&mut self, demand: &Demand, bound: &BTreeSet<Role>) -> Option<Proposal> {
         let holds = self.scheduler.state.holds.values().filter(|it| !it.is_restart);
         if demand.count == 0 || holds.count() >= HOLDS_MAX {
             return None;
         }
-        let on_agents = self.seek(demand)?;
+        let on_agents = self.seek(demand, Some(bound))?;
         if !self.is_limited(demand) {
             return Some(on_agents);
         }
@@ -96,16 +107,18 @@ impl Step<'_> {
     }
 
     /// Compares the agents that are on offer with a sample of the others.
-    fn seek(&mut self, demand: &Demand) -> Option<Proposal> {
+    fn seek(&mut self, demand: &Demand, bound: Option<&BTreeSet<Role>>) -> Option<Proposal> {
         let offered: BTreeSet<AgentId> = self.own_offers().iter().map(|it| it.agent).collect();
         let (seed, view) = (self.host.random(), self.host.view());
         let agents = &view.cluster.agents;
         let start = AgentId((seed % (u64::from(agents.get_max()?.0.0) + 1)) as u32);
-        let others = agents.range(start..).chain(agents.range(..start));
-        let others = others.filter(|(id, _)| !offered.contains(*id)).map(|(_, it)| it);
-        let all = offered.iter().filter_map(|it| agents.get(it)).chain(others).map(|it| &**it);
-        let responsive = all.filter(|it| !self.scheduler.contacts.is_silent(it));
-        propose((&self.scheduler.state, view), demand, responsive)
+        prefer_bound(bound, |awaited| {
+            let others = agents.range(start..).chain(agents.range(..start));
+            let others = others.filter(|(id, _)| !offered.contains(*id)).map(|(_, it)| it);
+            let all = offered.iter().filter_map(|it| agents.get(it)).chain(others).map(|it| &**it);
+            let responsive = all.filter(|it| !self.scheduler.contacts.is_silent(it));
+            propose((&self.scheduler.state, view), demand, responsive, awaited)
+        })
     }
 
     /// Records a hold. Less urgent work of its role loses the agents that were held for it.
@@ -210,13 +223,17 @@ impl Step<'_> {
         if !is_changed {
             return Some(());
         }
-        let current = propose((state, view), demand, agents().map(|it| &**it))?;
+        let current = prefer_bound(hold.bound.as_deref(), |awaited| {
+            propose((state, view), demand, agents().map(|it| &**it), awaited)
+        })?;
         if hold.start.is_some_and(|it| current.wait > Wait::Until(it.max(now))) {
             return None;
         }
         let is_impatient =
             now.since_ms(hold.moved_at) >= PATIENCE_MS.max(hold.moved_at.since_ms(hold.since));
-        let other = is_periodic.then(|| demand.clone()).and_then(|it| self.seek(&it));
+        let other = is_periodic
+            .then(|| demand.clone())
+            .and_then(|it| self.seek(&it, hold.bound.as_deref()));
         let better = other
             .filter(|it| it.wait < current.wait && (is_impatient || it.wait.start().is_some()));
         self.update_hold(id, hold, better.unwrap_or(current));
@@ -239,7 +256,7 @@ impl Step<'_> {
         }
         self.scheduler.agenda.waiting.search_for(id);
         if Some(hold.urgency) > self.protected_urgency(&hold.role) {
-            let proposal = self.seek(demand)?;
+            let proposal = self.seek(demand, hold.bound.as_deref())?;
             self.update_hold(id, hold, proposal);
         }
         Some(())

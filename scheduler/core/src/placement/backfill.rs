@@ -137,7 +137,10 @@ pub(crate) fn allowance(
     let held = holds().fold(taken, |sum, (it, tasks)| sum.plus(tasks.into(), it.amounts));
     let spare = |(hold, _): (&CapacityHold, u32)| {
         let is_gone = |it: &Departure<'_>| it.at.is_some() && it.at <= hold.start;
-        let freed = departures(state, view, agent).filter(is_gone);
+        // Another role must not count on what the holder's role frees, which would keep that role from growing.
+        let is_credited =
+            |it: &Departure<'_>| demand.needs.role == hold.role || it.task.role != hold.role;
+        let freed = departures(state, view, agent).filter(is_gone).filter(is_credited);
         let unused = available(agent);
         let resources = unused.iter().chain(freed.flat_map(|it| it.task.resources.iter()));
         usable(&hold.role, resources).plus(-1, held).copies(demand.needs.total())

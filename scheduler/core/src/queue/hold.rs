@@ -1,10 +1,10 @@
 //! Finds the agents on which waiting work can start first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::agent::Agent;
 use statemachine::resources::Quantities;
-use statemachine::{AgentId, Time};
+use statemachine::{AgentId, Role, Time};
 
 use crate::host::View;
 use crate::model::{Amounts, CapacityHold, State};
@@ -63,17 +63,18 @@ impl Proposal {
 }
 
 /// Chooses among `agents` those where the next task of a demand, or its whole gang, fits first. Returns `None` if it
-/// does not fit even after all tasks of jobs have ended.
+/// does not fit even after the tasks of jobs have ended: those in the `awaited` roles, or all.
 pub(crate) fn propose<'a>(
     (state, view): (&'a State, View<'a>),
     demand: &Demand,
     agents: impl Iterator<Item = &'a Agent>,
+    awaited: Option<&BTreeSet<Role>>,
 ) -> Option<Proposal> {
     let (mut openings, mut suitable) = (Vec::new(), 0);
     let mut enough = demand.together() + ALTERNATIVES_MAX;
     for agent in agents.filter(|it| !state.is_excluded(it.id)) {
         let before = openings.len();
-        add_openings((state, view), demand, agent, &mut openings);
+        add_openings((state, view), demand, agent, awaited, &mut openings);
         suitable += usize::from(openings.len() > before);
         if suitable == enough {
             if let Some(proposal) = choose(view, demand, &mut openings) {
@@ -103,12 +104,14 @@ fn add_openings<'a>(
     (state, view): (&'a State, View<'a>),
     demand: &Demand,
     agent: &'a Agent,
+    awaited: Option<&BTreeSet<Role>>,
     openings: &mut Vec<Opening<'a>>,
 ) {
     if demand.copies(view, agent, &agent.total) == 0 {
         return;
     }
     let mut departures: Vec<_> = departures(state, view, agent).collect();
+    departures.retain(|it| awaited.is_none_or(|roles| roles.contains(&it.task.role)));
     departures.sort_by_key(|it| Wait::after(it, 0, view.now));
     let mut departures = departures.iter().zip(1..);
     let (mut pool, mut wait, mut fitting) = (available(agent), Wait::Until(view.now), 0);

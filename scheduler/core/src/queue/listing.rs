@@ -229,7 +229,7 @@ impl<'a> Lister<'a> {
         let start = self.forecast.book(demand, &survey.agents, from);
         if start.is_none() && self.forecast.closed.is_empty() && item.stage == Stage::Placeable {
             let agents = survey.agents.iter().copied();
-            let planned = || Some(propose((self.state, self.view), demand, agents)?.agents);
+            let planned = || Some(propose((self.state, self.view), demand, agents, None)?.agents);
             let reserved = hold.map(|it| it.agents.clone()).or_else(planned);
             self.forecast.closed.extend(reserved.unwrap_or_default().into_keys());
         }
