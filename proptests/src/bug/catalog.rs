@@ -215,7 +215,7 @@ bugs! {
     /// The tasks of a gang are launched one by one, as they fit.
     GangLaunchedInPart: "no gang runs in part" | "an index has one attempt";
     /// A gang takes agents out of turn although a quota guarantee withholds a part of what it needs.
-    GangTakesUnusableOffers: "no framework starves";
+    GangTakesUnusableOffers: "no agent is taken out of turn";
     /// The other tasks of a gang continue after one has failed.
     GangOutlivesFailure: "no gang runs in part";
     /// A task slot gets its first indexes without a commit.

@@ -26,6 +26,13 @@ type Steps = Vec<(u64, Action)>;
 pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
     let steps = service_steps(bug).or_else(|| data_steps(bug)).or_else(|| job_steps(bug))?;
     let steps = steps.into_iter().map(|(after_ms, action)| Step { after_ms, action }).collect();
+    if bug == Bug::GangTakesUnusableOffers {
+        return Some(Plan {
+            seed,
+            shape: Shape { masters: 1, agents: 1, schedulers: 1, tasks: 0 },
+            steps,
+        });
+    }
     let crowded = [
         Bug::HigherPriorityEvicted,
         Bug::CapacityNotHeld,
@@ -164,7 +171,7 @@ fn job_steps(bug: Bug) -> Option<Steps> {
                 SETTLE_MS,
                 Action::SetQuota {
                     pick: 2,
-                    guaranteed: 10,
+                    guaranteed: 4,
                     limited: None,
                     force: true,
                     for_ms: 60_000,

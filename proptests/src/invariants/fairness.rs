@@ -11,6 +11,11 @@ use super::{Transition, Violation, limits, require};
 /// A framework, one of its roles, and an agent.
 type ClientKey = (FrameworkId, Role, AgentId);
 
+/// The number of times in a row that the built-in scheduler may take an agent ahead of the allocator, and launch nothing.
+const TAKINGS_MAX: usize = 8;
+/// A longer pause ends such a row. The scheduler's periodic search may try again.
+const TAKING_PAUSE_MS: u64 = 8000;
+
 /// How often each client was skipped.
 #[derive(Debug, Default)]
 pub(super) struct Fairness {
@@ -18,6 +23,8 @@ pub(super) struct Fairness {
     skipped: BTreeMap<ClientKey, (usize, Time)>,
     /// The latest time until which each client filters an agent.
     filtered_until: BTreeMap<ClientKey, Time>,
+    /// How often each agent was taken ahead of the allocator, and when last.
+    taken: BTreeMap<AgentId, (usize, Time)>,
     /// The highest number of clients so far.
     clients: usize,
 }
@@ -35,6 +42,9 @@ impl Fairness {
                 // Revocable resources are offered separately, and not to every framework.
                 let is_own = |it: &&OfferSpec| it.resources.iter().all(|it| !it.revocable);
                 for offer in made.offers.iter().filter(is_own) {
+                    if transition.cause == "ProposeOffers" {
+                        self.took(offer.agent, transition.at)?;
+                    }
                     self.offered(offer, transition.before, transition.at)?;
                 }
             }
@@ -63,8 +73,25 @@ impl Fairness {
             };
             if !before.agents.get(id).is_some_and(|it| same(it)) {
                 self.skipped.retain(|client, _| client.2 != *id);
+                if agent.is_active() {
+                    self.taken.clear();
+                }
             }
         }
+    }
+
+    /// Checks an offer that bypassed the rotation. A loop of these keeps the agent from frameworks while it is coalesced.
+    fn took(&mut self, agent: AgentId, at: Time) -> Result<(), Violation> {
+        let (count, latest) = self.taken.get(&agent).copied().unwrap_or_default();
+        let count = if at.since_ms(latest) < TAKING_PAUSE_MS {
+            count + usize::from(latest != at)
+        } else {
+            1
+        };
+        self.taken.insert(agent, (count, at));
+        require(count <= TAKINGS_MAX, "no agent is taken out of turn in vain", || {
+            format!("agent {agent} was taken {count} times without a launch")
+        })
     }
 
     fn offered(&mut self, offer: &OfferSpec, state: &State, at: Time) -> Result<(), Violation> {

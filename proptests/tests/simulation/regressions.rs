@@ -16,12 +16,3 @@ fn regression_plans_violate_no_invariant() {
         assert_eq!(run(&plan, None, false).violation, None, "{}", path.display());
     }
 }
-
-#[test]
-fn unresolved_plans_stay_readable() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/unresolved");
-    for file in std::fs::read_dir(folder).expect("the folder is there") {
-        let plan = Plan::read(&file.expect("readable").path()).expect("a plan");
-        assert!(!plan.steps.is_empty());
-    }
-}

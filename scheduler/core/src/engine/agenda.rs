@@ -47,6 +47,8 @@ pub(super) struct Agenda {
     pub(super) is_review_due: bool,
     /// The gangs that have received an offer, and take the rest once no other framework has it.
     pub(super) gangs: BTreeSet<ClassId>,
+    /// The gangs that have taken their agents, and do not again until something has changed.
+    pub(super) gathered: BTreeSet<ClassId>,
     /// Whether an offer has ended since `gangs` were checked.
     pub(super) has_free_offers: bool,
     /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
@@ -161,6 +163,7 @@ impl Agenda {
         self.vacancies.clear();
         self.unholdable.clear();
         self.unrelocatable.clear();
+        self.gathered.clear();
         self.is_review_due = true;
     }
 

@@ -44,11 +44,15 @@ impl Step<'_> {
         agenda.gangs.retain(|it| {
             agenda.waiting.class(*it).is_some_and(|it| it.shape.is_gang && !it.is_blocked)
         });
-        for class in agenda.gangs.clone() {
+        if crate::planted("GangTakesUnusableOffers") {
+            agenda.gathered.clear();
+        }
+        for class in &agenda.gangs - &agenda.gathered {
             if let Some((demand, agents)) = self.free_agents(class)
                 && let Some(caps) = self.caps(&demand, &agents)
             {
                 self.scheduler.agenda.gangs.remove(&class);
+                self.scheduler.agenda.gathered.insert(class);
                 self.take_amounts(&demand.needs.role, caps);
                 // The next gang would count on the same offers.
                 return;

@@ -48,6 +48,7 @@ impl Step<'_> {
         let Matched { matches, placed, unplaced } = matched;
         let agenda = &mut self.scheduler.agenda;
         if placed > 0 || hold_searches > 0 {
+            agenda.gathered.clear();
             for class in &unplaced {
                 agenda.waiting.search(*class);
             }

@@ -63,6 +63,9 @@ impl Gate<'_> {
 impl Step<'_> {
     /// Searches for the waiting instances that changed, and for the blocked ones that fit on `changed` agents.
     pub(super) fn request_offers(&mut self, changed: &BTreeSet<AgentId>) {
+        if !changed.is_empty() {
+            self.scheduler.agenda.gathered.clear();
+        }
         self.unblock(changed);
         let (mut candidates, mut refreshed) = (BTreeSet::new(), BTreeSet::<Role>::new());
         let (mut visits, mut blocked, mut ready) = (0, Vec::new(), Vec::new());
