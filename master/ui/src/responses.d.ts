@@ -306,6 +306,7 @@ export type JobChange = {
   launches?: number | null;
   name: string;
   nextRuns: Array<string>;
+  unsatisfiable?: string | null;
   version?: string | null;
   warnings?: Array<string>;
 };
@@ -313,6 +314,7 @@ export type JobChanges = { ignoredFields: Array<string>; jobs: Array<JobChange>;
 export type JobDefinition = {
   concurrentRuns?: number | null;
   count: number | null;
+  endWithLeader?: boolean;
   gang?: boolean;
   latenessMs: number | null;
   maxFailures?: number | null;
@@ -729,7 +731,7 @@ export type SsoSettings = {
   usernameClaim: string | null;
 };
 export type Started = { deploymentId: string; version: string; };
-export type StartedRun = { run: number; };
+export type StartedRun = { run: number; unsatisfiable?: string | null; };
 export type Step = { detail: string; ok: boolean; subject: string; };
 export type TaskResources = { cpus: number; disk: number; gpus: number; mem: number; };
 export type Template = {
