@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Any, Self
 from unittest import SkipTest
 
-from cluster import descendants, is_running, kill, remove_cgroups, unmount_secrets
+from cluster import descendants, is_running, kill, reap, remove_cgroups, unmount_secrets
 from daemons import TIMEOUT, wait, workspace
 
 CLONE_NEWNET = 0x40000000
@@ -172,6 +172,8 @@ class Hosts:
                 kill(pid)
             for state in Path("/sys/fs/cgroup/freezer").glob(f"{self.directory.name}-*/**/freezer.state"):
                 state.write_text("THAWED")
+            # The init of a PID namespace exits only after the orphaned processes of its sessions are reaped.
+            reap()
             return not running
 
         wait("all processes to die", is_done)

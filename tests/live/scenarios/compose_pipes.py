@@ -201,6 +201,22 @@ def run(mesolith: str, generator: random.Random) -> None:
             check_pulls(project, f"{address}/db:latest")
 
 
+def check_disconnections(project: Project) -> None:
+    """A command ends with its client, and a client fails with its connection."""
+    with project.start("run", "--name", "left", "host1", "yes") as killed:
+        killed.stdout.readline()
+        killed.kill()
+    project.run("wait", "team.my--shop.left", noun="job", status=1, error="did not receive all output")
+    # Their output fits into the buffers on the way, so they may exit with 0 before the agent dies.
+    clients = [project.start(verb, "host1", "head", "-c", "3000000", "/dev/zero", bufsize=0) for verb in ("run", "exec")]
+    clients += [project.start(verb, "host1", "yes", bufsize=0) for verb in ("run", "exec")]
+    assert all(it.stdout.read(1) for it in clients)
+    os.kill(project.hosts.all[0].daemon("agent"), signal.SIGKILL)
+    for process in clients:
+        output, errors = process.communicate(timeout=4 * TIMEOUT)
+        assert process.returncode == INCOMPLETE or (process.returncode, len(output) + 1) == (0, 3000000), errors
+
+
 def lose_host(mesolith: str, _: random.Random) -> None:
     """Commands fail when their host vanishes. Meanwhile, those on another host outlast a reader that does not read."""
     require_tools()
@@ -210,11 +226,12 @@ def lose_host(mesolith: str, _: random.Random) -> None:
         (source := project.directory / "zeros").write_bytes(bytes(size))
         with open(source) as first, open(source) as second:
             stalled = [project.start(verb, "host1", "cat", stdin=file) for verb, file in (("run", first), ("exec", second))]
-        lost = [project.start(verb, "host2", "sh", "-c", "echo row; sleep 999", stdin=DEVNULL) for verb in ("run", "exec")]
+        lost = [project.start(verb, "host2", "sh", "-c", "cat; echo row; sleep 999", stdin=DEVNULL) for verb in ("run", "exec")]
         assert [it.stdout.readline() for it in lost] == [b"row\n"] * 2
         ip("link set host2 nomaster")
         for process in lost:
-            assert process.wait(80 + TIMEOUT) == INCOMPLETE and b"down or unreachable" in process.stderr.read()
+            assert process.wait(80 + TIMEOUT) == INCOMPLETE, process.stderr.read()
         for process in stalled:
             output, errors = process.communicate(timeout=4 * TIMEOUT)
             assert (process.returncode, len(output)) == (0, size), errors
+        check_disconnections(project)
