@@ -140,6 +140,8 @@ def check_listings(project: Project) -> None:
 def check_logs(project: Project) -> None:
     project.start("exec", "flaky", "touch", "/tmp/crash").communicate()
     wait("the output of both tasks", lambda: project.run("logs", "flaky") == b"started\ncrashed\nstarted\n")
+    project.run("stop", "flaky")
+    assert project.run("logs", "flaky") == b"started\ncrashed\nstarted\n"
     project.run("run", "-d", "--name", "rows", "db", "seq", "100000")
     project.run("wait", "team.my--shop.rows", noun="job")
     for verb in ("logs", "start"):

@@ -9,6 +9,7 @@ use scheduler_api::types::{Service, Version};
 
 use crate::client::Leader;
 use crate::verbs::definitions::Logs;
+use crate::verbs::service::task_ids;
 
 /// The maximum number of earlier tasks per instance.
 const TASKS_MAX: usize = 10;
@@ -26,18 +27,33 @@ impl EarlierLogs {
         Self { tail, seen: BTreeSet::new() }
     }
 
-    /// Prints the exited tasks that neither this nor an earlier call has among its `current` ones.
+    /// Prints the exited tasks in the order of their starts, and removes them from `current`.
     pub(super) async fn print(
         &mut self,
         leader: &Leader,
         services: &[Service],
-        current: &[&str],
+        current: &mut Vec<&str>,
     ) -> anyhow::Result<()> {
-        let (before, tail) = (self.seen.len(), self.tail.take());
-        self.seen.extend(current.iter().map(|it| (*it).to_owned()));
-        if before > 0 && self.seen.len() == before {
-            return Ok(());
+        let has_changed = self.seen.is_empty() || current.iter().any(|it| !self.seen.contains(*it));
+        let services: Vec<&Service> = services.iter().filter(|it| !it.summary.step).collect();
+        // A service without a started instance names its last exit or failure, which need not be its last task.
+        let mut exited: Vec<&str> = Vec::new();
+        for service in &services {
+            let is_live =
+                |id: &str| service.instances.iter().flat_map(|it| &it.tasks).any(|it| it.id == id);
+            exited.extend(task_ids(service, false).into_iter().filter(|id| !is_live(id)));
         }
+        self.seen
+            .extend(current.iter().filter(|it| !exited.contains(it)).map(|it| (*it).to_owned()));
+        if has_changed {
+            self.print_unseen(leader, &services).await?;
+        }
+        current.retain(|it| !exited.contains(it) || self.seen.insert((*it).to_owned()));
+        Ok(())
+    }
+
+    async fn print_unseen(&mut self, leader: &Leader, services: &[&Service]) -> anyhow::Result<()> {
+        let tail = self.tail.take();
         let mut ended =
             leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().completed_tasks;
         ended.sort_by(|one, other| started_at(one).total_cmp(&started_at(other)));

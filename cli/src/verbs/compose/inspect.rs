@@ -229,9 +229,9 @@ impl Logs {
                 jobs.iter().filter_map(|it| it.summary.runs.iter().max_by_key(|it| it.number));
             let of_services =
                 services.iter().flat_map(|it| crate::verbs::service::task_ids(it, false));
-            let tasks: Vec<&str> =
+            let mut tasks: Vec<&str> =
                 of_services.chain(runs.flat_map(|it| job::task_ids(it, None))).collect();
-            earlier.print(leader, &services, &tasks).await?;
+            earlier.print(leader, &services, &mut tasks).await?;
             let code = logs.print(leader, framework, &tasks).await?;
             if !self.follow {
                 return Ok(code);
