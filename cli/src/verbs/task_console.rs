@@ -116,11 +116,12 @@ impl Console {
             .then(Interrupts::new)
             .transpose()
             .context("cannot install signal handlers")?;
+        let interrupted = OptionFuture::from(interrupts.as_mut().map(Interrupts::next));
         let writes = AtomicU64::new(0);
         tokio::select! {
             end = Box::pin(copy_output(agent, written, [output, error], &writes)) => end,
             end = Box::pin(self.copy_input((agent, container_id), input, &writes)) => end,
-            Some(number) = OptionFuture::from(interrupts.as_mut().map(Interrupts::next)) => Ok(SessionEnd::Interrupted(exit::SIGNALLED + number)),
+            Some(number) = interrupted => Ok(SessionEnd::Interrupted(exit::SIGNALLED + number)),
         }
     }
 
