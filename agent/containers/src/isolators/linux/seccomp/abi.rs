@@ -43,6 +43,24 @@ impl Abi {
     }
 }
 
+/// Makes a program return `action` for these ascending call numbers. It compares whole ranges, because the kernel runs a
+/// new filter once for every call, which takes 2 ms with a comparison for each of Docker's.
+pub(super) fn with_ranges(mut program: BpfProgram, numbers: &[u32], action: u32) -> BpfProgram {
+    use libc::{BPF_ABS, BPF_JGE, BPF_JGT, BPF_JMP, BPF_LD, BPF_RET};
+    let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
+    let rest = program.split_off(ARCH_CHECK_LENGTH);
+    program.push(instruction(BPF_LD | BPF_ABS, 0, 0, 0));
+    for range in numbers.chunk_by(|lower, higher| lower + 1 == *higher) {
+        program.extend([
+            instruction(BPF_JMP | BPF_JGE, range[0], 0, 2),
+            instruction(BPF_JMP | BPF_JGT, range[range.len() - 1], 1, 0),
+            instruction(BPF_RET, action, 0, 0),
+        ]);
+    }
+    program.extend(rest);
+    program
+}
+
 /// Joins the programs for both ABIs. Calls of the x32 ABI fail with `ENOSYS`, because their numbers match no rule.
 pub(super) fn dispatch(native: BpfProgram, i386: Option<BpfProgram>) -> BpfProgram {
     use libc::{BPF_ABS, BPF_JA, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_LD, BPF_RET};
@@ -67,6 +85,23 @@ pub(super) fn dispatch(native: BpfProgram, i386: Option<BpfProgram>) -> BpfProgr
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ranges_match_exactly_their_calls() {
+        let (numbers, miss) =
+            ([0, 1, 2, 4, 7, 8], sock_filter { code: libc::BPF_RET as u16, jt: 0, jf: 0, k: 0 });
+        let program = with_ranges(vec![miss; ARCH_CHECK_LENGTH + 1], &numbers, 1);
+        for number in 0..10_u32 {
+            let mut position = ARCH_CHECK_LENGTH + 1;
+            while u32::from(program[position].code) != libc::BPF_RET {
+                let jump = &program[position];
+                let is_strict = u32::from(jump.code) == (libc::BPF_JMP | libc::BPF_JGT);
+                let is_taken = number >= jump.k + u32::from(is_strict);
+                position += 1 + usize::from(if is_taken { jump.jt } else { jump.jf });
+            }
+            assert_eq!(program[position].k == 1, numbers.contains(&number), "{number}");
+        }
+    }
 
     #[test]
     fn calls_have_the_kernels_names() {

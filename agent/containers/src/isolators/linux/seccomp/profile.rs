@@ -231,11 +231,16 @@ impl Calls {
     }
 
     fn compile(self, others: SeccompAction, these: SeccompAction) -> Result<BpfProgram, String> {
+        let (always, conditional): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            self.0.into_iter().partition(|(_, rules)| rules.is_empty());
+        let numbers: Vec<u32> = always.into_keys().map(|number| number as u32).collect();
+        let action = u32::from(these.clone());
         let compile = || {
             let architecture = std::env::consts::ARCH.try_into()?;
-            BpfProgram::try_from(SeccompFilter::new(self.0, others, these, architecture)?)
+            BpfProgram::try_from(SeccompFilter::new(conditional, others, these, architecture)?)
         };
-        compile().map_err(|error| error.to_string())
+        let program = compile().map_err(|error| error.to_string())?;
+        Ok(abi::with_ranges(program, &numbers, action))
     }
 }
 
