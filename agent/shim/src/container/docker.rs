@@ -62,11 +62,7 @@ impl DockerSpec {
                 .and_then(|it| attach(&it, root.make_directory(Path::new("/dev/mqueue"))?))
                 .map_err(context("cannot mount /dev/mqueue"))?,
         }
-        // Best effort: the image may have these files already, or be on a read-only backend.
-        let _ = root.make_file(Path::new("/.dockerenv"));
-        let _ = root
-            .make_directory(Path::new("/etc"))
-            .map(|etc| symlinkat("/proc/mounts", etc, "mtab"));
+        create_runtime_files(root);
         for device in &self.devices {
             device
                 .create(root)
@@ -85,6 +81,13 @@ impl DockerSpec {
         }
         Ok(())
     }
+}
+
+/// Creates the files that Docker adds to an image, unless they exist or the backend is read-only.
+pub(super) fn create_runtime_files(root: &Root) {
+    let _ = root.make_file(Path::new("/.dockerenv"));
+    let _ =
+        root.make_directory(Path::new("/etc")).map(|etc| symlinkat("/proc/mounts", etc, "mtab"));
 }
 
 impl DeviceNode {

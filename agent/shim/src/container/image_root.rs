@@ -19,6 +19,7 @@ use nix::unistd::{chdir, fchdir, pivot_root, symlinkat};
 use rustix::mount::MountAttrFlags;
 use serde::{Deserialize, Serialize};
 
+use super::docker::{DockerSpec, create_runtime_files};
 use super::mounts::{self, HARDENED, attach};
 use super::namespaces::mount_proc;
 use super::program::context;
@@ -34,6 +35,8 @@ const KEPT: &str = "kept";
 /// Path from the layer store to a base layer below all images. It has the mount points that every container needs,
 /// which would otherwise be created and removed per container.
 const BASE: &str = "../base";
+/// The base layer of DOCKER containers, which also has the files that Docker adds.
+const DOCKER_BASE: &str = "../docker-base";
 /// Path from the layer store to the mount point of images.
 const MERGED: &str = "../merged";
 /// Maximum number of layers that are mounted by their own 32-character names.
@@ -89,9 +92,11 @@ pub enum Backend {
 
 /// Creates the layer store, the base layer and the mount point of images.
 pub fn prepare(layers: &Path) -> io::Result<()> {
-    for directory in [layers, &layers.join(BASE), &layers.join(MERGED)] {
+    for directory in [layers, &layers.join(BASE), &layers.join(DOCKER_BASE), &layers.join(MERGED)] {
         fs::create_dir_all(directory)?;
     }
+    create_mount_points(&layers.join(DOCKER_BASE))?;
+    create_runtime_files(&Root::open(&layers.join(DOCKER_BASE))?);
     create_mount_points(&layers.join(BASE))
 }
 
@@ -180,10 +185,11 @@ impl ImageRoot {
         &self,
         ends: &ChildStreams,
         processes: Option<&OwnedFd>,
-        is_privileged: bool,
+        docker: Option<&DockerSpec>,
         fill: impl FnOnce(&Root) -> Result<(), String>,
     ) -> Result<(), String> {
-        let merged = self.mount(Some(BASE))?;
+        let is_privileged = docker.is_some_and(|docker| docker.is_privileged);
+        let merged = self.mount(Some(if docker.is_some() { DOCKER_BASE } else { BASE }))?;
         let root = Root::open(&merged).map_err(context("cannot open the image's root"))?;
         for own in ["dev", "proc", "sys"] {
             // Through a symlink, later mounts could bypass the masking of kernel files.
@@ -386,15 +392,17 @@ fn protect_kernel_files(root: &Root) -> Result<(), String> {
     let null = find("/dev/null").map_err(context("cannot find /dev/null"))?;
     let throttles = (0..).map(|cpu| format!("/sys/devices/system/cpu/cpu{cpu}/thermal_throttle"));
     let throttles: Vec<_> = throttles.take_while(|path| find(path).is_ok()).collect();
+    // A clone of the first empty directory is cheaper than another filesystem.
+    let mut empty: Option<OwnedFd> = None;
     for path in MASKED.into_iter().chain(throttles.iter().map(String::as_str)) {
         let Ok(mount_point) = find(path) else { continue };
-        let mask = || {
-            let mask = if is_directory(&mount_point)? {
-                mounts::new("tmpfs", &[], HARDENED | MountAttrFlags::MOUNT_ATTR_RDONLY)?
-            } else {
-                mounts::clone_tree(&null, false)?
-            };
-            attach(&mask, &mount_point)
+        let mut mask = || -> io::Result<()> {
+            let existing = if is_directory(&mount_point)? { empty.as_ref() } else { Some(&null) };
+            if let Some(source) = existing {
+                return attach(&mounts::clone_tree(source, false)?, &mount_point);
+            }
+            let created = mounts::new("tmpfs", &[], HARDENED | MountAttrFlags::MOUNT_ATTR_RDONLY)?;
+            attach(empty.insert(created), &mount_point)
         };
         mask().map_err(context(&format!("cannot hide {path}")))?;
     }

@@ -315,7 +315,7 @@ impl FileSystem {
         let sources: Vec<_> = sources.collect::<Result<_, _>>()?;
         if let Some(image) = &self.image {
             let mut mount_points = Vec::new();
-            image.enter(ends, processes, spec.is_privileged(), |root| {
+            image.enter(ends, processes, spec.docker.as_ref(), |root| {
                 if let Some(docker) = &spec.docker {
                     docker.populate(root, self.has_read_only_image)?;
                 }
