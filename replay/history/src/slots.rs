@@ -20,15 +20,17 @@ pub struct Trace {
 }
 
 /// Follows an attempt from its launch, or else from the time that its run was due. Returns `None` for an ordinary task.
+/// It reads at most `span` entries after a launch.
 ///
 /// # Errors
 /// Fails if the journal cannot be read.
-pub fn trace(journal: &Journal, id: &TaskId) -> Result<Option<Trace>, JournalError> {
+pub fn trace(journal: &Journal, id: &TaskId, span: u64) -> Result<Option<Trace>, JournalError> {
     let Some(own) = JobTask::parse(id).filter(|own| own.attempt == 0) else { return Ok(None) };
     let launch = journal.about(IndexKey::Task(id))?.first().copied();
     let first = launch.map_or_else(|| journal.first_since(own.due), Ok)?;
+    let last = launch.map_or(u64::MAX, |index| index.saturating_add(span));
     let (mut slot, mut steps) = (None, Vec::new());
-    'scan: for entry in with_records(journal.decoded(first.max(journal.first())..=u64::MAX)) {
+    'scan: for entry in with_records(journal.decoded(first.max(journal.first())..=last)) {
         let (decoded, records) = match entry {
             Err(error) if error.is_gap() => continue,
             entry => entry?,

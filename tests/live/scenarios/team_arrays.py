@@ -8,8 +8,9 @@ from pathlib import Path
 from cluster import kill
 from daemons import wait
 from docker_run.images import build_layer
-from scenarios.image_push import save, small_layer
 from tenants.site import Site, site_of
+
+from scenarios.image_push import save, small_layer
 
 # Prints what an earlier index could have changed, and then does what its value says.
 PROBE = """#!/bin/sh
@@ -105,6 +106,7 @@ def identity(site: Site) -> None:
     assert "status 7" not in site.admin.run("replay", "why", f"{run_id}0").stdout
     assert "AttemptEnded" in site.admin.run("replay", "log", "--task", f"{run_id}5").stdout
     assert site.admin.run("replay", "log", "--task", f"{run_id}2").stdout
+    assert "succeeded" in site.admin.run("replay", "log", "--task", f"{run_id}0").stdout
     for index in (2, 20):
         assert "TASK_FINISHED" in site.ann.run("task", "kill", f"{run_id}{index}").stdout
     assert [task["task_id"] for task in json.loads(site.ann.run("task", "list", "--json").stdout)] == [f"{run_id}25"]

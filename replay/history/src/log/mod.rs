@@ -28,6 +28,8 @@ use crate::workloads::{Scope, Selection};
 /// The initial window searched for the last lines, in entries, and its growth factor.
 const LAST_ENTRIES: u64 = 4096;
 const LAST_GROWTH: u64 = 16;
+/// The number of entries after a launch that are searched for the success of a task slot's first index.
+const FIRST_INDEX_ENTRIES: u64 = 10_000;
 
 /// The location given in "unknown name" errors.
 const LOCATION: &str = "in this journal";
@@ -169,14 +171,12 @@ fn found(journal: &Journal, filter: &Filter) -> Result<Option<Vec<u64>>, Journal
     }
     let mut found = Vec::new();
     for key in keys {
-        let entries = journal.about(key)?;
+        found.extend(journal.about(key)?);
         if let IndexKey::Task(task) = key
-            && entries.is_empty()
-            && let Some(trace) = crate::slots::trace(journal, task)?
+            && let Some(trace) = crate::slots::trace(journal, task, FIRST_INDEX_ENTRIES)?
         {
             found.extend(trace.steps.iter().map(|(index, ..)| *index));
         }
-        found.extend(entries);
     }
     found.sort_unstable();
     found.dedup();

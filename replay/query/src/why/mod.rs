@@ -146,7 +146,7 @@ pub fn why(
     framework: Option<&str>,
     at: Moment,
 ) -> Result<TaskHistory, WhyError> {
-    let Some(trace) = history::slots::trace(journal, &task.into())? else {
+    let Some(trace) = history::slots::trace(journal, &task.into(), u64::MAX)? else {
         return of_task(journal, task, framework, at);
     };
     let mut story = of_task(journal, &trace.slot, framework, at)?;
