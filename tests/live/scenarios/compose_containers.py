@@ -102,7 +102,7 @@ def check_updates(project: Project) -> None:
     project.run("compose", "up", "-d", RELEASE="2")
     assert [files(project, it)[1:] for it in ("blog", "cache", "web")] == [["x", "post"], ["x", "dump"], ["x"]]
     assert files(project, "blog")[0] != name and project.read("blog", "/home/app/seed") == "seed\nmore\n"
-    assert "uses the volume" in project.run("service", "wipe", "shop", min(project.volumes()), "--yes", status=1).stderr
+    assert "uses the volume" in project.run("service", "wipe", "shop", min(project.volumes()), status=1).stderr
     project.run("compose", "up", "-d", "-V", "blog", RELEASE="2")
     assert files(project, "blog")[1:] == ["x"] and owners(project) == ["blog-1", "cache-1"]
     wait("the old containers to be deleted", lambda: len(replicas(project)) == 3)

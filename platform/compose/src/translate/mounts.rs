@@ -3,7 +3,7 @@
 use docker_options::{Flag, Tmpfs};
 use scheduler_core::template::{Mount, MountSource};
 
-use super::application::{Secret, Source, Upload};
+use super::application::{Kind, Secret, Source, Upload};
 use super::context::{Context, Draft};
 use super::host_paths::{host, is_local};
 use super::local_paths::local;
@@ -35,7 +35,7 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         }
         match (mount.str_of("type"), mount.get("source")) {
             ("volume", None) => {
-                if !draft.kind.is_service() || context.target.existing.has_older_masters {
+                if draft.kind == Kind::Scheduled || context.target.existing.has_older_masters {
                     context.warn(
                         mount,
                         "its files are deleted with each instance; name the volume to keep them",

@@ -139,7 +139,7 @@ impl Step<'_> {
         let is_shared = volume_owner(state, &group).is_some();
         let mut candidates: Vec<_> = records(state, &group)
             .filter(|it| (it.is_found || is_rollback) && !it.is_discarded)
-            .filter(|it| is_shared || version.spec.needs.role.is_within(&it.role))
+            .filter(|it| is_shared || version.spec.needs.volume_role().is_within(&it.role))
             .filter_map(|it| {
                 Some((Arc::clone(it), origin(it).filter(|(id, _)| *id == service.id)?.1))
             })

@@ -5,7 +5,7 @@ use statemachine::{AgentId, TaskState};
 use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus};
 
 use super::contact::{disconnect, reconnect};
-use super::{AGENT, fingerprints, reason};
+use super::{AGENT, fingerprints, reason, with_needs};
 use crate::model::{Instance, Replica, Scale, Spec};
 use crate::services::{Change, Command, Definition, Treatment};
 use crate::testing::{Harness, definition, path, spec};
@@ -14,7 +14,7 @@ const ID: &str = "shop/web";
 const ONE: Scale = Scale::Count(1);
 
 fn kept(fingerprint: u64) -> Spec {
-    spec(fingerprint).started()
+    with_needs(spec(fingerprint).started(), |needs| needs.role = "*".into())
 }
 
 fn running(spec: Spec, scale: Scale) -> Harness {
