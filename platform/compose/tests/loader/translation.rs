@@ -270,7 +270,8 @@ fn restart_policies_become_those_of_the_cluster() {
             Some(2),
         ),
     ] {
-        let expected = json!({"restart": policy, "retries": retries, "step": false, "keepsContainers": true});
+        let expected =
+            json!({"restart": policy, "retries": retries, "step": false, "keepsContainers": true});
         let service: ServiceDefinition =
             serde_json::from_value(definition(keys)).expect("a service");
         assert_eq!(service.lifecycle, serde_json::from_value(expected).expect("valid"), "{keys}");

@@ -21,6 +21,8 @@ struct Contents {
     id: String,
     /// Whether it is newer than a restored backup, and its host has not registered since.
     is_unknown: bool,
+    /// Whether the masters must assume that a process has used it.
+    is_reported: bool,
 }
 
 /// All data that services have written, and the requests that give it up.
@@ -68,6 +70,15 @@ impl Data {
         for contents in &mut self.contents {
             let mut instances = backup.stateful.keys().chain(backup.retained.keys());
             contents.is_unknown = !instances.any(|it| contents.id.contains(&it.to_string()));
+        }
+    }
+
+    /// Records that the masters know that a process has started on its volumes. Until then, they
+    /// cannot tell a lost disk from a launch that never arrived.
+    pub(super) fn reported(&mut self, process: &Process) {
+        for contents in self.contents.iter_mut().filter(|it| process.start.volumes.contains(&it.id))
+        {
+            contents.is_reported = true;
         }
     }
 
@@ -121,7 +132,10 @@ impl Data {
         // All users of a group volume have the same one, whatever their names.
         let service = shared.unwrap_or(&start.program.workload).to_owned();
         let largest = if shared.is_some() { 1 } else { largest };
-        let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
+        let traceable = self
+            .contents
+            .iter()
+            .filter(|it| it.place.is_some() || !it.is_unknown && it.is_reported);
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,
@@ -130,6 +144,7 @@ impl Data {
             agent: start.agent.clone(),
             id: id.clone(),
             is_unknown: false,
+            is_reported: shared.is_some(),
         });
         require(wanted < largest, "no empty volume replaces one with data", || {
             format!("{} starts empty, although {wanted} volumes have data", process.task)

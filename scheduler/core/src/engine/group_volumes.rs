@@ -116,7 +116,12 @@ impl Step<'_> {
             roots: Vec::new(),
         };
         let (volumes, accepts_unreserved) = (vec![volume], true);
-        Needs { accepts_unreserved, volumes, role: spec.needs.volume_role(), ..Needs::clone(&spec.needs) }
+        Needs {
+            accepts_unreserved,
+            volumes,
+            role: spec.needs.volume_role(),
+            ..Needs::clone(&spec.needs)
+        }
     }
 
     /// Creates the only volume of a record.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use statemachine::task::Acknowledge;
-use statemachine::{Reason, Status, TaskId, TaskState};
+use statemachine::{Reason, Source, Status, TaskId, TaskState};
 
 use super::Step;
 use super::failures::Incident;
@@ -11,6 +11,7 @@ use crate::event::Event;
 use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
 use crate::services::{Condition, condition, health_failures, passes_checks};
+use crate::volumes::locate;
 
 /// The minimum delay after the master rejected a launch. Without it, one step would retry forever.
 const REJECTION_DELAY_MS: u64 = 1000;
@@ -142,8 +143,10 @@ impl Step<'_> {
         }
         let (service, key) = (owner.id.clone(), instance.id);
         if is_last {
-            let event = if self.has_volumes(&instance) && !crate::planted("StoppedInstanceRemoved")
-            {
+            let event = if self.has_never_arrived(&instance, status) {
+                // If the volumes exist after all, they are found and retained.
+                Event::InstanceDetached { service, instance: key }
+            } else if self.has_volumes(&instance) && !crate::planted("StoppedInstanceRemoved") {
                 Event::InstanceStopped { service, instance: key }
             } else {
                 Event::InstanceRemoved { service, instance: key }
@@ -163,6 +166,29 @@ impl Step<'_> {
         } else {
             self.check_readiness(id);
         }
+    }
+
+    /// Returns whether the first launch of a stateful instance went to an agent that never reported it, and whose host has
+    /// registered again without the volumes.
+    fn has_never_arrived(&self, instance: &Instance, end: &Status) -> bool {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let is_unreported = |id: &TaskId| {
+            let completed =
+                || self.framework()?.completed.iter().rev().find(|it| it.key.task == *id).cloned();
+            let task = state.task(view.cluster, id).cloned().or_else(completed);
+            task.is_some_and(|task| task.statuses.iter().all(|it| it.source == Source::Master))
+        };
+        instance.reservation.is_some()
+            && instance.incarnation == 1
+            && end.state.is_terminal()
+            && instance.ready_at.is_none()
+            && view.has_workloads_level()
+            && !instance.is_adopted
+            && state.restored_at.is_none_or(|at| at < instance.launched_at)
+            && !view.cluster.agents.contains_key(&instance.agent)
+            && !view.cluster.gone_agents.contains_key(&instance.agent)
+            && locate(view.cluster, instance).is_none()
+            && instance.tasks.iter().all(|task| is_unreported(&task.id))
     }
 
     /// Returns whether an instance may have data. Only a rejected first launch is certain to have none.

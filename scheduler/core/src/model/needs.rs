@@ -42,11 +42,11 @@ impl Needs {
     }
 
     /// Returns the role that its new volumes are reserved for.
-pub(crate) fn volume_role(&self) -> Role {
-if &*self.role == "*" { STATEFUL_ROLE.into() } else { self.role.clone() }
-}
+    pub(crate) fn volume_role(&self) -> Role {
+        if &*self.role == "*" { STATEFUL_ROLE.into() } else { self.role.clone() }
+    }
 
-/// Sums the tasks and the executor, without the volumes.
+    /// Sums the tasks and the executor, without the volumes.
     pub fn total(&self) -> Amounts {
         self.tasks.iter().chain(&self.executor).fold(Amounts::default(), |sum, it| Amounts {
             cpus: Scalar(sum.cpus.0.saturating_add(it.cpus.0)),

@@ -251,6 +251,18 @@ fn a_lost_volume_is_reported_and_replaced_only_on_request() {
 }
 
 #[test]
+fn a_volume_that_never_reached_its_agent_is_placed_again() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("db", database(1, 100), Scale::Count(1));
+    let mut hello = harness.host.world.hello(None, AGENT);
+    hello.description.address = harness.cluster().agents[&AgentId(0)].description.address.clone();
+    disconnect(&mut harness, AgentId(0));
+    harness.call(hello);
+    harness.run(5, |_| ());
+    assert_eq!((harness.serving("db"), states(&harness)), (1, vec![VolumeState::InUse]));
+}
+
+#[test]
 fn an_exclusive_volume_never_gets_a_second_writer() {
     let exclusive = |fingerprint| Spec { is_exclusive: true, ..spec(fingerprint) };
     let replacements: [&dyn Fn(&mut Harness); 4] = [

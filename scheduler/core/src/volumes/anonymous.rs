@@ -48,7 +48,8 @@ pub fn replica_launch(
     let role = resources
         .filter_map(|it| it.volume_id())
         .find(|(_, id)| id.as_bytes() == volume.as_bytes());
-    let role = role.map_or_else(|| spec.needs.volume_role().to_string(), |(role, _)| role.to_string());
+    let role =
+        role.map_or_else(|| spec.needs.volume_role().to_string(), |(role, _)| role.to_string());
     let Replica { id, number, container, has_data, .. } = *replica;
     let status = ReplicaStatus { id: id.to_string(), number, container, has_data };
     ReplicaLaunch { status, role, volume, scratch: spec.lifecycle.scratch.clone() }
