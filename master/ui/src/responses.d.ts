@@ -359,10 +359,14 @@ export type JoinToken = { expires_ms: number; id: string; role: Role; token?: st
 export type Key = { active: boolean; id: string; missingOn: Array<string>; values: number; };
 export type Keys = { keys: Array<Key>; };
 export type Lifecycle = {
+  keepsContainers?: boolean;
   restart?: Restart;
   retries?: number | null;
   rollback?: Pace | null;
+  scratch?: Array<string>;
   step?: boolean;
+  stopTimeout?: number | null;
+  stopped?: boolean;
   waitsFor?: Array<Prerequisite>;
 };
 export type Limit = "unlimited" | { atMost: Amount; };

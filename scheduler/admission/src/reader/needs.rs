@@ -29,7 +29,7 @@ impl Reader<'_> {
             return home.role(is_stateful).to_owned();
         }
         match requested.unwrap_or(default) {
-            "*" if is_stateful => model::STATEFUL_ROLE.to_owned(),
+            "*" if is_stateful => STATEFUL_ROLE.to_owned(),
             role => role.to_owned(),
         }
     }
