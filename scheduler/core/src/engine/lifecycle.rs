@@ -7,14 +7,23 @@ use statemachine::{Status, TaskId};
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Service, Workload};
-use crate::services::{awaited, count_exit, is_gated};
+use crate::services::{awaited, count_exit, is_gated, stops_after};
 
 impl Step<'_> {
     /// Wakes the services that wait for this one, and starts its own rollout if it may. Returns whether it did.
     pub(super) fn follow_prerequisites(&mut self, id: &Path) -> bool {
         let followers = self.scheduler.followers.remove(id).into_iter().flatten();
-        self.scheduler.agenda.workloads.extend(followers.map(Workload::Service));
         let state = &self.scheduler.state;
+        for follower in followers {
+            let service = state.services.get(&follower);
+            let running = service.and_then(|it| stops_after(state, self.host.view().cluster, it));
+            // This service may in turn wait for the follower, and the two would wake each other forever.
+            if running.as_ref() == Some(id) {
+                self.scheduler.followers.entry(id.clone()).or_default().insert(follower);
+            } else {
+                self.scheduler.agenda.workloads.insert(Workload::Service(follower));
+            }
+        }
         let service =
             state.service(id).filter(|it| !it.current.spec.lifecycle.waits_for.is_empty());
         let Some(service) = service else { return false };
