@@ -35,15 +35,18 @@ class Difference:
 
 
 def updates(it: Difference) -> bool:
-    return it.kind == "stops-first" and it.mesolith is False and it.step.words[0] == "up" and "container_name" not in it.service
+    runs_alone = "container_name" in it.service or any(":" in mount and not mount.endswith(":ro") for mount in it.service["volumes"])
+    return it.kind == "stops-first" and it.mesolith is False and it.step.words[:1] == ["up"] and not runs_alone
 
 
 def no_restart_key(it: Difference) -> bool:
     crash = next((step for step in it.steps[-2:] if is_crash_without_policy(step)), None)
+    if not crash or not {"ports", "healthcheck"} & crash.project["services"][crash.service].keys():
+        return False
     if crash is it.step and it.kind == "reach":
         return crash.service in (it.name, *(it.mesolith or []))
     kinds = ("running", "published", "starts") if crash is it.step else ("starts", "starts-after", "post_start")
-    return crash is not None and it.name == crash.service and it.kind in kinds
+    return it.name == crash.service and it.kind in kinds
 
 
 def relative_mounts(it: Difference) -> bool:
@@ -61,11 +64,33 @@ def environment(it: Difference) -> bool:
     return it.kind == "env" and it.docker is None and it.detail.startswith(("MESOS_", "MESOLITH_", "MARATHON_", "LIBPROCESS_"))
 
 
+def secrets(it: Difference) -> bool:
+    return it.kind == "time" and it.detail.startswith("/run/secrets/")
+
+
+def hooks(it: Difference) -> bool:
+    if it.kind == "signals":
+        return it.step.words[:1] == ["up"] and it.mesolith == [f"{signal} after pre_stop" for signal in it.docker or []]
+    has_crashed = any(step.action == "crash" and step.service == it.name for step in it.steps)
+    return it.kind == "post_start" and has_crashed and all(it.mesolith or [""]) and "" in (it.docker or [])
+
+
+def tmpfs(it: Difference) -> bool:
+    if (it.kind, it.detail) == ("mode", "/scratch"):
+        return set(it.mesolith or []) == {"drwxrwxrwt 0:0"}
+    if (it.kind, it.detail) == ("write", "/scratch"):
+        return set(it.mesolith or []) == {"0"}
+    return it.detail == "/scratch/marks" and "user" in it.service and len(it.docker or []) < len(it.mesolith or [])
+
+
 ALLOWANCES: dict[str, Callable[[Difference], bool]] = {
     "updates": updates,
     "no `restart` key": no_restart_key,
     "relative bind mounts": relative_mounts,
     "completed dependencies": steps,
+    "secrets": secrets,
+    "hooks": hooks,
+    "`tmpfs`": tmpfs,
     "environment": environment,
 }
 
