@@ -98,15 +98,19 @@ def check_checkouts(hosts: Hosts) -> None:
 def check_edits(hosts: Hosts) -> None:
     project, target = Checkout(hosts, "edits"), "/var/lib/grafana/dashboards"
     project.write({"app/code": "1 ", "app/old": "1 ", "app/passwords": "1 ", "dashboards/a": "1 ", "db.sqlite3": "1 "})
+    project.write({"app/media/photo": "\0", "app/__pycache__/code": "\0a", "app/logo": "\0a"})
     mounts = ["./app:/app", "./db.sqlite3:/app/db.sqlite3:rw", "./app.conf:/etc/app.conf"]
     project.up(*mounts, f"./dashboards:{target}")
-    project.expect("cd /app; echo own | tee schedule passwords >db.sqlite3; chown app code")
+    project.expect("cd /app; echo own | tee schedule passwords __pycache__/code >db.sqlite3; chown app code")
     project.write(dict.fromkeys(["app/code", "app/passwords", "app/new/file", "dashboards/a", "db.sqlite3", "app.conf"], "2 "))
     (project.directory / "app/old").unlink()
+    shutil.rmtree(project.directory / "app/media")
+    project.write({"app/__pycache__/code": "\0b", "app/logo": "\0b"})
     project.up(*mounts, f"./dashboards:{target}:ro")
     project.expect(f"cd /app; cat code new/file {target}/a /etc/app.conf schedule passwords db.sqlite3", "2 2 2 2 own own own")
     project.expect(f"[ ! -e /app/old ]; stat -c %U /app/code; ! touch {target}/b 2>/dev/null", "app")
-    assert "what the service wrote: /app/passwords, /app/db.sqlite3" in project.compose("logs")
+    project.expect("[ -e /app/media/photo ]; tail -c 1 /app/logo", "b")
+    assert "may be data: /app/media/photo, /app/passwords, /app/db.sqlite3" in project.compose("logs")
     copy = Checkout(hosts, "edits", "copy")
     shutil.copytree(project.directory, copy.directory)
     os.utime(copy.directory / "app/code", (1, 1))

@@ -165,7 +165,9 @@ fn explain_volume(
         (true, true) if users(context, mount).iter().all(|(_, it)| it.is_set("read_only")) => {
             "receives local edits; if it has no data, `upload: true` in the mount's x-mesolith lets its services run anywhere"
         }
-        (true, true) => "receives local edits, except to files that a service has written",
+        (true, true) => {
+            "receives local edits, except to data; `compose logs` names any that it skips"
+        }
         (true, false) => "keeps its content",
         (false, true) => {
             "starts with the local files and keeps its services on one host; if they only read it, add `:ro`"

@@ -106,7 +106,7 @@ pub(super) fn report_skipped_edits(container: &Container, spec: &Spec) {
         if let Ok([_, mut stderr]) = log::open_both(&spec.directory, spec.user.as_ref()) {
             let _ = writeln!(
                 stderr,
-                "mesolith: {count} of the local edits cannot be deployed over what the service wrote: {paths}"
+                "mesolith: {count} of the local edits cannot be deployed over files that may be data: {paths}"
             );
         }
     });

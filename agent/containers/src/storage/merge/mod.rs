@@ -60,12 +60,7 @@ pub(crate) fn merge(
     top.map_or(Ok(()), |it| tree::set_metadata(directory, it))?;
     let volume = Volume { root, staging: parent.join(".seeding") };
     let edits = volume.compare(&record.files, &new)?;
-    // The binary files of a database are valid only together.
-    let is_database = edits.iter().any(|it| it.is_conflict() && it.is_binary());
-    let (held, edits): (Vec<Edit>, Vec<Edit>) = edits.into_iter().partition(|it| {
-        it.is_conflict() || is_database && !it.is_present() && (it.is_binary() || it.new.is_none())
-    });
-    let mut skipped: Vec<String> = held.into_iter().map(|it| it.path).collect();
+    let (edits, mut skipped) = select(edits, &new);
     if !edits.is_empty() {
         skipped.extend(volume.apply(&edits, entries, &mut record)?);
     }
@@ -74,6 +69,31 @@ pub(crate) fn merge(
         record.write(record_path, parent)?;
     }
     Ok(skipped)
+}
+
+/// Separates the edits that are safe to apply from the paths of the others.
+fn select(edits: Vec<Edit>, new: &BTreeMap<String, Version>) -> (Vec<Edit>, Vec<String>) {
+    // The binary files of a database are valid only together.
+    let conflicts = edits.iter().filter(|it| it.is_conflict() && it.is_binary());
+    let databases: BTreeSet<String> = conflicts.map(|it| it.database().to_owned()).collect();
+    // Where one checkout has data that Git ignores, another has nothing, or a placeholder.
+    let files = new.iter().filter(|(path, it)| {
+        it.content != Content::Directory && !split(path).1.starts_with(".git")
+    });
+    let filled: BTreeSet<&Path> = files.flat_map(|(path, _)| Path::new(path).ancestors()).collect();
+    let is_placeholder = |path: &Path| {
+        !filled.contains(path) && path.to_str().is_some_and(|it| new.contains_key(it))
+    };
+    let is_unsafe = |edit: &Edit| {
+        let is_mixed = databases.contains("") || databases.contains(edit.database());
+        if edit.new.is_some() {
+            return is_mixed && edit.is_binary();
+        }
+        is_mixed || edit.is_binary() || Path::new(&edit.path).ancestors().any(is_placeholder)
+    };
+    let (held, safe): (Vec<Edit>, Vec<Edit>) =
+        edits.into_iter().partition(|it| it.is_conflict() || !it.is_present() && is_unsafe(it));
+    (safe, held.into_iter().filter(|it| !it.is_cache()).map(|it| it.path).collect())
 }
 
 fn content(version: Option<&Version>) -> Option<&Content> {
@@ -94,8 +114,30 @@ impl Edit {
             && content(self.actual.as_ref()) != content(self.old.as_ref())
     }
 
+    /// Returns whether it is bytecode, which Python writes beside its source on both sides.
+    fn is_cache(&self) -> bool {
+        self.path.split('/').any(|it| it == "__pycache__")
+    }
+
+    /// Returns the path of the `SQLite` database that it is part of. Any other database may span the volume, whose path is empty.
+    fn database(&self) -> &str {
+        if self
+            .old
+            .iter()
+            .chain(&self.new)
+            .any(|it| matches!(it.content, Content::File { is_sqlite: true, .. }))
+        {
+            return &self.path;
+        }
+        ["-wal", "-shm", "-journal"]
+            .into_iter()
+            .find_map(|it| self.path.strip_suffix(it))
+            .unwrap_or_default()
+    }
+
     fn is_binary(&self) -> bool {
-        self.old.iter().chain(&self.new).chain(&self.actual).any(Version::is_binary)
+        !self.is_cache()
+            && self.old.iter().chain(&self.new).chain(&self.actual).any(Version::is_binary)
     }
 
     /// Returns whether a rename cannot replace what the volume has.
@@ -132,11 +174,7 @@ impl Volume<'_> {
         old: &BTreeMap<String, Version>,
         new: &BTreeMap<String, Version>,
     ) -> io::Result<Vec<Edit>> {
-        // A fresh checkout has only a placeholder where another has data.
-        let has_files = new.iter().any(|(path, it)| {
-            it.content != Content::Directory && !split(path).1.starts_with(".git")
-        });
-        let paths: BTreeSet<&String> = old.keys().filter(|_| has_files).chain(new.keys()).collect();
+        let paths: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
         let mut edits = Vec::new();
         for path in paths.into_iter().filter(|it| old.get(*it) != new.get(*it)) {
             let (old, new) = (old.get(path).cloned(), new.get(path).cloned());

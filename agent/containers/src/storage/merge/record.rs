@@ -25,6 +25,7 @@ pub(super) enum Content {
         digest: String,
         bytes: usize,
         is_binary: bool,
+        is_sqlite: bool,
     },
     /// Something that no upload has, such as a socket.
     Other,
@@ -58,7 +59,12 @@ pub(super) fn hash(bytes: &[u8]) -> String {
 impl Content {
     pub(super) fn of_file(content: &[u8]) -> Self {
         let is_binary = content.iter().take(SAMPLE_BYTES).any(|byte| *byte == 0);
-        Self::File { digest: hash(content), bytes: content.len(), is_binary }
+        Self::File {
+            digest: hash(content),
+            bytes: content.len(),
+            is_binary,
+            is_sqlite: content.starts_with(b"SQLite format 3\0"),
+        }
     }
 }
 

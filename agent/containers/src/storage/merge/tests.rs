@@ -11,7 +11,7 @@ use crate::storage::tree::restrict;
 
 struct Fixture(tempfile::TempDir);
 
-/// Parses words such as `directory`, `file=content` and `link>target`.
+/// Parses words such as `directory`, `file=content` and `link>target`. In a content, `~` is a space.
 fn entries(text: &str) -> Vec<Entry> {
     let entry = |word: &str| {
         let (path, rest) = word.split_once(['=', '>']).unwrap_or((word, ""));
@@ -19,7 +19,7 @@ fn entries(text: &str) -> Vec<Entry> {
             path: path.into(),
             mode: 0o755,
             digest: if word.contains('=') { "set".into() } else { String::new() },
-            content: Some(rest.to_owned().into()),
+            content: Some(rest.replace('~', " ").into()),
             link: word.contains('>').then(|| rest.into()),
             ..Entry::default()
         }
@@ -97,8 +97,8 @@ fn two_databases_are_not_mixed() {
 fn a_path_changes_its_type_and_a_placeholder_deletes_nothing() {
     let volume = Fixture::new("a=1 b b/c=1 d>a e e/f=1");
     volume.write("e/own", "3");
-    for upload in ["a a/c=2 b=2 d>b", ".gitkeep="] {
-        assert_eq!(volume.start("web", upload), "");
+    for (upload, skipped) in [("a a/c=2 b=2 d>b", ""), (".gitkeep=", "a a/c b d")] {
+        assert_eq!(volume.start("web", upload), skipped);
         assert_eq!(volume.read("a/c b d e/f e/own"), "2 2 2 - 3");
     }
 }
@@ -128,4 +128,21 @@ fn no_symlink_is_followed() {
     for invalid in ["a>b a/c=1", "..", "/a=1", "a/b=1"] {
         assert!(restrict(&entries(invalid), true, None).is_err(), "{invalid}");
     }
+}
+
+#[test]
+fn a_fresh_checkout_deletes_no_ignored_data() {
+    let volume = Fixture::new("code=1 db=\0 media media/a=1 old=1 photos photos/a=\0");
+    assert_eq!(volume.start("web", "code=2 media media/.gitkeep="), "db media/a photos/a");
+    assert_eq!(volume.read("code db media/a old photos/a"), "2 \0 1 - \0");
+}
+
+#[test]
+fn bytecode_and_sqlite_hold_back_no_other_edit() {
+    let volume = Fixture::new("__pycache__ __pycache__/a=\0a db=SQLite~format~3\0a logo=\0a old=1");
+    volume.write("__pycache__/a", "\0own");
+    volume.write("db", "\0own");
+    let upload = "__pycache__ __pycache__/a=\0b db=SQLite~format~3\0b db-wal=\0b logo=\0b";
+    assert_eq!(volume.start("web", upload), "db db-wal");
+    assert_eq!(volume.read("db db-wal logo old"), "\0own - \0b -");
 }
