@@ -76,6 +76,7 @@ def check_sidecar(project: Project) -> None:
         assert project.sh("sidecar", identity) == project.sh("owner", identity) != ""
         wait("the sidecar's port", lambda: project.sh("client", "wget -qO- owner:81/seed") == "seed\n")
         assert project.sh("sidecar", "wget -qO- client/seed") == "seed\n"
+        assert project.sh("sidecar", "echo -n + >>/layer; cat /layer") == "+" * int(release)
 
 
 def check_scaling(project: Project) -> None:

@@ -113,6 +113,12 @@ impl Planner<'_> {
                 self.plan.absent_owner = Some(id);
                 return;
             };
+            // The successor takes over the ports and the container of an instance that stops on that agent.
+            if self.count(|it| it.standing == Standing::Leaving && it.instance.agent == owner.agent)
+                > 0
+            {
+                return;
+            }
             (missing, vacant) = (1, Some(BTreeSet::from([owner.agent])));
         }
         let launches = stateful::launches(self.state, self.view, self.service, version, missing);
