@@ -133,8 +133,9 @@ def check_full_volume(site: Site, name: str, cause: str) -> None:
 
 
 def check_full_disk(site: Site) -> None:
-    """Something other than a task takes every block, and each one that is freed."""
-    Project(site, "doomed", IDLE)
+    """Something other than a task takes every block, and each one that is freed. A container keeps its earlier files."""
+    project = Project(site, "doomed", f"head -c 20000000 /dev/zero > /rows; touch $MESOS_SANDBOX/done; {IDLE}")
+    wait("its file", (project.sandboxes()[0] / "done").exists)
     # With the allowance of command tasks, the ratio would be about 10.
     weights = sorted(int(it.read_text()) for name in ("shares", "weight") for it in cgroup(site.host, "cpu").glob(f"*/*/cpu.{name}"))
     assert weights[-1] >= 15 * weights[-2], weights
@@ -145,6 +146,7 @@ def check_full_disk(site: Site) -> None:
         site.ann.run("secret", "set", f"zebra/s{number}", input=random.Random(number).randbytes(25_000).hex())
     site.ann.run("service", "remove", "zebra/doomed/app")
     assert "lost leadership" not in site.host.log()
+    assert not project.evictions(), project.evictions()
     filler.kill()
     filler.wait()
     ballast.unlink()

@@ -24,7 +24,7 @@ const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// While the host has space, scans are spaced by this multiple of their duration.
 const SCAN_SPACING: u32 = 20;
-/// Under a quota, a volume weighs by its growth in the last one or two of these periods.
+/// Under a quota, data weighs by its growth in the last one or two of these periods.
 const GROWTH_PERIOD: Duration = Duration::from_secs(60);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -49,13 +49,18 @@ fn space(directory: &Path) -> Option<(u64, u64)> {
     ))
 }
 
+fn is_new(directory: &Path) -> bool {
+    let created = directory.metadata().and_then(|it| it.created());
+    created.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < GROWTH_PERIOD))
+}
+
 pub(super) struct DiskMonitor {
     workloads: Workloads,
     scanner: Scanner,
     reserve_mb: u64,
-    /// The megabytes of each volume before the host's shortage. Stopping its writers frees nothing, so only growth counts.
+    /// The megabytes of each [`DiskUser::data`] before the host's shortage.
     baselines: BTreeMap<PathBuf, u64>,
-    /// When the current period of each volume began, and its megabytes at the start of the previous one and of this one.
+    /// When the current period of each of them began, and its megabytes at the start of the previous one and of this one.
     periods: BTreeMap<PathBuf, (Instant, u64, u64)>,
     last: Option<LastScan>,
 }
@@ -140,7 +145,7 @@ impl DiskMonitor {
         let (mut report, periods) = (Report::new(), std::mem::take(&mut self.periods));
         // The team's large database must not give way to its runaway writer.
         let weight = |user: &DiskUser| {
-            let Kind::Volume(path) = &user.kind else { return user.excess_mb() };
+            let Some(path) = &user.data else { return user.excess_mb() };
             let settled = periods.get(path).map_or(0, |period| period.1);
             user.excess_mb().min((user.bytes >> 20).saturating_sub(settled))
         };
@@ -150,7 +155,7 @@ impl DiskMonitor {
             let mut remaining: Vec<&DiskUser> = own().collect();
             let mut deficit = budget.deficit(agent, used);
             for user in own() {
-                let Kind::Volume(path) = &user.kind else { continue };
+                let Some(path) = &user.data else { continue };
                 let (now, size) = (Instant::now(), user.bytes >> 20);
                 let (began, earlier, later) = periods.get(path).copied().unwrap_or((now, 0, size));
                 let is_over = deficit == 0 && began.elapsed() >= GROWTH_PERIOD;
@@ -187,10 +192,12 @@ impl DiskMonitor {
         let (before, mut suspects) = (std::mem::take(&mut self.baselines), Vec::new());
         for user in users {
             let mut excess = user.excess_mb();
-            if let Kind::Volume(path) = &user.kind {
+            if let Some(path) = &user.data {
                 let used = user.bytes >> 20;
-                let earlier = before.get(path).filter(|_| now_mb < self.reserve_mb);
-                let baseline = earlier.map_or(used, |earlier| used.min(*earlier));
+                // A new container can fill the disk before its first scan.
+                let is_sudden = matches!(user.kind, Kind::Running(..)) && used >= self.reserve_mb && is_new(path);
+                let earlier = before.get(path).copied().or(is_sudden.then_some(0));
+                let baseline = earlier.filter(|_| now_mb < self.reserve_mb).map_or(used, |earlier| used.min(earlier));
                 self.baselines.insert(path.clone(), baseline);
                 excess = excess.min(used - baseline);
             }

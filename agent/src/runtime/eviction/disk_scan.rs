@@ -30,6 +30,8 @@ pub(super) struct DiskUser {
     pub(super) namespace: Option<String>,
     pub(super) bytes: u64,
     pub(super) reserved_mb: u64,
+    /// The directory of a volume or of a replica's writable layer. Such a user weighs only by its growth.
+    pub(super) data: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -106,12 +108,13 @@ impl Scanner {
         }
         for (namespace, own) in left {
             let bytes = own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add);
-            users.push(DiskUser { kind: Kind::Terminated(own), namespace, bytes, reserved_mb: 0 });
+            users.push(DiskUser { kind: Kind::Terminated(own), namespace, bytes, reserved_mb: 0, data: None });
         }
         for (path, namespace, reserved_mb) in stopped.chain(self.volumes(workloads)) {
             if is_wanted(namespace.as_deref()) {
                 users.push(DiskUser {
                     bytes: measure(&path),
+                    data: Some(path.clone()),
                     kind: Kind::Volume(path),
                     namespace,
                     reserved_mb,
@@ -162,6 +165,7 @@ fn running(
         mounts.extend(footprint.mounts);
         unlinked_bytes += footprint.unlinked_bytes;
     }
+    let data = replica.as_ref().map(|it| it.layer.clone());
     // The spec of a container that became a replica while it ran has the former paths.
     if let Some(replica) = replica {
         directories.push(replica.layer);
@@ -172,7 +176,7 @@ fn running(
     let bytes =
         directories.iter().map(|path| measure(path)).fold(unlinked_bytes, u64::saturating_add);
     let (namespace, reserved_mb) = (workload.namespace.clone(), workload.reserved("disk"));
-    DiskUser { kind: Kind::Running(workload, mounts), namespace, bytes, reserved_mb }
+    DiskUser { kind: Kind::Running(workload, mounts), namespace, bytes, reserved_mb, data }
 }
 
 fn measure(directory: &Path) -> u64 {
