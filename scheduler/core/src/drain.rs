@@ -60,7 +60,7 @@ pub fn departures(state: &State, view: View<'_>, agent: AgentId) -> Vec<Departur
             Workload::Service(id) => state.services.get(id),
             Workload::Job(_) => None,
         };
-        let treatment = service.map_or(Treatment::Finish, |it| treatment(it));
+        let treatment = service.map_or(Treatment::Finish, |it| treatment(it, agent.id));
         let instances = service.into_iter().flat_map(|it| it.instances.values());
         let serving_elsewhere = instances
             .filter(|it| it.agent != agent.id && is_serving(state, view.cluster, it))
@@ -77,11 +77,12 @@ pub fn departures(state: &State, view: View<'_>, agent: AgentId) -> Vec<Departur
     departures
 }
 
-fn treatment(service: &Service) -> Treatment {
+fn treatment(service: &Service, agent: AgentId) -> Treatment {
     let version = service.target().unwrap_or(&service.current);
+    let has_data = service.instances.values().any(|it| it.agent == agent && it.passes_data_to(version));
     if version.scale == Scale::PerAgent {
         Treatment::StopLast
-    } else if version.spec.needs.is_stateful() || version.spec.template.has_group_volumes() {
+    } else if has_data || version.spec.needs.is_stateful() || version.spec.template.has_group_volumes() {
         Treatment::Stop
     } else if version.spec.is_exclusive || version.spec.lifecycle.step {
         Treatment::Restart

@@ -70,6 +70,13 @@ fn restart(harness: &mut Harness, scale: Scale, treatment: Option<Treatment>) {
 }
 
 #[test]
+fn a_drain_announces_that_it_stops_a_replica_with_data() {
+    let (harness, agent, _) = with_data();
+    let report = crate::drain::departures(harness.state(), crate::Host::view(&harness.host), agent);
+    assert_eq!(report[0].treatment, crate::drain::Treatment::Stop);
+}
+
+#[test]
 fn containers_survive_a_crash_a_restart_and_a_stop() {
     let two = Scale::Count(2);
     let mut harness = running(kept(1), two);
