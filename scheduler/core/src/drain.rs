@@ -79,10 +79,14 @@ pub fn departures(state: &State, view: View<'_>, agent: AgentId) -> Vec<Departur
 
 fn treatment(service: &Service, agent: AgentId) -> Treatment {
     let version = service.target().unwrap_or(&service.current);
-    let has_data = service.instances.values().any(|it| it.agent == agent && it.passes_data_to(version));
+    let has_data =
+        service.instances.values().any(|it| it.agent == agent && it.passes_data_to(version));
     if version.scale == Scale::PerAgent {
         Treatment::StopLast
-    } else if has_data || version.spec.needs.is_stateful() || version.spec.template.has_group_volumes() {
+    } else if has_data
+        || version.spec.needs.is_stateful()
+        || version.spec.template.has_group_volumes()
+    {
         Treatment::Stop
     } else if version.spec.is_exclusive || version.spec.lifecycle.step {
         Treatment::Restart

@@ -195,9 +195,13 @@ impl DiskMonitor {
             if let Some(path) = &user.data {
                 let used = user.bytes >> 20;
                 // A new container can fill the disk before its first scan.
-                let is_sudden = matches!(user.kind, Kind::Running(..)) && used >= self.reserve_mb && is_new(path);
+                let is_sudden = matches!(user.kind, Kind::Running(..))
+                    && used >= self.reserve_mb
+                    && is_new(path);
                 let earlier = before.get(path).copied().or(is_sudden.then_some(0));
-                let baseline = earlier.filter(|_| now_mb < self.reserve_mb).map_or(used, |earlier| used.min(earlier));
+                let baseline = earlier
+                    .filter(|_| now_mb < self.reserve_mb)
+                    .map_or(used, |earlier| used.min(earlier));
                 self.baselines.insert(path.clone(), baseline);
                 excess = excess.min(used - baseline);
             }

@@ -108,7 +108,13 @@ impl Scanner {
         }
         for (namespace, own) in left {
             let bytes = own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add);
-            users.push(DiskUser { kind: Kind::Terminated(own), namespace, bytes, reserved_mb: 0, data: None });
+            users.push(DiskUser {
+                kind: Kind::Terminated(own),
+                namespace,
+                bytes,
+                reserved_mb: 0,
+                data: None,
+            });
         }
         for (path, namespace, reserved_mb) in stopped.chain(self.volumes(workloads)) {
             if is_wanted(namespace.as_deref()) {
