@@ -35,6 +35,8 @@ const POLL_INTERVAL_MS: u8 = 10;
 const REAPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Prefix of the command's variables until it is executed.
 const PREFIX: &str = "TASK_";
+/// The helper's variable that marks a hook, whose background processes stay in a Docker container.
+pub const IS_HOOK: &str = "IS_HOOK";
 /// The helper's variable with the `USER[:GROUP]` of a hook.
 pub const USER: &str = "HOOK_USER";
 /// The helper's variable with the working directory of a hook.
@@ -80,11 +82,15 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     }
     set_child_subreaper(true)?;
     let spec = track_descendants(spec)?;
-    let status = if spec.has_own_pids && spec.docker.as_ref().is_some_and(|it| !it.has_init) {
+    let keeps_orphans = spec.adopts_orphans() && std::env::var_os(IS_HOOK).is_some();
+    let status = if !keeps_orphans && spec.has_own_pids && spec.docker.as_ref().is_some_and(|it| !it.has_init) {
         run_below_reaper(&spec, first, &agent)
     } else {
         join::start_check(&spec, first).map(|child| wait(child, &agent))
     };
+    if keeps_orphans && let (Ok(Ok(Some(_))), Some(tree)) = (&status, &spec.tree) {
+tree.release();
+}
     process_tree::kill_and_reap_all(spec.tree.as_ref());
     spec.tree.as_ref().map_or(Ok(()), Tree::remove)?;
     let status = match status {

@@ -36,6 +36,8 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const OWNED_ROTATION: Rotation = Rotation { size_bytes: 1 << 20, kept: 1 };
 /// How long the owner of a killed container may take to read the last output.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a session's background processes may keep its output open, as in Docker.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A shim that is ready to start its container.
 pub(crate) struct Supervisor {
@@ -196,6 +198,7 @@ impl Running {
                 meter.observe(reaped.memory_kb);
             }
             if let Some(status) = reaped.status {
+                self.release_background_processes()?;
                 if !reaped.is_empty_tree {
                     process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
                 }
@@ -227,6 +230,34 @@ impl Running {
                 self.kill(KillReason::Ordered, Duration::ZERO);
             }
         }
+    }
+
+    /// Leaves the remaining processes of a session that was not killed to its parent, after relaying their early output.
+    fn release_background_processes(&mut self) -> io::Result<()> {
+        let spec = &self.supervisor.spec;
+        let is_session = spec.joined_parent.is_some() && spec.streams.is_some_and(|it| it.is_session);
+        if !is_session || !spec.adopts_orphans() {
+            return Ok(());
+        }
+        (self.has_exited, self.parent) = (true, None);
+        let mut deadline = Instant::now() + LINGER_TIMEOUT;
+        while self.killing.is_none() && Instant::now() < deadline {
+            let Some(switchboard) = self.switchboard.as_ref().filter(|it| it.has_open_pipes()) else { break };
+            let is_blocked = !switchboard.has_owner_capacity();
+            self.completion_deadline = Some(deadline);
+            self.wait(None)?;
+            // A slow client must not cut the output short.
+            if is_blocked {
+                deadline = Instant::now() + LINGER_TIMEOUT;
+            }
+            self.read_signals()?;
+            self.read_commands()?;
+            self.relay();
+        }
+        if let (None, Some(tree)) = (self.killing, &self.supervisor.spec.tree) {
+            tree.release();
+        }
+        Ok(())
     }
 
     /// Relays the streams, and kills a container that has lost its owner.

@@ -29,7 +29,7 @@ SERVICES = {
     "db": IDLE | ROTATED | {"user": "app", "environment": {"KEY": "value"}},
     "bare": IDLE | {"image": "bare", "scale": 2},
     "flaky": IDLE | {"command": ["sh", "-c", "echo started; until rm /tmp/crash 2>/dev/null; do sleep 0.2; done; echo crashed; exit 1"],
-                     "restart": "always"},
+                     "restart": "always", "post_start": [{"command": ["sh", "-c", "sleep 888 &"]}]},
 }
 # The exit code after a loss of data.
 INCOMPLETE = 125
@@ -137,6 +137,12 @@ def check_listings(project: Project) -> None:
     assert project.run("exec", task, "echo $KEY", noun="task") == b"value\n"
 
 
+def check_background_processes(project: Project) -> None:
+    assert project.run("exec", "flaky", "sleep 777 & (sleep 0.1; echo late) &") == b"late\n"
+    commands = {it["command"] for it in json.loads(project.run("top", "--json", "flaky"))}
+    assert {"sleep 777", "sleep 888"} <= commands, commands
+
+
 def check_logs(project: Project) -> None:
     project.start("exec", "flaky", "touch", "/tmp/crash").communicate()
     wait("the output of both tasks", lambda: project.run("logs", "flaky") == b"started\ncrashed\nstarted\n")
@@ -197,6 +203,7 @@ def run(mesolith: str, generator: random.Random) -> None:
         check_flags(project)
         check_copies(project, data[:1 << 20])
         check_listings(project)
+        check_background_processes(project)
         check_logs(project)
         project.run("down", "--remove-orphans")
         with network_of(hosts.all[0]), registry(project.directory) as address:

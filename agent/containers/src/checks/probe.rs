@@ -48,6 +48,7 @@ async fn start(
     let mut command = build_command(info.clone(), context).await?;
     if let Some(Hook { command: _, user, working_directory, environment }) = hook.cloned() {
         command.envs(environment.into_iter().map(exec_in_container::prefixed));
+        command.env(exec_in_container::IS_HOOK, "1");
         command.envs(user.map(|name| (exec_in_container::USER, name)));
         command.envs(working_directory.map(|path| (exec_in_container::DIRECTORY, path)));
     }
@@ -78,8 +79,8 @@ async fn run_command(
         () = output.follow() => None,
     };
     drop(input);
-    if let (Some(leader), Some(_)) = (leader, &status) {
-        // Kills background processes, if there are any.
+    if let (Some(leader), Some(_), None) = (leader, &status, hook) {
+        // Kills a check's background processes, if there are any.
         let _ = killpg(Pid::from_raw(leader as i32), Signal::SIGKILL);
     }
     let (result, description) = match status.map(|it| it.ok().and_then(|it| it.code())) {

@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use super::{files, sweep};
+use super::{files, leaf, sweep};
 
 /// How long one round waits for processes to freeze. Those that sleep in the kernel take longer, but cannot fork
 /// meanwhile.
@@ -18,6 +18,8 @@ const FREEZE_TIMEOUT: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum wait for all processes to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of passes over processes that fork while they are moved.
+const RELEASE_ROUNDS: usize = 100;
 
 /// The cgroup that contains all processes of one container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +45,17 @@ impl Tree {
     /// Returns whether no process is left.
     pub fn is_empty(&self) -> bool {
         files::all_processes(&self.directory).is_ok_and(|processes| processes.is_empty())
+    }
+
+    /// Moves the processes of a nested cgroup to its parent, whose container they then belong to.
+    pub(crate) fn release(&self) {
+        let entry_file = self.directory.with_file_name("cgroup.procs");
+        for _ in (0..RELEASE_ROUNDS).take_while(|_| !self.is_empty()) {
+            for pid in files::processes(&self.directory).unwrap_or_default() {
+                // The process may have exited meanwhile.
+                let _ = leaf::enter(&entry_file, Pid::from_raw(pid));
+            }
+        }
     }
 
     /// Sends SIGKILL to all processes at once. A concurrent fork may need another round.

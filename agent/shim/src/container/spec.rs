@@ -193,6 +193,12 @@ impl Spec {
         self.has_own_pids && !self.is_docker_of_root()
     }
 
+    /// Returns whether the background processes of a session or hook outlive it, as in Docker. They become children of
+    /// the container's init.
+    pub(crate) fn adopts_orphans(&self) -> bool {
+        self.docker.is_some() && self.has_own_pids
+    }
+
     pub fn is_privileged(&self) -> bool {
         self.docker.as_ref().is_some_and(|docker| docker.is_privileged)
     }

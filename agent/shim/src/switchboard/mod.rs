@@ -108,6 +108,11 @@ impl Switchboard {
             || self.owner.as_ref().is_some_and(|it| it.pending_bytes() > 0)
     }
 
+    /// Returns whether a process may still write to a pipe that the owner reads.
+    pub(crate) fn has_open_pipes(&self) -> bool {
+        self.owner.is_some() && self.terminal.is_none() && !self.outputs.is_empty()
+    }
+
     pub(crate) fn disconnect_owner(&mut self) {
         (self.owner, self.owner_deadline) = (None, None);
     }
@@ -147,7 +152,7 @@ impl Switchboard {
         all.map(|(descriptor, flags)| PollFd::new(descriptor, flags)).collect()
     }
 
-    fn has_owner_capacity(&self) -> bool {
+    pub(crate) fn has_owner_capacity(&self) -> bool {
         self.owner_deadline.is_none()
             && self.owner.as_ref().is_none_or(|owner| owner.pending_bytes() < OUTPUT_BUFFER_BYTES)
     }
