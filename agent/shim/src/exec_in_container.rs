@@ -83,14 +83,17 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     set_child_subreaper(true)?;
     let spec = track_descendants(spec)?;
     let keeps_orphans = spec.adopts_orphans() && std::env::var_os(IS_HOOK).is_some();
-    let status = if !keeps_orphans && spec.has_own_pids && spec.docker.as_ref().is_some_and(|it| !it.has_init) {
+    let status = if !keeps_orphans
+        && spec.has_own_pids
+        && spec.docker.as_ref().is_some_and(|it| !it.has_init)
+    {
         run_below_reaper(&spec, first, &agent)
     } else {
         join::start_check(&spec, first).map(|child| wait(child, &agent))
     };
     if keeps_orphans && let (Ok(Ok(Some(_))), Some(tree)) = (&status, &spec.tree) {
-tree.release();
-}
+        tree.release();
+    }
     process_tree::kill_and_reap_all(spec.tree.as_ref());
     spec.tree.as_ref().map_or(Ok(()), Tree::remove)?;
     let status = match status {

@@ -235,14 +235,18 @@ impl Running {
     /// Leaves the remaining processes of a session that was not killed to its parent, after relaying their early output.
     fn release_background_processes(&mut self) -> io::Result<()> {
         let spec = &self.supervisor.spec;
-        let is_session = spec.joined_parent.is_some() && spec.streams.is_some_and(|it| it.is_session);
+        let is_session =
+            spec.joined_parent.is_some() && spec.streams.is_some_and(|it| it.is_session);
         if !is_session || !spec.adopts_orphans() {
             return Ok(());
         }
         (self.has_exited, self.parent) = (true, None);
         let mut deadline = Instant::now() + LINGER_TIMEOUT;
         while self.killing.is_none() && Instant::now() < deadline {
-            let Some(switchboard) = self.switchboard.as_ref().filter(|it| it.has_open_pipes()) else { break };
+            let Some(switchboard) = self.switchboard.as_ref().filter(|it| it.has_open_pipes())
+            else {
+                break;
+            };
             let is_blocked = !switchboard.has_owner_capacity();
             self.completion_deadline = Some(deadline);
             self.wait(None)?;

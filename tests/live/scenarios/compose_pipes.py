@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import gzip
 import io
 import json
 import os
@@ -117,10 +118,12 @@ def check_copies(project: Project, data: bytes) -> None:
     found = (back / "file").stat()
     assert (found.st_mode & 0o777, found.st_mtime, found.st_uid) == (0o640, 5, 0) and (back / "file").read_bytes() == data
     assert (back / "empty").is_dir() and os.readlink(back / "link") == "/etc/passwd"
-    project.run("cp", "-a", "tree/.", "db:/tmp")
+    project.run("cp", "tree/.", "db:/tmp")
     archive = project.run("cp", "-L", "db:/tmp/link", "-")
     project.run("cp", "-", "db:/home", data=archive[:520], status=1, error="truncated")
-    project.run("cp", "-", "db:/home", data=archive)
+    project.run("cp", "-", "db:/home", data=gzip.compress(archive))
+    project.run("cp", "-u", "app", "tree", "db:/home/app")
+    project.run("cp", "db:/dev/null", "back", status=1, error="only files")
     assert project.shell("cmp /home/link /etc/passwd && stat -c %u:%g /tmp/file; ls -A /home").split() == ["7:8", "app", "link"]
     project.run("cp", "db:/absent", "back", status=1, error="cannot read /absent")
     project.run("cp", "db:/tmp", "absent/deeper", status=1, error="cannot create")

@@ -12,6 +12,7 @@ use agent_sys::tar_entries;
 use serde::{Deserialize, Serialize};
 use tar::{Builder, Entry, EntryType, Header};
 
+const UNSUPPORTED: &str = "only files, directories and links can be copied";
 const TRUNCATED: &str = "the archive is truncated";
 
 /// The file or directory to copy.
@@ -28,7 +29,7 @@ pub struct Destination {
     pub path: String,
     /// The [`Source::name`].
     pub name: Option<String>,
-    /// Whether files keep their owners, and with those their setuid and setgid bits.
+    /// Whether files keep their owners if that is permitted, and with those their setuid and setgid bits.
     pub keeps_owners: bool,
 }
 
@@ -39,11 +40,15 @@ impl Source {
         last.filter(|it| !["", ".", ".."].contains(it)).map(str::to_owned)
     }
 
-    /// Writes the archive. It skips sockets, FIFOs and devices.
+    /// Writes the archive. It skips the sockets, FIFOs and devices in a directory.
     pub fn write(&self, output: &mut dyn Write) -> io::Result<()> {
         let mut top = PathBuf::from(&self.path);
         if self.follows_link {
             top = top.canonicalize().map_err(failed("read", &top))?;
+        }
+        if top.symlink_metadata().is_ok_and(|it| !it.is_file() && !it.is_dir() && !it.is_symlink())
+        {
+            return Err(failed("read", &top)(io::Error::other(UNSUPPORTED)));
         }
         // Dropping it would add the end marker after a failure too.
         let mut archive = ManuallyDrop::new(Builder::new(output));
@@ -178,7 +183,9 @@ impl Destination {
             EntryType::Link => fs::hard_link(self.locate(top, &target)?, path),
             EntryType::Symlink => {
                 let (user, group) = self.owner(entry.header())?;
-                symlink(target, path).and_then(|()| lchown(path, user, group))
+                symlink(target, path)
+                    .and_then(|()| is_permitted(lchown(path, user, group)))
+                    .map(drop)
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let mut file =
@@ -188,7 +195,7 @@ impl Destination {
                 }
                 self.set_metadata(&file, entry.header())
             }
-            _ => Err(io::Error::other("only files, directories and links can be copied")),
+            _ => Err(io::Error::other(UNSUPPORTED)),
         }
     }
 
@@ -200,12 +207,25 @@ impl Destination {
     }
 
     fn set_metadata(&self, file: &File, header: &Header) -> io::Result<()> {
-        let (user, group) = self.owner(header)?;
-        fchown(file, user, group)?;
-        let mask = if self.keeps_owners { 0o7777 } else { 0o1777 };
-        file.set_permissions(Permissions::from_mode(header.mode()? & mask))?;
+        let ((user, group), mode) = (self.owner(header)?, header.mode()?);
         let modified = UNIX_EPOCH.checked_add(Duration::from_secs(header.mtime()?));
-        file.set_modified(modified.unwrap_or(UNIX_EPOCH))
+        file.set_modified(modified.unwrap_or(UNIX_EPOCH))?;
+        file.set_permissions(Permissions::from_mode(mode & 0o1777))?;
+        if user.and(group).is_some()
+            && is_permitted(fchown(file, user, group))?
+            && mode & 0o6000 != 0
+        {
+            file.set_permissions(Permissions::from_mode(mode & 0o7777))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a change of owner has succeeded. A process without `CAP_CHOWN` keeps its files.
+fn is_permitted(changed: io::Result<()>) -> io::Result<bool> {
+    match changed {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(false),
+        changed => changed.map(|()| true),
     }
 }
 

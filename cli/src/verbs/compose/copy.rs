@@ -32,7 +32,7 @@ pub(super) struct Cp {
     #[arg(value_name = "DESTINATION")]
     destination: String,
 
-    /// Keep the owners of the files
+    /// Keep the owners of the files on this host too, as a copy into a container does
     #[arg(long, short)]
     archive: bool,
 
@@ -69,10 +69,10 @@ impl Cp {
         let ((from, path), (to, target)) = (split(&self.source), split(&self.destination));
         let source = Source { path, follows_link: self.follow_link };
         let name = source.name().filter(|_| source.path != STREAM);
-        let mut destination = Destination { path: target, name, keeps_owners: self.archive };
+        let destination =
+            Destination { path: target, name, keeps_owners: self.archive || to.is_some() };
         match (from, to) {
             (Some(service), None) => {
-                destination.keeps_owners &= nix::unistd::geteuid().is_root();
                 let replicas = self.index.select(leader, flags, service).await?;
                 Ok(self.download(leader, &replicas[0], source, destination).await?.into())
             }
@@ -126,17 +126,21 @@ impl Cp {
         destination: Destination,
     ) -> anyhow::Result<u8> {
         let (tool, mut ends) = (Tool::Extract(destination), Ends::standard()?);
-        if source.path == STREAM {
-            return replica.run_tool(leader, &tool, Some(&self.user), ends).await;
+        if source.path != STREAM {
+            std::fs::symlink_metadata(&source.path)
+                .with_context(|| format!("cannot read {}", source.path))?;
         }
-        std::fs::symlink_metadata(&source.path)
-            .with_context(|| format!("cannot read {}", source.path))?;
         let (reader, mut writer) = io::pipe()?;
         ends.input = OwnedFd::from(reader).into();
-        let archiving = spawn_blocking(move || source.write(&mut writer));
+        let archiving = spawn_blocking(move || -> io::Result<()> {
+            if source.path == STREAM {
+                return io::copy(&mut images::decompress(io::stdin())?, &mut writer).map(drop);
+            }
+            source.write(&mut writer)
+        });
         let code = replica.run_tool(leader, &tool, Some(&self.user), ends).await?;
         // It blocks or finds a broken pipe if the container has stopped reading.
-        if archiving.is_finished()
+        if (code == 0 || archiving.is_finished())
             && let Err(error) = archiving.await?
             && error.kind() != io::ErrorKind::BrokenPipe
         {
