@@ -9,6 +9,7 @@ from cluster import descendants, is_running, kill
 from daemons import require, wait
 from docker_run.images import build_layer, save
 from managed import Hosts
+
 from scenarios.compose import TOOLS, Project
 
 IMAGE = {"Env": ["PATH=/bin"], "Volumes": {"/data": {}}}
