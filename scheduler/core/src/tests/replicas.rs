@@ -8,6 +8,7 @@ use super::contact::{disconnect, reconnect};
 use super::{AGENT, fingerprints, reason, with_needs};
 use crate::model::{Instance, Replica, Scale, Spec};
 use crate::services::{Change, Command, Definition, Treatment};
+use crate::template::{Container, GroupVolume, Mount, MountSource, Template};
 use crate::testing::{Harness, definition, path, spec};
 
 const ID: &str = "shop/web";
@@ -173,5 +174,47 @@ fn only_a_rollback_returns_the_data_of_a_removed_service() {
             .expect("accepted");
         assert_eq!(settle(&mut harness)[0].1.id == replica.id, is_rollback);
         assert!(harness.state().retained.contains_key(&replica.id));
+    }
+}
+
+#[test]
+fn a_new_group_volume_joins_the_anonymous_data_of_its_users() {
+    let volume = GroupVolume {
+        group: "/shop".into(),
+        name: "dumps".into(),
+        size: 1,
+        ..GroupVolume::default()
+    };
+    let mount = Mount {
+        path: "/dumps".into(),
+        source: MountSource::Group(Box::new(volume)),
+        read_only: false,
+        mode: None,
+    };
+    let containers = vec![Container { mounts: vec![mount], ..Container::default() }];
+    let sharing = Spec {
+        template: Template { containers, ..Template::default() }.into(),
+        ..spec(2).started()
+    };
+    for count in [1, 2] {
+        let mut harness = running(kept(1), Scale::Count(count));
+        for instance in harness.instances(ID) {
+            report_data(&mut harness, &instance, TaskState::Running);
+        }
+        let services = vec![
+            definition("shop/backup", sharing.clone(), ONE),
+            definition(ID, sharing.clone(), Scale::Count(count)),
+        ];
+        harness
+            .request(&Command::Change(Change { services, ..Change::default() }))
+            .expect("accepted");
+        let (agent, replica) = settle(&mut harness)[0];
+        if count == 1 {
+            assert!(replica.has_data && harness.instances("shop/backup")[0].agent == agent);
+            assert_eq!(fingerprints(&harness, ID), [2]);
+        } else {
+            assert_eq!(fingerprints(&harness, ID), [1, 1]);
+            assert!(reason(&harness, ID).is_some_and(|it| it.contains("on another host")));
+        }
     }
 }

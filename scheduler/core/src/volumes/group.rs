@@ -211,18 +211,51 @@ fn decide(state: &State, view: View<'_>, group: &Path, spec: &Spec) -> Result<Si
         home = Some((agent, name));
     }
     let missing = missing(state, group, &spec.template);
-    let Some(volume) = missing.keys().next().map(|it| Arc::from(*it)) else {
+    let Some(volume) = missing.keys().next().map(|it| Arc::<str>::from(*it)) else {
         let (agent, volume) = home.ok_or("it has no volume")?;
+        let is_deployed = |it: &Service| {
+            it.rollout.is_some() && std::ptr::eq(Arc::as_ptr(&it.current.spec), spec)
+        };
+        join_replicas((state, view), group, (volume, Some(agent.id)), is_deployed)?;
         return Ok(Site::Agent { agent: agent.id, volume: volume.into() });
     };
     let size = Scalar(missing.values().fold(0, |sum, it| it.0.saturating_add(sum)));
     check_creation(state, view, &spec.needs, (&volume, size))?;
+    let (names, _) = companions(state, group, &spec.template);
     let agent = home.map(|(it, _)| it.id).or_else(|| {
-        let (names, _) = companions(state, group, &spec.template);
-        let mut existing = names.into_iter().filter_map(|it| find(state, group, it));
+        let mut existing = names.iter().filter_map(|it| find(state, group, it));
         existing.find_map(|it| agent_of(view, it))
     });
+    let is_user = |it: &Service| {
+        it.current.spec.template.group_volumes().any(|own| names.contains(own.name.as_str()))
+    };
+    let agent = join_replicas((state, view), group, (&*volume, agent), is_user)?;
     Ok(Site::Undecided { agent, volume, size })
+}
+
+/// Returns the agent that a volume must be on, given the data in the anonymous volumes of its users.
+fn join_replicas(
+    (state, view): (&State, View<'_>),
+    group: &Path,
+    (volume, mut agent): (&str, Option<AgentId>),
+    is_user: impl Fn(&Service) -> bool,
+) -> Result<Option<AgentId>, String> {
+    let own = services(state, group)
+        .filter(|it| !it.is_removed && is_user(it) && it.id.parent().as_ref() == Some(group));
+    for service in own {
+        let tied = service.replicas().filter(|(it, _)| it.passes_data_to(&service.current));
+        for home in tied.filter_map(|(it, _)| anonymous::home(state, view.cluster, it)) {
+            if *agent.get_or_insert(home) != home {
+                return Err(format!(
+                    "{} has data in anonymous volumes on another host than the volume '{volume}' or its \
+                     other users; if they only read a local path, give its mount `x-mesolith: {{upload: true}}`, \
+                     or else export that data, and start empty with `compose up -V`",
+                    service.id
+                ));
+            }
+        }
+    }
+    Ok(agent)
 }
 
 /// Returns the agent that has a volume, unless it is lost.
