@@ -68,14 +68,14 @@ impl Mix {
         let (gangs, framework) =
             (Tenant::new("a", Work::Gangs(3)), Tenant::new("c", Work::Framework));
         vec![
-            (mix(&[b, gangs]), Some("HoldsIgnoreShares")),
+            (mix(&[b, gangs]), None),
             (
                 Self {
                     agents: 1,
                     cpus: 12,
                     ..mix(&[b, Tenant { cpus: 2, has_time_limit: true, ..a }])
                 },
-                None,
+                Some("HoldsIgnoreShares"),
             ),
             (mix(&[a, Tenant { priority: -1, ..b }, framework]), Some("PriorityCrossesRoles")),
             (mix(&[a, Tenant { seconds: 600, ..a }]), Some("TurnsCountLaunches")),

@@ -184,8 +184,7 @@ impl Step<'_> {
                 continue;
             };
             let fitting = firsts.iter().filter(|it| {
-                (outranks(state, it.urgency(), (&offer.role, offered.urgency()))
-                    || crate::planted("HoldsIgnoreShares") && it.is_gang && !offered.is_gang)
+                outranks(state, it.urgency(), (&offer.role, offered.urgency()))
                     && it.fit(view, agent, &offer.resources, 0).is_ok()
             });
             let Some(urgent) = fitting.max_by_key(|it| it.urgency()) else { continue };

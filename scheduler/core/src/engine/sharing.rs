@@ -140,7 +140,7 @@ impl Step<'_> {
         let rivals = queue.roles().filter(|role| *role != own).chain(foreign);
         let larger = rivals.filter(|role| {
             shares.compare(own, more, role).is_lt() && !shares.is_guaranteed(role, own)
-                || crate::planted("HoldsIgnoreShares") && demand.is_gang
+                || crate::planted("HoldsIgnoreShares") && demand.duration_ms.is_some()
         });
         larger.cloned().collect()
     }
