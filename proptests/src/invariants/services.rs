@@ -161,7 +161,8 @@ impl Services {
 
 /// Returns the limits of the running update of a service with a fixed count.
 fn limits(service: &Service) -> Option<(usize, usize)> {
-    let target = service.active_rollout().and(service.target())?;
+    let target = service.active_rollout().and(service.target());
+    let target = target.filter(|it| !it.spec.lifecycle.stopped)?;
     let Scale::Count(count) = target.scale else { return None };
     let (update, is_stateful) = (target.spec.update, target.spec.needs.is_stateful());
     let count = count as usize;
