@@ -10,10 +10,10 @@ x-environment: &environment
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   ETCD_INITIAL_CLUSTER: a=http://a:2380,b=http://b:2380,c=http://c:2380
 services:
-  a: {<<: *member, environment: {<<: *environment, ETCD_NAME: a}, volumes: ["a:/data"]}
-  b: {<<: *member, environment: {<<: *environment, ETCD_NAME: b}, volumes: ["b:/data"]}
-  c: {<<: *member, environment: {<<: *environment, ETCD_NAME: c}, volumes: ["c:/data"]}
+  a: {<<: *member, environment: {<<: *environment, ETCD_NAME: a}, volumes: ["data-a:/data"]}
+  b: {<<: *member, environment: {<<: *environment, ETCD_NAME: b}, volumes: ["data-b:/data"]}
+  c: {<<: *member, environment: {<<: *environment, ETCD_NAME: c}, volumes: ["data-c:/data"]}
 volumes:
-  a: {x-mesolith: {host: host1}}
-  b: {x-mesolith: {host: host2}}
-  c: {x-mesolith: {host: host3}}
+  data-a: {x-mesolith: {host: host1}}
+  data-b: {x-mesolith: {host: host2}}
+  data-c: {x-mesolith: {host: host3}}
