@@ -180,10 +180,7 @@ impl Shell {
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
                     if std::mem::take(&mut leader.idle_ticks) > IDLE_TICKS { tick.set(runtime::sleep(Duration::ZERO)) }
-                    deferred.note_switch(leader.core.switched_at());
-                    for command in batch.iter_mut().filter_map(Request::command_mut) {
-                        deferred.defer(leader.core.state(), leader.clock.now(), command);
-                    }
+                    leader.defer(&mut deferred, &mut batch);
                     // Requests that do not fit into this iteration stay for the next.
                     let requests = std::iter::from_fn(|| batch.pop_front());
                     let of_this_term = requests.filter(|request| request.term == term);
@@ -371,6 +368,14 @@ impl LeaderTerm {
         let pause = TICK * (1 + (1..=SKIPPED_TICKS_MAX).take_while(is_skipped).count() as u32);
         let timer = self.core.scheduler.next_timer().filter(|at| *at > now);
         timer.map_or(pause, |at| Duration::from_millis(at.since_ms(now)).min(pause))
+    }
+
+    /// Postpones the reconciliations in a batch that cannot be answered yet.
+    fn defer(&mut self, deferred: &mut DeferredReconciliations, batch: &mut VecDeque<Request>) {
+        deferred.note_switch(self.core.switched_at());
+        for command in batch.iter_mut().filter_map(Request::command_mut) {
+            deferred.defer(self.core.state(), self.clock.now(), command);
+        }
     }
 
     /// Runs an iteration if a deadline or a deferred reconciliation is due.

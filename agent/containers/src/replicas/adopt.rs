@@ -58,7 +58,7 @@ impl Replicas {
             }
             match fs::rename(&root.changes, &layer) {
                 Err(error) if error.kind() == ErrorKind::CrossesDevices => {}
-                moved => moved.and_then(|()| image_root::keep(&layer))?,
+                result => result.and_then(|()| image_root::keep(&layer))?,
             }
         }
         Ok(self.scan(container_id).unwrap_or(record.launch.status))

@@ -275,7 +275,7 @@ impl Transition<'_> {
             // Frameworks must not count this as a failure of the task.
             LaunchFailure::Unhealthy(_) => Termination {
                 state: self.lost_state(&key.framework_id),
-                reason: v1::task_status::Reason::GcError,
+                reason: Reason::GcError,
                 message: error_chain(error),
                 limitation: None,
             },

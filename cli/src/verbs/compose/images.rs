@@ -204,7 +204,7 @@ impl Pull {
             logins::add(leader, &names, vec![&mut image], !self.no_registry_login).await?;
             match pulled.pull(&image, self.quiet).await {
                 Err(error) if has_build || self.ignore_pull_failures => {
-                    say(&format!("warning: {error:#}"))
+                    say(&format!("warning: {error:#}"));
                 }
                 result => result?,
             }

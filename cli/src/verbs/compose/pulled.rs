@@ -79,7 +79,7 @@ impl<'a> Pulled<'a> {
         self.delete(&id).await?;
         match digest {
             Ok(digest) if digest.is_empty() => {
-                say(&format!("warning: {name} has no digest, so `up` cannot follow its tag"))
+                say(&format!("warning: {name} has no digest, so `up` cannot follow its tag"));
             }
             Ok(_) => report(&format!("{name} is up to date")),
             // An agent of release 0.3.0 looks for the tool in the image.

@@ -116,7 +116,7 @@ fn add_seeds(
                 files.append(own);
             }
             Err(error) if exists => {
-                warn(&[seed.place.report(format!("local edits are not deployed: {error:#}"))])
+                warn(&[seed.place.report(format!("local edits are not deployed: {error:#}"))]);
             }
             Err(error) => {
                 let remedy = "or set `seed: false` in the mount's x-mesolith to start empty, and use \

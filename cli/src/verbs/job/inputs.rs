@@ -61,7 +61,7 @@ fn enter(container: &mut Container, directory: &str) -> anyhow::Result<()> {
     let is_absolute = directory.starts_with('/');
     match (&mut container.image, &mut container.command) {
         (Some(image), _) if is_absolute => {
-            image.parameters.push(Parameter { key: "workdir".into(), value: directory.into() })
+            image.parameters.push(Parameter { key: "workdir".into(), value: directory.into() });
         }
         (_, Command::Shell(text)) => {
             let base = if is_absolute { "" } else { "\"$MESOS_SANDBOX\"/" };

@@ -94,7 +94,7 @@ impl Job {
         let leader = &self.masters.leader();
         block_on(Box::pin(async {
             match self.verb {
-                Verb::Run(verb) => verb.run(leader).await.context("cannot run the job"),
+                Verb::Run(verb) => Box::pin(verb.run(leader)).await.context("cannot run the job"),
                 Verb::Apply(verb) => verb.run(leader).await,
                 Verb::List(verb) => verb.run(leader).await.context("cannot list jobs"),
                 Verb::Show(verb) => verb.run(leader).await.context("cannot show the job"),

@@ -78,7 +78,7 @@ impl Agent {
                 self.wait_for(&id, Awaited::Exit);
             }
             Effect::AdoptReplica(executor, id, replica) => {
-                self.report_replica(executor, &id, Some(replica.status), env)
+                self.report_replica(executor, &id, Some(replica.status), env);
             }
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
             Effect::AssignSlot { container_id, assignment } => {

@@ -99,11 +99,7 @@ impl Reader<'_> {
             timetable: schedule,
             policy,
         };
-        let unchanged = earlier.filter(|it| {
-            spec.definition.is_empty()
-                && ***it == JobSpec { definition: it.definition.clone(), ..spec.clone() }
-        });
-        let spec = unchanged.cloned().unwrap_or_else(|| Arc::new(spec));
+        let spec = keep_unchanged(earlier, spec);
         (self.report.errors.len() == errors && !self.is_exhausted()).then(|| (name.into(), spec))
     }
 
@@ -172,6 +168,15 @@ fn keep_files(earlier: &Template, template: &mut Template) {
             }
         }
     }
+}
+
+/// Returns the earlier definition, with its document, if a typed one only restates it.
+fn keep_unchanged(earlier: Option<&Arc<JobSpec>>, spec: JobSpec) -> Arc<JobSpec> {
+    let unchanged = earlier.filter(|it| {
+        spec.definition.is_empty()
+            && ***it == JobSpec { definition: it.definition.clone(), ..spec.clone() }
+    });
+    unchanged.cloned().unwrap_or_else(|| Arc::new(spec))
 }
 
 fn check_numbers(count: u32, parallelism: u32, retries: u32, error: Errors<'_>) {

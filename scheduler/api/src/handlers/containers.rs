@@ -29,7 +29,8 @@ pub(super) fn control(
         let service = context.any_service(&id)?;
         if !visited.insert(id.clone()) {
             continue;
-        } else if service.current.spec.kind == Kind::Pod {
+        }
+        if service.current.spec.kind == Kind::Pod {
             return Err(Error::Conflict(format!("{id} is a pod; scale or restart it instead")));
         }
         let mut spec = service.current.spec.started();
@@ -37,7 +38,7 @@ pub(super) fn control(
             ControlAction::Start => pending.extend(stopped_prerequisites(context, service)),
             ControlAction::Restart => change.treatments.extend([(id.clone(), Treatment::Keep)]),
             ControlAction::Stop => {
-                (spec.lifecycle.stopped, spec.lifecycle.stop_timeout) = (true, timeout)
+                (spec.lifecycle.stopped, spec.lifecycle.stop_timeout) = (true, timeout);
             }
             ControlAction::Kill => {
                 change.treatments.insert(id.clone(), Treatment::Signal(number));

@@ -39,7 +39,7 @@ impl Step<'_> {
         let (end, matched) = loop {
             match self.match_offers(hold_searches < HOLD_SEARCHES_MAX) {
                 (End::Overtaking(class), matched) if matched.placed == 0 => {
-                    self.hold_for(class, BTreeSet::new())
+                    self.hold_for(class, BTreeSet::new());
                 }
                 done => break done,
             }

@@ -180,7 +180,7 @@ impl<'a> Builder<'a> {
         for (instance, mut replica) in service.replicas() {
             match treatment {
                 Treatment::Keep if service.keeps_container(instance, &service.current) => {
-                    replica.restarted_at = self.version
+                    replica.restarted_at = self.version;
                 }
                 Treatment::Renew => replica.renewed_at = Some(self.version),
                 Treatment::Keep | Treatment::Signal(_) => continue,
