@@ -7,12 +7,13 @@ import random
 import time
 from collections import Counter
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from builtin import User, http
 from client import Client
 from cluster import Cluster, free_ports
-from daemons import wait
+from daemons import cli, wait
 
 CPUS = 12
 SAMPLE_SECONDS = 0.3
@@ -63,6 +64,7 @@ def run_minutes(mesolith: str, rng: random.Random) -> None:
             time.sleep(5)
             if not is_fair(name, measure(user, 60)):
                 unfair.append(name)
+                print(cli(mesolith, "queue", "--master", user.cluster.addresses()[0]).stdout[:1000], flush=True)
     assert not unfair, unfair
 
 
@@ -104,8 +106,10 @@ def competing(mesolith: str, mix: str) -> Iterator[User]:
                 user.run("service", "run", *flags, f"--instances={CPUS // len(tenants)}", "--", command)
             elif tenant.gang > 1:
                 user.run("job", "run", *flags, "--gang", f"--count={tenant.gang}", "--overlap=allow", "--", command)
-                for _ in range(GANGS):
-                    assert http(f"{user.cluster.addresses()[0]}/api/workloads/jobs/{tenant.name}/start", "POST")[0] == 200
+                url = f"{user.cluster.addresses()[0]}/api/workloads/jobs/{tenant.name}/start"
+                # One at a time, a busy host would finish them almost as fast.
+                with ThreadPoolExecutor(20) as pool:
+                    assert {status for status, _ in pool.map(http, [url] * GANGS, ["POST"] * GANGS)} == {200}
             else:
                 user.run("job", "run", *flags, "--count=5000", "--", command)
             wait("the first tasks", lambda: tasks(user))
