@@ -50,6 +50,9 @@ def no_restart_key(it: Difference) -> bool:
 
 
 def relative_mounts(it: Difference) -> bool:
+    # `cp` copies a local directory, into which only Docker's containers have written.
+    if it.detail.startswith("/layer/copy/") and it.detail.endswith("/marks") and it.mesolith is None:
+        return True
     sources = local_sources(it.service)
     is_edited = any(path in it.step.edits for source in sources for path in EDITABLE.get(source, []))
     return (is_edited or (it.step.action == "checkout" and bool(sources))) and it.follows_from_replacement()
@@ -65,7 +68,9 @@ def environment(it: Difference) -> bool:
 
 
 def secrets(it: Difference) -> bool:
-    return it.kind == "time" and it.detail.startswith("/run/secrets/")
+    if not it.detail.startswith("/run/secrets/"):
+        return False
+    return it.kind == "time" or (it.kind == "mode" and {mode.split()[0] for mode in it.mesolith or []} == {"-r--r--r--"})
 
 
 def hooks(it: Difference) -> bool:
