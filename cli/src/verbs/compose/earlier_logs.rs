@@ -14,7 +14,7 @@ use crate::verbs::service::task_ids;
 /// The maximum number of earlier tasks per instance.
 const TASKS_MAX: usize = 10;
 /// The ends of the fields whose change replaces no container.
-const SCALING: [&str; 3] = ["replicas", "instances", "stopped"];
+const SCALING: [&str; 4] = ["replicas", "instances", "stopped", "stopTimeout"];
 
 pub(super) struct EarlierLogs {
     tail: Option<u64>,
