@@ -15,6 +15,8 @@ use crate::exit;
 use crate::say::{chain, say};
 
 const CONCURRENT_INDEXES: usize = 4;
+/// Where a container with an image has its sandbox by default.
+const SANDBOX: &str = "/mnt/mesos/sandbox/";
 
 /// Copy the files that the successful tasks of a run have written to their sandboxes
 ///
@@ -92,7 +94,7 @@ impl Fetch {
         // The mount point of an uploaded file is empty, and must not replace the original.
         let mut skipped = vec!["stdout", "stderr"];
         for container in detail.spec.iter().flat_map(|spec| &spec.template.containers) {
-            skipped.extend(container.mounts.iter().map(|mount| mount.path.as_str()));
+            skipped.extend(container.mounts.iter().map(|mount| in_sandbox(&mount.path)));
         }
         if self.paths.is_empty() {
             return sandbox.copy("", &to, &skipped).await;
@@ -109,6 +111,11 @@ impl Fetch {
     }
 }
 
+/// Returns a mount's path as a listing of the sandbox spells it.
+fn in_sandbox(path: &str) -> &str {
+    path.strip_prefix(SANDBOX).unwrap_or(path).trim_end_matches('/')
+}
+
 fn relative(text: &str) -> Result<String, &'static str> {
     let parts: Vec<&str> = text.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     if text.starts_with('/') || parts.contains(&"..") {
@@ -117,4 +124,13 @@ fn relative(text: &str) -> Result<String, &'static str> {
         );
     }
     Ok(parts.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn mount_points_are_relative_to_the_sandbox() {
+        let paths = ["in.csv", "/mnt/mesos/sandbox/in.csv", "out/", "/data"];
+        assert_eq!(paths.map(super::in_sandbox), ["in.csv", "in.csv", "out", "/data"]);
+    }
 }
