@@ -129,10 +129,13 @@ impl Create {
 }
 
 async fn revoke(leader: &Leader, name: &str) -> anyhow::Result<()> {
-    leader.call(routes::REVOKE_FRAMEWORK.at(name)).await?;
+    let known = leader.call(routes::FRAMEWORK_GRANTS).await?.principals;
+    anyhow::ensure!(known.contains_key(name), "`framework principals` does not list it");
     if leader.call(routes::TOKENS).await?.tokens.iter().any(|token| token.principal == name) {
         leader.call(routes::REVOKE_TOKENS.query("principal", &name)).await?;
     }
+    // Last, so that an interrupted command can be repeated.
+    leader.call(routes::REVOKE_FRAMEWORK.at(name)).await?;
     say(&format!(
         "revoked {name}; its tasks run until its failover timeout or `framework teardown`"
     ));

@@ -106,6 +106,7 @@ def pymesos(site: Site) -> None:
     assert "Not authorized" in site.hosts.request("POST", "/api/v1/scheduler", subscribe, token=credential["secret"])[1]
     assert "zebra" not in site.hosts.request("GET", "/api/workloads/services", token=credential["secret"])[1]
     site.admin.run("framework", "create", "other", "--role", "zebra", status=1)
+    site.admin.run("framework", "create", "marathon", status=1)
     site.admin.run("framework", "revoke", "py")
     assert site.hosts.request("POST", "/api/v1/scheduler", subscribe, token=credential["secret"])[0] == 401
 

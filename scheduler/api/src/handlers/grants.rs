@@ -1,6 +1,6 @@
 //! The routes that grant directories to namespaces, and roles to frameworks.
 
-use platform_state::namespaces::{Command, FrameworkGrant, ShareMode};
+use platform_state::namespaces::{Command, FrameworkGrant, ShareMode, prefix_of};
 use routes::types::{self, FrameworkGrants, SharedDirectory};
 use scheduler_admission::{Context, Error, Intent};
 
@@ -50,6 +50,10 @@ fn grant_framework(
     context.require_level_6("A framework's principal")?;
     protocol::role::validate(&body.role)
         .map_err(|error| Error::invalid("/role", error.to_string()))?;
+    if prefix_of(&body.role) == "marathon" {
+        let cause = "has the volumes of the built-in scheduler's services; choose another with --role";
+        return Err(Error::invalid("/role", cause));
+    }
     let grant = FrameworkGrant {
         role: body.role.into(),
         users: body.users.into_iter().map(Into::into).collect(),
