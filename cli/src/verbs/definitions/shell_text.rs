@@ -12,7 +12,7 @@ pub(super) fn join(words: &[String]) -> String {
     let mut start = 0;
     for (position, word) in words.iter().enumerate() {
         let earlier = &words[start..position];
-        if !earlier.is_empty() && (expects_program(earlier) || !is_shell_word(word)) {
+        if !earlier.is_empty() && (is_text(earlier, word) || !is_shell_word(word)) {
             parts.push(format!("'{}'", word.replace('\'', r"'\''")));
             continue;
         }
@@ -25,14 +25,20 @@ pub(super) fn join(words: &[String]) -> String {
     parts.join(" ")
 }
 
-fn expects_program(earlier: &[String]) -> bool {
+/// Returns whether a word is in the place of a program or a pattern.
+fn is_text(earlier: &[String], word: &str) -> bool {
+    // `grep -c '>' FILE` must not truncate the file.
+    let last_operand = earlier.iter().rfind(|word| !word.starts_with('-'));
+    if word.starts_with(['<', '>']) && last_operand.is_some_and(|name| name.ends_with("grep")) {
+        return true;
+    }
     let is_interpreter = |word: &String| {
         let name = word.rsplit('/').next().unwrap_or_default();
         INTERPRETERS.contains(&name.trim_end_matches(|c: char| c == '.' || c.is_ascii_digit()))
     };
     let is_option = |word: &&String| word.starts_with('-') && !word.starts_with("--");
     earlier.last().filter(is_option).is_some_and(|option| option.ends_with(['c', 'e']))
-        && earlier.iter().rfind(|word| !word.starts_with('-')).is_some_and(is_interpreter)
+        && last_operand.is_some_and(is_interpreter)
 }
 
 /// Returns whether a word is an operator, or is written for the shell to read as one argument.
@@ -78,6 +84,7 @@ mod tests {
             (&["echo", "$PORT0", "&&", "echo", "-p=${PORT0}"], "80\n-p=80\n"),
             (&["echo", "a;", "echo b", "|", "cat", "2>&1"], "a\nb\n"),
             (&["echo", "$(echo a b)", "$((PORT0+1))", "\"$PORT0  x\""], "a b 81 80  x\n"),
+            (&["grep", "-c", ">", "/dev/null"], "0\n"),
             (&["echo", "a", ">", "/dev/null"], ""),
         ];
         for (words, expected) in cases {
