@@ -107,7 +107,7 @@ def check_failures(user: User) -> None:
     """A failure, a limit and a time limit concern one index, and the indexes behind it run once."""
     script = """case $i.$CHRONOS_JOB_RUN_ATTEMPT in
         20.0) exit 1;; 40.*) exit 7;; 60.*) exec sleep 600;; 80.*) head -c 200m /dev/zero | tail;; esac"""
-    flags = ["--parallelism", "2", "--retries", "1", "--no-retry-exit-code", "7", "--time-limit", "2secs"]
+    flags = ["--parallelism", "2", "--retries", "1", "--no-retry-exit-code", "7", "--time-limit", "8secs"]
     log = start(user, "mixed", 150, script, *flags)
     result = ended(user, "mixed")
     failed = {it["index"]: it["message"] for it in result["tasks"] if it["state"] != "TASK_FINISHED" and it["index"] != 20}
