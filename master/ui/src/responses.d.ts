@@ -9,12 +9,17 @@ export type Artifact = { cache?: boolean; destination?: string | null; executabl
 export type Attempt = {
   agentId: string;
   attempt: number;
+  cpuSeconds: number | null;
   endedAt: string | null;
+  exitCode: number | null;
   host: string | null;
+  inOpenSlot?: boolean;
   index: number;
   launchedAt: string;
   message: string | null;
+  peakMemoryBytes: number | null;
   retryAt: string | null;
+  slotTaskId?: string | null;
   state: string | null;
   taskId: string;
 };
@@ -25,6 +30,7 @@ export type ClusterNetwork = {
   aliases?: Array<string>;
   allow?: Array<string>;
   internal?: boolean;
+  joins?: string | null;
   published?: Array<PublishedPort>;
   segments?: Array<string>;
 };
@@ -56,6 +62,7 @@ export type Container = {
   command?: Command;
   defaultArguments?: string | null;
   environment?: Record<string, Variable>;
+  expandsHostname?: boolean;
   healthChecks?: Array<HealthCheck>;
   image?: Image | null;
   killGracePeriod?: Seconds | null;
@@ -65,6 +72,8 @@ export type Container = {
   mounts?: Array<Mount>;
   name?: string | null;
   ports?: Array<Port>;
+  postStart?: Array<Hook>;
+  preStop?: Array<Hook>;
   readinessChecks?: Array<ReadinessCheck>;
   resources: Resources;
   tty?: boolean;
@@ -169,14 +178,20 @@ export type Failure = {
   version: string;
 };
 export type FieldChange = { from: unknown; path: string; to: unknown; };
-export type File = { digest: string; mode: number; };
+export type File = { digest?: string; metadata?: FileMetadata | null; mode: number; };
+export type FileMetadata = { gid: number; link?: string | null; mtime: number; uid: number; };
+export type FrameworkGrant = { allowPlaintext: boolean; role: string; users: Array<string>; };
+export type FrameworkGrants = { principals: Record<string, FrameworkGrant>; };
 export type GroupVolume = {
   exclusive?: boolean;
   group: string;
+  host?: string | null;
   name: string;
   noCopy?: boolean;
+  origin?: string | null;
   seed?: Record<string, File>;
   size: number;
+  subpath?: string | null;
 };
 export type HealthCheck = {
   delay: Seconds;
@@ -185,8 +200,15 @@ export type HealthCheck = {
   interval: Seconds;
   maxFailures: number;
   probe: Probe;
+  retries?: number | null;
   startInterval?: Seconds | null;
   timeout: Seconds;
+};
+export type Hook = {
+  command: Array<string>;
+  environment?: Record<string, string>;
+  user?: string | null;
+  workingDirectory?: string | null;
 };
 export type HostOverview = {
   address: string | null;
@@ -296,6 +318,7 @@ export type Job = {
   suspended: boolean;
   template: Template;
   timeZone: string | null;
+  usage: JobUsage;
 };
 export type JobAction = "created" | "updated" | "unchanged" | "unknown";
 export type JobChange = {
@@ -335,6 +358,7 @@ export type JobDefinition = {
   template: Template;
   timeLimit: Seconds | null;
   unreachable: Seconds | null;
+  values?: string | null;
 };
 export type JobSummary = {
   errors: number;
@@ -353,7 +377,9 @@ export type JobSummary = {
   successes: number;
   suspended: boolean;
   timeZone: string | null;
+  usage: JobUsage;
 };
+export type JobUsage = { attempts: number; cpuSeconds: number; peakMemoryBytes: number; };
 export type Jobs = { jobs: Array<JobSummary>; };
 export type JoinToken = { expires_ms: number; id: string; role: Role; token?: string | null; };
 export type Key = { active: boolean; id: string; missingOn: Array<string>; values: number; };
@@ -390,11 +416,13 @@ export type MountSource = { host: string; }
 export type NamedNetwork = { labels?: Record<string, string>; name: string; };
 export type Namespace = {
   created: string;
+  jobUsage: JobUsage;
   jobs: number;
   limits: Record<string, number>;
   members: Array<Member>;
   name: string;
   services: number;
+  shares: Array<SharedDirectory>;
   unconfined: Array<string>;
 };
 export type Namespaces = { namespaces: Array<Namespace>; };
@@ -535,6 +563,7 @@ export type ReasonCode = "placement"
   | "update-failed"
   | "restart-policy"
   | "agent-disconnected"
+  | "paused"
   | "earlier-run"
   | "stray-task"
   | "unknown";
@@ -560,6 +589,7 @@ export type Run = {
   endedAt: string | null;
   failed: number;
   failedIndexes?: string | null;
+  imageDigest?: string | null;
   interrupted?: boolean;
   number: number;
   parameters?: Record<string, string>;
@@ -571,6 +601,7 @@ export type Run = {
   state: RunState;
   succeeded: number;
   tasks?: Array<Attempt> | null;
+  usage: JobUsage;
 };
 export type RunCause = "schedule" | "parents" | "manual" | "unknown";
 export type RunDetail = {
@@ -582,6 +613,7 @@ export type RunDetail = {
   failed: number;
   failedIndexes?: string | null;
   frameworkId: string | null;
+  imageDigest?: string | null;
   interrupted?: boolean;
   job: string;
   number: number;
@@ -592,11 +624,13 @@ export type RunDetail = {
   round?: Record<string, number>;
   running: number;
   size: number;
+  slots: Record<string, string>;
   spec: JobDefinition | null;
   startedAt: string | null;
   state: RunState;
   succeeded: number;
   tasks?: Array<Attempt> | null;
+  usage: JobUsage;
 };
 export type RunState = "waiting"
   | "running"
@@ -720,6 +754,7 @@ export type ServiceSummary = {
   waiting: number;
 };
 export type Services = { services: Array<ServiceSummary>; };
+export type SharedDirectory = { path: string; readOnly: boolean; };
 export type Skip = { cause: SkipCause; count: number; first: string; };
 export type SkipCause = "overlap" | "missed" | "unknown";
 export type SsoSettings = {
@@ -802,6 +837,7 @@ export type Volume2 = {
   index: number | null;
   instance: string;
   name: string;
+  origin: string | null;
   owner: string | null;
   persistenceId: string | null;
   retained: boolean;
@@ -812,7 +848,7 @@ export type Volume2 = {
   state: VolumeState;
 };
 export type VolumeState = "in-use" | "idle" | "retained" | "unreachable" | "lost" | "destroying" | "unknown";
-export type Volumes = { volumes: Array<Volume2>; };
+export type Volumes = { acceptsMetadata: boolean; volumes: Array<Volume2>; };
 export type Webhook = {
   delivered: number;
   dropped: number;

@@ -136,7 +136,7 @@ fn check_files<'a>(
     is_dry_run: bool,
 ) -> Result<(), Error> {
     let mut mounts = spec.template.containers.iter().flat_map(|it| &it.mounts);
-    if !crate::data::accepts_metadata(context)
+    if context.require_level_6("A mount").is_err()
         && let Some(mount) = mounts.find(|it| it.requires_level_6())
     {
         return Err(Error::Conflict(format!(

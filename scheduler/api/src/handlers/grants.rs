@@ -51,7 +51,8 @@ fn grant_framework(
     protocol::role::validate(&body.role)
         .map_err(|error| Error::invalid("/role", error.to_string()))?;
     if prefix_of(&body.role) == "marathon" {
-        let cause = "has the volumes of the built-in scheduler's services; choose another with --role";
+        let cause =
+            "has the volumes of the built-in scheduler's services; choose another with --role";
         return Err(Error::invalid("/role", cause));
     }
     let grant = FrameworkGrant {

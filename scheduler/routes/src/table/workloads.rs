@@ -26,7 +26,8 @@ routes! {
     /// Replace all instances
     RESTART_SERVICE = POST "services/{id}/restart" [force, sharesWith], () => Started | Plan, Member, LARGE, Replayed;
     /// Return to an earlier version
-    ROLL_BACK_SERVICE = POST "services/{id}/rollback" [force, forceUnsatisfiable, sharesWith], RollBackService => Started | Plan, Member, LARGE, Replayed;
+    ROLL_BACK_SERVICE = POST "services/{id}/rollback" [force, forceUnsatisfiable, sharesWith],
+        RollBackService => Started | Plan, Member, LARGE, Replayed;
     /// Create, replace and delete services of a group
     DEFINE_GROUP = PUT "groups/{id}" [force, destroyVolumes, sharesWith, recreate, renew, noRecreate],
         DefineGroup => Started | Plan, Member, LARGE, Replayed;
