@@ -23,7 +23,7 @@ fn parameters(text: &str) -> Value {
 #[test]
 fn harmless_parameters_change_nothing() {
     let given = parameters(
-        "label=a=b log-driver=none rm= restart=no memory=0 security-opt=apparmor=docker-default ignored=1",
+        "label=a=b log-driver=local rm= restart=no memory=0 security-opt=apparmor=docker-default ignored=1",
     );
     assert_eq!(translated(given, &[]).expect("accepted").docker, DockerOptions::default());
 }
