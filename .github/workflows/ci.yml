@@ -15,7 +15,7 @@ concurrency:
 jobs:
   checks:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 180
     container:
       image: rust:1.95-bookworm
       # The tests create cgroups, namespaces and overlay mounts, which cannot be stacked on the container's own overlay.
@@ -26,7 +26,7 @@ jobs:
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-deny@0.19.0
-      - run: .ci/run
+      - run: .ci/run --full
 
   oldest-rust:
     runs-on: ubuntu-latest

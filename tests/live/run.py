@@ -243,6 +243,10 @@ SCENARIOS = {
     "crashes": crashes.run,
     "faults": faults.run,
 }
+# The main paths, the access tests, and the released APIs and data.
+SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
+SHORT += ["stored-host", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
+SHORT += ["team-batch", "team-arrays", "compose", "compose-containers", "compose-mounts", "compose-pipes", "compose-comparison"]
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
@@ -278,6 +282,7 @@ def main():
     parser.add_argument("--faults", type=int, default=faults.count, help="the number of faults in the faults scenario")
     parser.add_argument("--masters", type=int, default=faults.masters, choices=(3, 5), help="masters in the faults scenario")
     parser.add_argument("--agents", type=int, default=faults.agents, choices=range(1, 21), help="agents in the faults scenario")
+    parser.add_argument("--short", action="store_true", help="run only the main scenarios")
     parser.add_argument("--jobs", type=int, default=1, help="the number of scenarios at a time; without root, 1")
     arguments = parser.parse_intermixed_args()
     fuzz.seconds = arguments.fuzz_seconds
@@ -285,7 +290,7 @@ def main():
     for each in STOP_SIGNALS:
         signal.signal(each, stop)
     print(f"seed {arguments.seed}", flush=True)
-    names = arguments.scenario or list(SCENARIOS)
+    names = arguments.scenario or (SHORT if arguments.short else list(SCENARIOS))
     if arguments.jobs > 1 and os.geteuid() == 0:
         shared = ("seed", "fuzz_seconds", "faults", "masters", "agents")
         flags = [f"--{key.replace('_', '-')}={getattr(arguments, key)}" for key in shared]
