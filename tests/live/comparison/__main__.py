@@ -23,7 +23,7 @@ def main(mesolith: str, directory: Path, seeds: list[int]) -> None:
         server, sequences = Server(), {seed: sequence(seed) for seed in seeds}
         reference = Reference(hosts, server, Path(os.environ.get("COMPARISON_CACHE", directory)))
         if missing := {seed: steps for seed, steps in sequences.items() if not reference.path(steps).exists()}:
-            reference.start()
+            reference.start(directory)
             recordings = {seed: pool.submit(reference.record, steps) for seed, steps in missing.items()}
             errors = [f"seed {seed}: {it.exception()!r}" for seed, it in recordings.items() if it.exception()]
             assert not errors, "\n".join(errors)

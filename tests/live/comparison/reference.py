@@ -37,10 +37,12 @@ class Reference:
         inputs = FORMAT, self.versions, steps, image.PROBE, image.LOCAL_FILES, observe.READ, observe.WRITE, observe.CONNECT
         return self.cache / f"{hashlib.sha256(repr(inputs).encode()).hexdigest()}.json"
 
-    def start(self) -> None:
+    def start(self, directory: Path) -> None:
+        """Starts Docker in a directory that outlasts the mount namespace, because Docker mounts its data root."""
+        self.socket = directory / "docker.sock"
         # Most of Docker's CPU time goes into starting short-lived Go programs.
         os.environ |= {"GOGC": "800", "GOMAXPROCS": "1"}
-        variables = os.environ | Docker(self.hosts.directory, self.hosts.registry).variables
+        variables = os.environ | Docker(directory, self.hosts.registry).variables
         self.side = Side([self.compose, "--progress=quiet"], variables, self.hosts.directory / "reference", GATEWAY, self.server)
 
     def running(self, project: str) -> Counter:
@@ -48,7 +50,7 @@ class Reference:
         with contextlib.closing(http.client.HTTPConnection("docker")) as connection:
             connection.sock = socket.socket(socket.AF_UNIX)
             connection.sock.settimeout(TIMEOUT)
-            connection.sock.connect(str(self.hosts.directory / "docker.sock"))
+            connection.sock.connect(str(self.socket))
             connection.request("GET", f"/containers/json?filters={urllib.parse.quote(filters)}")
             return Counter(it["Labels"]["com.docker.compose.service"] for it in json.load(connection.getresponse()))
 
