@@ -166,7 +166,10 @@ def run_spark(mesolith: str, rng: random.Random) -> None:
         settings = {f"mesos.{key}": value for key, value in credential.items()}
         settings |= {"mesos.role": "spark", "mesos.executor.home": packages / "pyspark", "cores.max": 1, "ui.enabled": "false"}
         settings |= {"driver.host": GATEWAY, "executorEnv.SPARK_LOCAL_IP": site.host.ip}
-        settings |= {f"{side}.extraJavaOptions": " ".join(JVM_OPTIONS) for side in ("driver", "executor")}
+        names = site.directory / "hosts"
+        names.write_text(f"{site.host.ip} {site.host.name}\n127.0.0.1 localhost {os.uname().nodename}\n")
+        java = " ".join([*JVM_OPTIONS, f"-Djdk.net.hosts.file={names}"])
+        settings |= {f"{side}.extraJavaOptions": java for side in ("driver", "executor")}
         options = [word for name, value in settings.items() for word in ("--conf", f"spark.{name}={value}")]
         variables = {
             "MESOS_NATIVE_JAVA_LIBRARY": library(mesolith),
