@@ -10,7 +10,7 @@ from collections import Counter
 
 ISOLATED = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
 # These install packages or need the host's address, so they take turns in the host's namespace.
-NEEDS_HOST = re.compile(r"(go-|spark-|libmesos|module-|package|migration-|marathon-client|tutorial|grpc|snakemake|jobs|zookeeper)")
+NEEDS_HOST = re.compile(r"(go-|spark-|libmesos|module-|package|migration-|marathon-client|tutorial|grpc|snakemake|jobs|zookeeper|load-bal)")
 
 
 def run_all(command: list[str], names: list[str], jobs: int) -> Counter:
