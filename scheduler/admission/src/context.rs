@@ -234,12 +234,11 @@ impl<'a> Context<'a> {
 
     /// Rejects a feature of level 6 until every master knows its events.
     pub fn require_level_6(&self, feature: &str) -> Result<(), Error> {
-        let level = statemachine::cluster::FeatureLevel::TYPED_LAUNCH;
-        if self.view.cluster.cluster.feature_level >= level {
+        if self.view.has_level_6() {
             return Ok(());
         }
         let remedy = "finish upgrading the masters";
-        Err(Error::Conflict(format!("{feature} requires feature level {level}; {remedy}")))
+        Err(Error::Conflict(format!("{feature} requires feature level 6; {remedy}")))
     }
 
     /// Returns whether the principal may view the tasks of every user.

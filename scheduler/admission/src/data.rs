@@ -6,7 +6,6 @@ use scheduler_core::model::{JobSpec, Path, Scale, Service, Spec};
 use scheduler_core::template::Container;
 use scheduler_core::volumes::{VolumeState, list};
 use scheduler_core::{State, jobs, services};
-use statemachine::cluster::FeatureLevel;
 
 use crate::context::Context;
 use crate::error::Error;
@@ -127,11 +126,6 @@ fn program(container: &Container) -> impl PartialEq {
         .as_ref()
         .map(|image| (&image.name, image.parameters.iter().rfind(|flag| flag.key == "entrypoint")));
     (image, &container.command, &container.environment)
-}
-
-/// Returns whether every master reads the metadata of files, and the newer fields of a group volume.
-pub fn accepts_metadata(context: Context<'_>) -> bool {
-    context.view.cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
 }
 
 /// Rejects a new group volume with the name of a volume that a service of the group has.

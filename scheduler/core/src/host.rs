@@ -38,19 +38,14 @@ impl View<'_> {
         (is_root && !self.settings.root_submissions).then_some("nobody")
     }
 
-    /// Returns whether the feature level allows a run's usage, values and image digest.
-    pub(crate) fn has_accounting_level(&self) -> bool {
-        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::TYPED_LAUNCH
-    }
-
     /// Returns when a timeout ends that started at `since`. It starts again at an election, because the time without
     /// a leader is unknown and must not count.
     pub(crate) fn timeout(&self, since: Time, duration_ms: u64) -> Time {
         since.max(self.cluster.cluster.elected_at).after_ms(duration_ms)
     }
 
-    /// Returns whether the feature level allows holds that bind only some roles, and gangs that end with their leader.
-    pub(crate) fn has_sharing_level(&self) -> bool {
+    /// Returns whether the feature level allows the events, fields and messages that release 0.3.0 lacks.
+    pub fn has_level_6(&self) -> bool {
         self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::TYPED_LAUNCH
     }
 

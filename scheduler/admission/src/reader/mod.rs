@@ -86,11 +86,6 @@ impl<'a> Reader<'a> {
         self.context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
     }
 
-    /// Returns whether the cluster may store what release 0.3.0 cannot run.
-    fn has_typed_launch(&self) -> bool {
-        self.context.view.cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
-    }
-
     /// Returns whether the request has defined a service or job with this name.
     pub fn has_read(&self, name: &str) -> bool {
         self.names.contains(name)
@@ -119,7 +114,7 @@ impl<'a> Reader<'a> {
     /// Checks the conditions that services and jobs share, and counts the definition.
     fn admit(&mut self, name: &str, template: &Template, source: &Source<'_>, field: &str) {
         let expands = template.containers.iter().any(|it| it.expands_hostname);
-        if (expands || template.has_hooks_or_joins()) && !self.has_typed_launch() {
+        if (expands || template.has_hooks_or_joins()) && !self.context.view.has_level_6() {
             let cause = "hooks, a joined network and {{.Node.Hostname}} require feature level 6; finish upgrading the masters";
             self.report.error((source.locate)("template"), cause);
         }

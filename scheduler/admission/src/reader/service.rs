@@ -60,7 +60,7 @@ impl Reader<'_> {
     ) -> Option<Definition> {
         let errors = self.report.errors.len();
         let id = self.id(&given.id, &Path::root(), &(source.locate)("id"))?;
-        if !self.has_typed_launch() {
+        if !self.context.view.has_level_6() {
             given.template.restrict_checks_to_level_5();
         }
         self.complete_ports(&id, &mut given.template, &source);

@@ -70,7 +70,7 @@ fn stopped_prerequisites(context: Context<'_>, service: &Service) -> Vec<Path> {
 fn check_delivery(context: Context<'_>, service: &Service) -> Result<(), Error> {
     let (cluster, mut instances) = (context.view.cluster, service.instances.values());
     match instances.find(|it| {
-        !(it.is_stopped() || is_in_contact(cluster, it) && keeps_containers(cluster, it.agent))
+        !(it.is_stopped() || is_in_contact(cluster, it) && keeps_containers(context.view, it.agent))
     }) {
         Some(it) => Err(Error::Conflict(format!(
             "agent {} is out of contact, or must be upgraded",

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use routes::types::{MoveVolumes, UndefinedWorkloads, Volumes, WipeVolumes};
-use scheduler_admission::data::accepts_metadata;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::model::{Path, PathError, Uuid};
 use scheduler_core::services::Command;
@@ -27,7 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
 fn list(context: Context<'_>, _: &str) -> Result<Volumes, Error> {
     Ok(Volumes {
         volumes: views::visible(context).map(|it| views::volume(context, &it)).collect(),
-        accepts_metadata: accepts_metadata(context),
+        accepts_metadata: context.view.has_level_6(),
     })
 }
 

@@ -86,8 +86,8 @@ pub(crate) fn unkept(
 ) -> Option<String> {
     service.dormant.as_ref()?;
     let mut instances = service.instances.values();
-    let instance = instances
-        .find(|it| !scheduler_core::services::keeps_containers(context.view.cluster, it.agent))?;
+    let instance =
+        instances.find(|it| !scheduler_core::services::keeps_containers(context.view, it.agent))?;
     let host = context.hostname(instance.agent);
     Some(format!("until agent {host} is upgraded, it deletes anonymous volumes with each instance"))
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use statemachine::agent::TaskReport;
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, FrameworkId, Session, TaskId, TaskKey, TaskState, Time};
 
 use super::{Scheduler, Step};
@@ -89,7 +88,7 @@ impl Step<'_> {
     pub(super) fn review_strays(&mut self, id: AgentId) {
         let (Scheduler { state, contacts, agenda, .. }, view) =
             (&mut *self.scheduler, self.host.view());
-        if view.cluster.cluster.feature_level < FeatureLevel::TYPED_LAUNCH {
+        if !view.has_level_6() {
             return;
         }
         let (earlier, mut tasks) = (state.absent_strays.get(&id), Vec::new());

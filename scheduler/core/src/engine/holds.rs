@@ -75,7 +75,7 @@ impl Step<'_> {
         let (id, demand) = (id.clone(), waiting.demand.clone());
         match self.first_proposal(&demand, &bound) {
             Some(proposal) => {
-                let bound = self.host.view().has_sharing_level().then(|| Arc::new(bound));
+                let bound = self.host.view().has_level_6().then(|| Arc::new(bound));
                 self.hold(&id, CapacityHold { bound, ..proposal.into_hold(&demand, self.now()) });
                 self.scheduler.agenda.waiting.promote(&id);
                 self.scheduler.agenda.waiting.search(class);

@@ -71,7 +71,7 @@ impl Step<'_> {
     fn remove_sandboxes(&mut self, name: &JobName) -> Option<()> {
         let state = &self.scheduler.state;
         let (framework, job) = (state.framework?, state.jobs.get(name)?);
-        (job.spec.definition.is_empty() && self.host.view().has_accounting_level()).then_some(())?;
+        (job.spec.definition.is_empty() && self.host.view().has_level_6()).then_some(())?;
         let mut agents = BTreeSet::new();
         for run in
             job.history.iter().cloned().chain(job.archive.values().filter_map(|run| run.open()))
@@ -184,7 +184,7 @@ impl Step<'_> {
         };
         let (spec, task) = (job.spec_of(run), task.clone());
         let mut end = end_of(spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
-        if view.has_accounting_level() {
+        if view.has_level_6() {
             let reported = view.wire.accounting(status).unwrap_or_default();
             (end.exit_code, end.usage, end.is_in_doubt) =
                 (reported.exit_code, reported.usage, is_in_doubt);

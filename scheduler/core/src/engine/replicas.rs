@@ -220,9 +220,7 @@ impl Step<'_> {
     }
 
     fn order(&mut self, agent: AgentId, order: &Order) {
-        if let Some(own) =
-            self.framework().filter(|_| keeps_containers(self.host.view().cluster, agent))
-        {
+        if let Some(own) = self.framework().filter(|_| keeps_containers(self.host.view(), agent)) {
             let (executor, data) = (EXECUTOR.into(), order.encode().into());
             self.send(MessageExecutor { framework: own.id, agent: Some(agent), executor, data });
         }

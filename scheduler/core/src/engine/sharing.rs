@@ -54,7 +54,7 @@ impl Step<'_> {
         let shares = Shares::new(state, view);
         let mut extended = Vec::new();
         for (id, hold) in
-            state.holds.iter().filter(|(_, hold)| !hold.is_restart && view.has_sharing_level())
+            state.holds.iter().filter(|(_, hold)| !hold.is_restart && view.has_level_6())
         {
             // A role stays bound while its tasks end. It would otherwise take back what has accumulated.
             let mut bound = self.larger_roles(&shares, &foreign, id);

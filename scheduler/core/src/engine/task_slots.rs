@@ -98,7 +98,7 @@ impl Step<'_> {
         let Some(framework) = self.scheduler.state.framework else { return };
         let (mut assignments, mut usable) = (Vec::new(), BTreeMap::new());
         for (task, mut report) in reports {
-            if !self.host.view().has_accounting_level() {
+            if !self.host.view().has_level_6() {
                 report.earlier.clear();
             }
             let (progress, answer) =
@@ -197,7 +197,7 @@ impl Step<'_> {
         let (latest, now) = (self.latest(task).filter(|it| it.run.count > 1)?, self.now());
         let view = self.host.view();
         let position = view.wire.slot_position(status);
-        let reported = view.wire.accounting(status).filter(|_| view.has_accounting_level());
+        let reported = view.wire.accounting(status).filter(|_| view.has_level_6());
         let advance =
             latest.advance((position.unwrap_or(0), 0), now, &reported.unwrap_or_default().earlier);
         let (is_ahead, attempt) = (advance.is_ahead, latest.attempt.clone());

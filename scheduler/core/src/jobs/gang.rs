@@ -26,7 +26,7 @@ pub fn peer_name(run: u64, rank: u32) -> String {
 
 /// Rejects a definition that masters of an earlier release would run differently.
 pub(super) fn check_level(view: View<'_>, spec: &JobSpec) -> Result<(), Rejection> {
-    if spec.policy.ends_with_leader && !view.has_sharing_level() {
+    if spec.policy.ends_with_leader && !view.has_level_6() {
         return Err(Rejection::Conflict(
             "endWithLeader requires feature level 6; finish upgrading the masters".into(),
         ));

@@ -67,7 +67,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
         }
     }
     if plan.events.is_empty()
-        && view.has_accounting_level()
+        && view.has_level_6()
         && job.specs().any(|spec| spec.tagged_image().is_some())
     {
         plan.events

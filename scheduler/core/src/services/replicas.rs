@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Reason};
 use task_preparation::replica::{CAPABILITY, container_of};
 
@@ -20,9 +19,13 @@ use crate::volumes::anonymous::home;
 const LAUNCH_FAILED: Reason = Reason(21);
 
 /// Returns whether an agent can keep containers.
-pub fn keeps_containers(cluster: &statemachine::State, agent: AgentId) -> bool {
-    cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
-        && cluster.agents.get(&agent).is_some_and(|it| it.description.capabilities.has(CAPABILITY))
+pub fn keeps_containers(view: View<'_>, agent: AgentId) -> bool {
+    view.has_level_6()
+        && view
+            .cluster
+            .agents
+            .get(&agent)
+            .is_some_and(|it| it.description.capabilities.has(CAPABILITY))
 }
 
 /// Returns whether the agent of an instance has yet to make it a replica. Until then, it may have data that is deleted
@@ -33,15 +36,16 @@ pub(super) fn is_pending(view: View<'_>, service: &Service, instance: &Instance)
         && instance.ready_at.is_some()
         && instance.silence.is_none_or(|it| !it.is_lost)
         && !instance.is_stopped()
-        && keeps_containers(view.cluster, instance.agent)
+        && keeps_containers(view, instance.agent)
 }
 
 /// Lists the instances whose agents can make them replicas, each with a free number.
 pub(crate) fn unkept<'a>(view: View<'_>, service: &'a Service) -> Vec<(&'a Instance, u32)> {
     let used: BTreeSet<u32> = service.replicas().map(|(_, replica)| replica.number).collect();
-    let lacking = service.instances.values().filter(|it| {
-        it.replica.is_none() && !it.is_stopped() && keeps_containers(view.cluster, it.agent)
-    });
+    let lacking = service
+        .instances
+        .values()
+        .filter(|it| it.replica.is_none() && !it.is_stopped() && keeps_containers(view, it.agent));
     lacking.map(|it| &**it).zip((1..u32::MAX).filter(|number| !used.contains(number))).collect()
 }
 
@@ -111,7 +115,7 @@ pub(super) fn send_home(
     let (mut trial, mut hold) = (demand.clone(), None);
     for (instance, replica) in returning(service, version, members).into_iter().take(trial.count) {
         let agent = home(state, view.cluster, instance).and_then(|id| view.cluster.agents.get(&id));
-        let agent = agent.filter(|it| it.is_active() && keeps_containers(view.cluster, it.id));
+        let agent = agent.filter(|it| it.is_active() && keeps_containers(view, it.id));
         let suitable = agent.filter(|agent| {
             replica.has_data
                 || !state.faults.contains_key(&agent.id)
@@ -136,7 +140,7 @@ pub(crate) fn assign(
     (agent, earlier): (AgentId, Option<&Instance>),
     fresh: Uuid,
 ) -> Option<Replica> {
-    service.dormant.as_ref().filter(|_| keeps_containers(view.cluster, agent))?;
+    service.dormant.as_ref().filter(|_| keeps_containers(view, agent))?;
     let members = survey(state, view, service, version, &mut Timer { now: view.now, next: None });
     let dormant = returning(service, version, &members);
     let here =
