@@ -12,7 +12,9 @@ use task_preparation::{EXECUTOR, Verdict};
 use super::{Scheduler, Step};
 use crate::host::Launch;
 use crate::model::{Amounts, Instance, InstanceTask, Path, Service, Uuid, Workload};
-use crate::services::{Plan, prepared_task, replaced_by};
+use crate::placement::Site;
+use crate::services::{Plan, prepared_task, replaced_by, successor};
+use crate::volumes::site;
 
 /// The interval at which an unanswered request is repeated.
 const RETRY_MS: u64 = 2000;
@@ -58,7 +60,15 @@ impl Step<'_> {
         plan: &mut Plan,
     ) -> Result<(), String> {
         let mut requests = self.scheduler.preparations.remove(&service.id).unwrap_or_default();
-        let Some(version) = service.active_rollout().and(service.target) else { return Ok(()) };
+        let Some((_, target)) = successor(&self.scheduler.state, service) else { return Ok(()) };
+        let version = target.at;
+        // A removal has no deadline, and no other agent can get the volume.
+        if service.is_removed && plan.preparers.iter().any(|(_, agent)| agent.is_none()) {
+            return Err(match site(&self.scheduler.state, self.host.view(), &target.spec) {
+                Some(Site::Nowhere(reason)) => reason.to_string(),
+                _ => "the agent that has its volume is too small for the new version".into(),
+            });
+        }
         requests.retain(|_, request| request.version == version);
         let (now, mut kept) = (self.now(), BTreeSet::new());
         for (instance, agent) in &plan.preparers {
@@ -94,7 +104,8 @@ impl Step<'_> {
     /// Builds the request for an instance's replacement. Its resources are nominal, and include no volumes.
     fn preparation(&self, service: &Service, id: Uuid, agent: AgentId) -> Option<MessageExecutor> {
         let (view, framework) = (self.host.view(), self.scheduler.state.framework?);
-        let (version, replaced) = (service.target()?, service.instances.get(&id)?);
+        let replaced = service.instances.get(&id)?;
+        let (service, version) = successor(&self.scheduler.state, service)?;
         let needs = &version.spec.needs;
         let ports = needs.ports.iter().zip(ANY_PORT..=u16::MAX);
         let ports = ports.map(|(port, any)| (port.task, port.fixed.unwrap_or(any)));

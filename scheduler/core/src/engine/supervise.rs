@@ -14,7 +14,8 @@ use crate::model::{
     Uuid, Workload,
 };
 use crate::services::{
-    Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, stops_after, withdrawal,
+    Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, stops_after, successor,
+    withdrawal,
 };
 use crate::volumes::former_tasks;
 
@@ -60,7 +61,7 @@ impl Step<'_> {
         let is_blocked = agenda.waiting.is_blocked(key);
         let mut plan = plan(state, self.host.view(), &service, is_blocked);
         if let Err(rejection) = self.await_preparation(&service, &mut plan)
-            && let Some(rollout) = service.active_rollout()
+            && let Some(rollout) = service.rollout
         {
             return self.fail_deployment(&service, rollout.deployment, &rejection);
         }
@@ -232,17 +233,16 @@ impl Step<'_> {
         cause
     }
 
-    /// Ends a deployment as failed, and rolls it back if the service's policy says so.
+    /// Ends a deployment as failed, and rolls it back if the service's policy says so. A failed rename is always rolled
+    /// back, because the removed service would otherwise stop.
     fn fail_deployment(&mut self, service: &Service, id: Uuid, cause: &str) {
         let seed = self.host.random();
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Some(deployment) = state.deployments.get(&id) else { return };
-        let failed = |rollback| Outcome::Failed {
-            service: service.id.clone(),
-            cause: cause.into(),
-            rollback,
-        };
-        let is_reversible = service.current.spec.update.rolls_back
+        let culprit = &successor(state, service).map_or(service, |(heir, _)| heir).id;
+        let failed =
+            |rollback| Outcome::Failed { service: culprit.clone(), cause: cause.into(), rollback };
+        let is_reversible = (service.current.spec.update.rolls_back || service.is_removed)
             && deployment.rollback_of.is_none()
             && deployment.actions().any(|action| action.previous.is_some());
         // An automatic rollback keeps new services, because they have no earlier version.
@@ -253,7 +253,7 @@ impl Step<'_> {
             _ => vec![Event::DeploymentEnded { deployment: id, outcome: failed(None) }],
         };
         events.extend(self.stalled_task(service));
-        events.extend(self.failed_updates(deployment, &service.id, cause));
+        events.extend(self.failed_updates(deployment, culprit, cause));
         for event in &events {
             self.record(event);
         }

@@ -45,7 +45,7 @@ pub(crate) use namespaces::owner as volume_owner;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
 pub use preparation::prepared_on;
-pub(crate) use preparation::{prepared_task, replaced_by};
+pub(crate) use preparation::{prepared_task, replaced_by, successor};
 pub(crate) use prerequisites::{awaited, is_gated};
 pub use replicas::keeps_containers;
 pub use routes::{host_owner, may_serve};

@@ -1,10 +1,12 @@
 //! Chooses the agent that [prepares](task_preparation) the replacement of an instance, and names the prepared tasks.
 
+use std::sync::Arc;
+
 use statemachine::agent::Agent;
 use statemachine::{AgentId, TaskId};
 
 use crate::host::View;
-use crate::model::{Instance, Scale, Service, Spec, State, Version};
+use crate::model::{ActionKind, Instance, Scale, Service, Spec, State, Version};
 use crate::placement::{Requirement, copies_when_empty, is_eligible};
 use crate::template::Container;
 use crate::volumes::site;
@@ -25,6 +27,34 @@ pub(crate) fn replaced_by<'a>(
     let (running, position) = task.rsplit_once(SEPARATOR)?;
     let (service, instance) = state.instance_of(&running.into())?;
     Some((service, instance, position.parse().ok()?))
+}
+
+/// Returns the service and the version that a running deployment replaces a service's instances with. A removed service
+/// has a successor if it is renamed: the deployment creates another writer of its exclusive volume.
+pub(crate) fn successor<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> Option<(&'a Service, &'a Arc<Version>)> {
+    if !service.is_removed {
+        return Some((service, service.active_rollout().and(service.target())?));
+    }
+    let deployment = state.deployments.get(&service.rollout?.deployment)?;
+    let old = &service.current.spec;
+    if !old.is_exclusive || deployment.rollback_of.is_some() {
+        return None;
+    }
+    let created = deployment.actions().filter(|action| action.kind == ActionKind::Start);
+    let heir = created.filter_map(|action| state.service(&action.service)).find(|new| {
+        let Version { spec, scale, .. } = &*new.current;
+        *scale != Scale::Count(0)
+            && !spec.lifecycle.stopped
+            && !spec.lifecycle.step
+            && spec
+                .template
+                .group_volumes()
+                .any(|volume| volume.exclusive && old.template.is_exclusive_on(volume))
+    })?;
+    Some((heir, &heir.current))
 }
 
 /// Returns the agent on which an instance's replacement is expected: its own, unless another suits `target` better.
@@ -70,9 +100,10 @@ pub fn prepared_on<'a>(
     task: &str,
 ) -> Option<(&'a Spec, &'a Container)> {
     let (service, instance, position) = replaced_by(state, task)?;
-    let target = service.active_rollout().and(service.target())?;
+    let (_, target) = successor(state, service)?;
     // Only the agent's own report stands behind an adopted instance.
-    let is_due = !instance.is_adopted && service.is_outdated(instance, target);
+    let is_due =
+        !instance.is_adopted && (service.is_removed || service.is_outdated(instance, target));
     preparer((state, view), target, instance).filter(|chosen| is_due && chosen.id == agent)?;
     Some((&target.spec, target.spec.template.containers.get(position)?))
 }

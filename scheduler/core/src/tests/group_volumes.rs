@@ -16,7 +16,7 @@ use crate::template::{Container, GroupVolume, Mount, MountSource, Template};
 use crate::testing::{Harness, definition, job_spec, path, spec};
 use crate::volumes::VolumeState;
 
-fn mounting(fingerprint: u64, names: &[&str], exclusive: bool) -> Spec {
+pub(super) fn mounting(fingerprint: u64, names: &[&str], exclusive: bool) -> Spec {
     let mount = |name: &&str| {
         let (group, name, seed) = ("/a".into(), (*name).to_owned(), BTreeMap::new());
         let path = format!("/{name}");
@@ -30,7 +30,7 @@ fn mounting(fingerprint: u64, names: &[&str], exclusive: bool) -> Spec {
     Spec { template, is_exclusive: exclusive, ..spec(fingerprint) }
 }
 
-fn on_host(name: &str, spec: Spec) -> Spec {
+pub(super) fn on_host(name: &str, spec: Spec) -> Spec {
     let constraint = Constraint { field: Field::Hostname, operator: Operator::Is(name.into()) };
     with_needs(spec, |it| it.constraints.push(constraint))
 }

@@ -8,13 +8,14 @@ use statemachine::{AgentId, FrameworkId, TaskId};
 use task_preparation::{Permission, Policy, Verdict};
 
 use super::contact::{disconnect, reconnect};
+use super::group_volumes::{mounting, on_host};
 use super::stateful::database;
 use super::{AGENT, fingerprints, outcome, reason, with_needs};
-use crate::model::{Constraint, Field, Operator, Outcome, Scale, Spec};
+use crate::model::{Constraint, Field, Operator, Outcome, Reply, Scale, Spec, Uuid};
 use crate::placement::prohibition;
-use crate::services::prepared_on;
+use crate::services::{Change, Command, prepared_on};
 use crate::template::{Container, Image, Parameter, Runtime, Template, Variable};
-use crate::testing::{Harness, job_spec, spec};
+use crate::testing::{Harness, definition, job_spec, path, spec};
 use crate::{Host, Scheduler};
 
 const ONE: Scale = Scale::Count(1);
@@ -240,4 +241,59 @@ fn a_constraint_that_no_agent_satisfies_stops_no_instance_of_a_per_agent_service
     assert_eq!((settle(&mut harness), before.len()), (before.clone(), 3));
     let reason = reason(&harness, "db").expect("it waits");
     assert!(reason.contains("no agent satisfies"), "{reason}");
+}
+
+/// Renames a running `a/db` to `a/new`. Returns the deployment and the old task.
+fn rename(new: Spec) -> (Harness, Uuid, TaskId) {
+    let mut harness = Harness::new(&[]);
+    (0..2).for_each(|_| add_agent(&mut harness, Policy::denying([])));
+    harness.deploy("a/db", on_host("node-0", mounting(1, &["data"], true)), ONE);
+    harness.run(5, |_| ());
+    let old = harness.instances("a/db")[0].tasks[0].id.clone();
+    let (services, deleted) = (vec![definition("a/new", new, ONE)], vec![path("a/db")]);
+    let change = Change { services, deleted, keeps_volumes: true, ..Change::default() };
+    let Ok(Reply::Deployment { id, .. }) = harness.request(&Command::Change(change)) else {
+        panic!("the rename was rejected");
+    };
+    (harness, id, old)
+}
+
+#[test]
+fn a_rename_stops_its_instance_only_for_a_prepared_successor() {
+    let (mut harness, deployment, _) = rename(mounting(2, &["data"], true));
+    harness.run(10, |harness| assert!(harness.instances("a/db")[0].stopping.is_none()));
+    let request = request(&mut harness);
+    let task = Verdict::decode(&request.data).expect("it decodes").task;
+    let prepared = prepared_on((harness.state(), harness.host.view()), AgentId(0), &task);
+    assert_eq!(prepared.map(|(spec, _)| spec.fingerprint), Some(2));
+    respond(&mut harness, &request, None);
+    harness.run(10, |_| ());
+    assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
+    assert_eq!(harness.serving("a/new"), 1);
+}
+
+#[test]
+fn a_rename_whose_successor_cannot_start_is_rolled_back_with_the_same_task() {
+    let new = mounting(2, &["data"], true);
+    let oversized = with_needs(new.clone(), |needs| needs.tasks[0].mem.0 = 1 << 40);
+    for (spec, expected) in [
+        (new.clone(), "no such image"),
+        (on_host("node-1", new), "which the constraints exclude"),
+        (oversized, "too small"),
+    ] {
+        let (mut harness, deployment, old) = rename(spec);
+        if let Some(request) = harness.host.messages.pop() {
+            respond(&mut harness, &request, Some("no such image"));
+        }
+        harness.run(20, |harness| assert_eq!(harness.serving("a/db"), 1));
+        let Some(Outcome::Failed { service, cause, rollback: Some(rollback) }) =
+            outcome(&harness, deployment)
+        else {
+            panic!("the rename was not rolled back");
+        };
+        assert!(service == path("a/new") && cause.contains(expected), "{service}: {cause}");
+        assert_eq!(outcome(&harness, rollback), Some(Outcome::Succeeded));
+        assert_eq!(harness.instances("a/db")[0].tasks[0].id, old);
+        assert!(!harness.state().services.contains_key(&path("a/new")));
+    }
 }

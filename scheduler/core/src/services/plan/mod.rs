@@ -12,7 +12,7 @@ use statemachine::{AgentId, Time};
 use super::capacity::{Capacity, has_other_tasks, unreplaced};
 use super::dependants::stops_after;
 use super::exits::Tally;
-use super::preparation::preparer;
+use super::preparation::{preparer, successor};
 use super::prerequisites::awaited;
 use super::replicas::is_pending;
 use super::sidecars::is_cut_off;
@@ -110,7 +110,13 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
     } else if service.is_removed {
         let running =
             planner.select(|it| it.instance.stopping.is_none() && it.standing != Standing::Stopped);
-        planner.withdraw(&running, StopCause::Removed);
+        let heir = successor(state, service);
+        for member in &running {
+            planner.withdraw(&[*member], StopCause::Removed);
+            if let Some((_, version)) = heir {
+                planner.require_preparation(member, version);
+            }
+        }
     } else {
         planner.follow_network_owner();
         planner.converge();
@@ -310,7 +316,7 @@ impl<'a> Planner<'a> {
         {
             for member in misplaced.drain(..) {
                 self.withdraw(&[member], StopCause::Surplus);
-                self.require_preparation(&member);
+                self.require_preparation(&member, self.target);
             }
         }
         self.withdraw(&misplaced, StopCause::Surplus);
@@ -386,23 +392,19 @@ impl<'a> Planner<'a> {
             capacity.remove(&member);
             self.withdraw(&[member], StopCause::Outdated);
             if is_replaced_in_place(self.service, self.target) || !full.can_spare(&member) {
-                self.require_preparation(&member);
+                self.require_preparation(&member, self.target);
             }
             full.remove(&member);
         }
     }
 
     /// Makes the withdrawal of an instance that has served depend on its replacement, if the agents can prepare that.
-    fn require_preparation(&mut self, member: &Member<'a>) {
+    fn require_preparation(&mut self, member: &Member<'a>, target: &Version) {
         let (instance, agents) = (member.instance, &self.view.cluster.agents);
         let has_served = member.condition == Condition::Running && instance.ready_at.is_some();
         let is_withdrawn = self.plan.withdraw.last().is_some_and(|(id, _)| *id == instance.id);
-        if has_served
-            && is_withdrawn
-            && !instance.is_adopted
-            && self.target.scale != Scale::Count(0)
-        {
-            let chosen = preparer((self.state, self.view), self.target, instance);
+        if has_served && is_withdrawn && !instance.is_adopted && target.scale != Scale::Count(0) {
+            let chosen = preparer((self.state, self.view), target, instance);
             let own = agents.get(&instance.agent).map(AsRef::as_ref);
             if chosen.or(own).is_some_and(|agent| policy(agent).prepares()) {
                 self.plan.preparers.push((instance.id, chosen.map(|agent| agent.id)));
