@@ -3,6 +3,7 @@
 use scheduler_admission::{Context, Error, Intent, Reader, Request, Response};
 
 use crate::handlers::{self, Handler};
+use crate::released;
 
 /// An API of the built-in scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +59,7 @@ pub fn read(context: Context<'_>, api: Api, request: Request) -> Response {
                 (Handler::Read(read), parameter) => read(context, &request, &parameter),
                 (Handler::Change(_), _) => Err(Error::MethodNotAllowed),
             });
-            response.unwrap_or_else(Response::from)
+            response.map_or_else(Response::from, |response| released::adapt(&request, response))
         }
     }
 }

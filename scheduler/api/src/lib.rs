@@ -5,6 +5,7 @@
 //!
 //! - `views`: renders the [`types`] from the state.
 //! - `handlers`: serve the routes that the crate `routes` declares.
+//! - `released`: adapts definitions to the CLI of release 0.3.0.
 //! - `dispatch`: selects the API of a request.
 //! - `change`: prepares a change outside the leader loop, and decides it inside.
 
@@ -13,6 +14,7 @@
 mod change;
 mod dispatch;
 mod handlers;
+mod released;
 #[cfg(test)]
 mod tests;
 mod views;

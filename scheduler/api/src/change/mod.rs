@@ -27,6 +27,7 @@ use self::basis::Basis;
 use self::reply::Success;
 use crate::dispatch::Api;
 use crate::handlers::adoption;
+use crate::released;
 use crate::views::plans;
 
 /// A request that is not a GET, before its body is parsed.
@@ -113,6 +114,7 @@ pub fn prepare(
         let events = events?;
         data::check_writers(context.state, &request, &command)?;
         data::check_new_volumes(context, &command)?;
+        released::check_replacement(context.state, &request, &command)?;
         Ok((
             command,
             Success::new(status, body),

@@ -16,6 +16,7 @@ mod marathon_clients;
 mod marathon_tasks;
 mod namespaces;
 mod reasons;
+mod released;
 mod runs;
 mod secrets;
 mod stored;

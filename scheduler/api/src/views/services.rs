@@ -134,15 +134,12 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
     let own = state.deployments.values().chain(state.finished.iter().rev()).filter(|it| {
         it.actions().any(|action| action.service == service.id) && context.may_view_deployment(it)
     });
-    let mut spec = ServiceDefinition::of(&service.id, &current.spec, current.scale);
-    // The CLI of release 0.3.0 rejects the field, and a definition without it does not unset it.
-    spec.lifecycle.keeps_containers &= spec.lifecycle.stopped || !spec.lifecycle.scratch.is_empty();
     types::Service {
         summary: summary(context, service, &mut 1),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
         address: state.platform.network.addresses.get(service.id.as_str()).map(ToString::to_string),
         template: Template::clone(&current.spec.template),
-        spec,
+        spec: ServiceDefinition::of(&service.id, &current.spec, current.scale),
         definition: marathon::with_instances(&service.id, &current.spec, current.scale),
         has_document: !current.spec.definition.is_empty(),
         may_change: context.may_change_service(service),

@@ -1,0 +1,142 @@
+//! Serves the CLI of release 0.3.0, which cannot parse a definition with later keys.
+//!
+//! That CLI reads definitions without those keys, and cannot replace a definition that depends on them.
+
+use std::collections::BTreeSet;
+
+use scheduler_admission::definition::ServiceDefinition;
+use scheduler_admission::{Command, Error, Request, Response};
+use scheduler_core::model::{Path, Scale, Spec};
+use scheduler_core::{State, services};
+use serde_json::{Value, json};
+
+/// The keys that the objects of a definition had in that release, by the key that the object or its list is under.
+const KEYS: &[(&str, &str)] = &[
+    (
+        "spec",
+        "id instances perAgent template placement dependencies update backoff unreachable stopsOldestFirst lifecycle \
+         name schedule parents suspended count parallelism retries retryDelay retryFactor timeLimit overlap missed \
+         latenessMs softError parameters concurrentRuns maxFailures gang noRetryExitCodes",
+    ),
+    ("lifecycle", "restart retries step waitsFor rollback"),
+    ("placement", "role priority constraints avoidsUnreserved avoidsReserved"),
+    (
+        "update",
+        "minimumHealthy maximumSurge canaries minimumReady deadline autoRollback withdrawal labelsInPlace",
+    ),
+    ("template", "containers pod network volumes routes"),
+    ("routes", "host path port protocol stripPrefix allowHttp canaryPercent"),
+    ("volumes", "name size maxSize disk constraints"),
+    ("network", "bridge named cluster"),
+    ("cluster", "aliases segments allow published internal"),
+    ("published", "port target protocol loopback"),
+    (
+        "containers",
+        "name command defaultArguments user image resources limits environment labels ports mounts artifacts \
+         healthChecks readinessChecks killGracePeriod tty linux",
+    ),
+    ("image", "name runtime forcePull pullSecret privileged parameters"),
+    (
+        "healthChecks",
+        "probe delay interval timeout gracePeriod maxFailures ignoresInformational startInterval",
+    ),
+    ("probe", "command http tcp image"),
+    ("http", "port path tls ipv6 from"),
+    ("readinessChecks", "name port path interval timeout statuses tls preservesResponse"),
+    ("mounts", "path source readOnly mode"),
+    ("source", "host volume scratch secret file directory external group"),
+    ("group", "group name size exclusive noCopy seed"),
+];
+/// The later keys without which a service runs as it did in that release.
+const DISPENSABLE: [&str; 4] = ["keepsContainers", "stopped", "stopTimeout", "retries"];
+/// The later keys that matter only when their volume is created.
+const OF_CREATION: [&str; 2] = ["origin", "host"];
+
+/// Returns whether a request has the headers of that CLI. Other clients send `User-Agent` or `Accept`.
+fn is_released_cli(request: &Request) -> bool {
+    request.header("content-type") == "application/json"
+        && request.header("user-agent").is_empty()
+        && request.header("accept").is_empty()
+}
+
+/// Removes the later keys below the key `name`, and adds each to `removed` with the key of its object.
+fn prune(name: &str, value: &mut Value, removed: &mut BTreeSet<(String, String)>) {
+    let fields = match value {
+        Value::Array(items) => return items.iter_mut().for_each(|item| prune(name, item, removed)),
+        Value::Object(fields) => fields,
+        _ => return,
+    };
+    if matches!(name, "seed" | "directory") {
+        // Only regular files have a digest.
+        fields.retain(|_, file| file.get("digest").is_some());
+        for file in fields.values_mut() {
+            *file = json!({"digest": file["digest"], "mode": file["mode"]});
+        }
+    } else if let Some((_, known)) = KEYS.iter().find(|(object, _)| *object == name) {
+        fields.retain(|key, value| {
+            let is_known = known.split(' ').any(|known| known == key);
+            if !is_known {
+                removed.insert((name.to_owned(), key.clone()));
+            } else if (name, key.as_str()) != ("probe", "image") {
+                prune(key, value, removed);
+            }
+            is_known
+        });
+    }
+}
+
+/// Gives the definitions in the response to a GET the form that its client can parse.
+pub(crate) fn adapt(request: &Request, mut response: Response) -> Response {
+    let has_definition = matches!(request.segments()[..], ["services" | "jobs" | "runs", _, ..]);
+    if has_definition
+        && is_released_cli(request)
+        && let Ok(Value::Object(mut body)) = serde_json::from_slice(&response.body)
+    {
+        for (key, value) in body.iter_mut().filter(|(key, _)| *key == "spec" || *key == "template")
+        {
+            prune(key, value, &mut BTreeSet::new());
+        }
+        response.body = Value::Object(body).to_string().into_bytes();
+    }
+    response
+}
+
+fn later_keys(id: &Path, spec: &Spec) -> BTreeSet<(String, String)> {
+    let mut removed = BTreeSet::new();
+    prune("spec", &mut json!(ServiceDefinition::of(id, spec, Scale::Count(1))), &mut removed);
+    removed
+}
+
+/// Rejects a definition from that CLI which would drop a setting that the CLI cannot see.
+pub(crate) fn check_replacement(
+    state: &State,
+    request: &Request,
+    command: &Command,
+) -> Result<(), Error> {
+    let Command::Services(services::Command::Change(change)) = command else { return Ok(()) };
+    if !is_released_cli(request) || change.undoes.is_some() {
+        return Ok(());
+    }
+    for new in change.services.iter().filter(|definition| definition.restores.is_none()) {
+        let Some(old) = state.service(&new.id).map(|service| &service.current.spec) else {
+            continue;
+        };
+        let keeps_volumes = old
+            .template
+            .group_volumes()
+            .all(|volume| new.spec.template.group_volumes().any(|kept| kept.name == volume.name));
+        let (before, after) = (later_keys(&new.id, old), later_keys(&new.id, &new.spec));
+        let lost = before.difference(&after).find(|(object, key)| {
+            let is_spent = keeps_volumes && object == "group" && OF_CREATION.contains(&&**key);
+            !is_spent && !DISPENSABLE.contains(&&**key)
+        });
+        if let Some((object, key)) = lost {
+            return Err(Error::Conflict(format!(
+                "cannot replace {}: it has the setting '{key}' of '{object}', which release 0.3.0 lacks; \
+                 upgrade `mesolith`, or in another client send a User-Agent header",
+                new.id
+            )));
+        }
+    }
+    Ok(())
+}
