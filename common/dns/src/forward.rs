@@ -1,21 +1,25 @@
-//! Forwards queries to other name servers, with failover and a bound on concurrent queries.
+//! Forwards queries to other name servers, with failover and a fair share of concurrent queries for each client.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use hickory_proto::op::ResponseCode;
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::query::{Query, Response, Transport};
 use crate::tcp;
 
 const DEFAULT_PORT: u16 = 53;
-/// Each pending query holds a socket.
+/// Each pending query holds a socket for each server that it has tried.
 pub(crate) const PENDING_MAX: usize = 256;
+/// A late response is accepted for this multiple of the timeout.
+const LATE_FACTOR: u32 = 4;
 /// How long a server that did not respond is tried last.
 const DEMOTION: Duration = Duration::from_secs(10);
 
@@ -40,14 +44,37 @@ struct Upstream {
 pub struct Upstreams {
     servers: Mutex<Vec<Upstream>>,
     timeout: Duration,
-    pending: Arc<Semaphore>,
+    pending: Mutex<Pending>,
+}
+
+/// The numbers of pending queries.
+#[derive(Debug, Default)]
+struct Pending {
+    total: usize,
+    by_client: BTreeMap<IpAddr, usize>,
+}
+
+/// Capacity for one query, which is released when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    pub(crate) upstreams: Arc<Upstreams>,
+    client: IpAddr,
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut pending = self.upstreams.pending();
+        pending.total -= 1;
+        if let Some(count) = pending.by_client.remove(&self.client).filter(|it| *it > 1) {
+            pending.by_client.insert(self.client, count - 1);
+        }
+    }
 }
 
 impl Upstreams {
-    /// Creates an empty list. Each server gets `timeout` to respond before the next one is tried.
+    /// Creates an empty list. Each server gets `timeout` to respond before the next one is tried as well.
     pub fn new(timeout: Duration) -> Arc<Self> {
-        let pending = Arc::new(Semaphore::new(PENDING_MAX));
-        Arc::new(Self { servers: Mutex::default(), timeout, pending })
+        Arc::new(Self { servers: Mutex::default(), timeout, pending: Mutex::default() })
     }
 
     /// Replaces the servers. Those that remain keep their recent failures.
@@ -64,32 +91,56 @@ impl Upstreams {
         self.servers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reserves capacity for one query, or returns `None` if too many are pending.
-    pub(crate) fn reserve(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.pending).try_acquire_owned().ok()
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reserves capacity for one query, unless its client already holds as much as is free. Clients that flood the
+    /// server therefore leave a share for the others.
+    pub(crate) fn reserve(self: Arc<Self>, client: IpAddr) -> Option<Permit> {
+        let mut pending = self.pending();
+        let own = pending.by_client.get(&client).copied().unwrap_or(0);
+        if own >= PENDING_MAX - pending.total {
+            return None;
+        }
+        pending.total += 1;
+        pending.by_client.insert(client, own + 1);
+        drop(pending);
+        Some(Permit { upstreams: self, client })
+    }
+
+    fn demote(&self, address: SocketAddr) {
+        if let Some(server) = self.lock().iter_mut().find(|it| it.address == address) {
+            server.failed_at = Some(Instant::now());
+        }
     }
 
     /// Returns the first conclusive response, else the last error response, else SERVFAIL.
     pub(crate) async fn forward(&self, query: &Query) -> Response {
         let mut servers = self.lock().clone();
         servers.sort_by_key(|it| it.failed_at.is_some_and(|at| at.elapsed() < DEMOTION));
-        let mut last = None;
-        for Upstream { address, .. } in servers {
-            match timeout(self.timeout, exchange(address, query))
-                .await
-                .unwrap_or_else(|it| Err(it.into()))
-            {
-                Ok((ResponseCode::ServFail | ResponseCode::Refused, bytes)) => last = Some(bytes),
-                Ok((_, bytes)) => return Response(bytes).with_recursion(),
-                Err(error) => {
-                    tracing::debug!(%address, %error, "cannot forward a DNS query");
-                    if let Some(server) = self.lock().iter_mut().find(|it| it.address == address) {
-                        server.failed_at = Some(Instant::now());
-                    }
+        let ask = |address| async move {
+            let result = timeout(self.timeout * LATE_FACTOR, exchange(address, query)).await;
+            (address, result.unwrap_or_else(|it| Err(it.into())))
+        };
+        let (mut untried, mut open, mut last) =
+            (servers.into_iter(), FuturesUnordered::new(), None);
+        loop {
+            let newest = untried.next().map(|it| it.address);
+            open.extend(newest.map(ask));
+            match timeout(self.timeout, open.next()).await {
+                Ok(None) => return last.map_or_else(|| query.fail(), Response).with_recursion(),
+                Ok(Some((_, Ok((ResponseCode::ServFail | ResponseCode::Refused, bytes))))) => {
+                    last = Some(bytes);
                 }
+                Ok(Some((_, Ok((_, bytes))))) => return Response(bytes).with_recursion(),
+                Ok(Some((address, Err(error)))) => {
+                    tracing::debug!(%address, %error, "cannot forward a DNS query");
+                    self.demote(address);
+                }
+                Err(_) => newest.into_iter().for_each(|it| self.demote(it)),
             }
         }
-        last.map_or_else(|| query.fail(), Response).with_recursion()
     }
 }
 

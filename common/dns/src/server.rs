@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use protocol_server::limits::{Connection, ConnectionLimiter};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use crate::forward::Upstreams;
+use crate::forward::{Permit, Upstreams};
 use crate::query::{QUERY_BYTES_MAX, Query, Response, Transport};
 use crate::{tcp, udp};
 
@@ -110,7 +110,7 @@ impl Drop for Server {
 enum Outcome {
     Ignore,
     Ready(Response),
-    Forward(Box<Query>, Arc<Upstreams>, OwnedSemaphorePermit),
+    Forward(Box<Query>, Permit),
 }
 
 fn dispatch(handler: &dyn Handler, bytes: &[u8], transport: Transport, client: IpAddr) -> Outcome {
@@ -120,8 +120,8 @@ fn dispatch(handler: &dyn Handler, bytes: &[u8], transport: Transport, client: I
     };
     match handler.handle(&query, client) {
         Action::Respond(response) => Outcome::Ready(response),
-        Action::Forward(upstreams) => match upstreams.reserve() {
-            Some(permit) => Outcome::Forward(Box::new(query), upstreams, permit),
+        Action::Forward(upstreams) => match upstreams.reserve(client) {
+            Some(permit) => Outcome::Forward(Box::new(query), permit),
             None => Outcome::Ready(query.fail()),
         },
     }
@@ -140,10 +140,10 @@ async fn serve_udp(socket: Arc<UdpSocket>, handler: Arc<dyn Handler>) {
             match dispatch(&*handler, &buffer[..length], Transport::Udp, client) {
                 Outcome::Ignore => {}
                 Outcome::Ready(response) => udp::send(&socket, &peer, &response.0),
-                Outcome::Forward(query, upstreams, permit) => {
+                Outcome::Forward(query, permit) => {
                     let socket = Arc::clone(&socket);
                     tokio::spawn(async move {
-                        udp::send(&socket, &peer, &upstreams.forward(&query).await.0);
+                        udp::send(&socket, &peer, &permit.upstreams.forward(&query).await.0);
                         drop(permit);
                     });
                 }
@@ -184,7 +184,7 @@ async fn serve_connection(
         let response = match dispatch(handler, &bytes, Transport::Tcp, client) {
             Outcome::Ignore => return Ok(()),
             Outcome::Ready(response) => response,
-            Outcome::Forward(query, upstreams, _permit) => upstreams.forward(&query).await,
+            Outcome::Forward(query, permit) => permit.upstreams.forward(&query).await,
         };
         timeout(TCP_TIMEOUT, tcp::write(&mut stream, &response.0)).await??;
         yield_now().await;

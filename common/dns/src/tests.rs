@@ -242,18 +242,47 @@ fn forwarding_skips_a_silent_server() {
 }
 
 #[test]
-fn pending_forwards_are_bounded_and_do_not_block_local_answers() {
+fn a_late_response_is_accepted() {
+    let [slow, next] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a socket"));
+    let servers = [&slow, &next].map(|it| it.local_addr().expect("an address"));
+    let (_relay, relay) = start(Relay(upstreams(Duration::from_secs(2), &servers)));
+    let socket = client(relay);
+    socket.send(&request("a.example.", RecordType::A).to_vec().expect("encoded")).expect("sent");
+    let mut bytes = [0; 512];
+    let (length, peer) = slow.recv_from(&mut bytes).expect("a query");
+    // The first server has missed the timeout once the second is asked.
+    receive(&next);
+    let response = Message::from_vec(&bytes[..length]).expect("valid").into_response();
+    slow.send_to(&response.to_vec().expect("encoded"), peer).expect("sent");
+    assert_eq!(receive(&socket).0.metadata.response_code, ResponseCode::NoError);
+}
+
+#[test]
+fn clients_that_flood_the_forwarder_leave_capacity_for_others() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     silent.set_read_timeout(Some(DEADLINE)).expect("a timeout");
     let servers = upstreams(10 * DEADLINE, &[silent.local_addr().expect("an address")]);
     let (_server, address) = start(Numbers(Some(servers)));
-    let (socket, foreign) = (client(address), request("a.example.", RecordType::A));
-    for _ in 0..PENDING_MAX {
-        socket.send(&foreign.to_vec().expect("encoded")).expect("sent");
-        receive(&silent);
+    let foreign = request("a.example.", RecordType::A).to_vec().expect("encoded");
+    for number in 1..=4 {
+        let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 0, number), 0)).expect("a socket");
+        socket.set_read_timeout(Some(DEADLINE)).expect("a timeout");
+        for _ in 0..PENDING_MAX >> number {
+            socket.send_to(&foreign, address).expect("sent");
+            receive(&silent);
+        }
+        socket.send_to(&foreign, address).expect("sent");
+        assert_eq!(receive(&socket).0.metadata.response_code, ResponseCode::ServFail);
     }
-    assert_eq!(udp(address, &foreign).0.metadata.response_code, ResponseCode::ServFail);
     assert_eq!(udp(address, &request("1.test.", RecordType::A)).0.answers.len(), 1);
+}
+
+#[test]
+fn a_finished_query_releases_its_capacity() {
+    let (servers, client) = (upstreams(DEADLINE, &[]), IpAddr::from([192, 0, 2, 1]));
+    let take_all =
+        || std::iter::from_fn(|| Arc::clone(&servers).reserve(client)).collect::<Vec<_>>().len();
+    assert_eq!([take_all(), take_all()], [PENDING_MAX / 2; 2]);
 }
 
 #[test]
