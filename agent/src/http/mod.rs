@@ -46,7 +46,7 @@ use pki::Presented;
 use protocol::access::Action;
 use protocol::agents::HealthFault;
 use protocol::redact;
-use protocol::tls::{self, Accepted, Tls};
+use protocol::tls::{Accepted, Tls};
 use protocol_server::http::request_log::RequestLog;
 use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query, rebinding};
 use protocol_server::limits::{self, Connection, ConnectionLimiter};
@@ -234,8 +234,9 @@ async fn accept_tls(
     stream: TcpStream,
     slot: &Connection,
 ) -> io::Result<Accepted> {
+    let Some(tls) = tls else { return Ok(Either::Left(stream)) };
     tokio::select! {
-        accepted = tls::accept(tls, stream) => accepted,
+        accepted = tls.accept_http1(stream) => accepted,
         () = slot.evicted() => Err(io::ErrorKind::TimedOut.into()),
     }
 }

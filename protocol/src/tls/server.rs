@@ -32,6 +32,8 @@ pub struct Tls(Reloadable<Configuration>);
 #[derive(Debug)]
 struct Configuration {
     server: Arc<ServerConfig>,
+    /// The same, except that it selects HTTP/1.1 for a client that also offers HTTP/2.
+    http1_server: Arc<ServerConfig>,
     client: Trust,
     certificate: Option<CertificateInfo>,
     allows_plaintext: bool,
@@ -82,7 +84,10 @@ impl Tls {
         };
         let mut server = builder.with_single_cert(chain, key).map_err(unusable)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let mut http1_server = server.clone();
+        http1_server.alpn_protocols.reverse();
         Ok(Some(Self(Reloadable::new(Configuration {
+            http1_server: Arc::new(http1_server),
             server: Arc::new(server),
             client: Trust::with_policy(&authorities, Some((path, key_path)), &policy)?,
             certificate,
@@ -120,19 +125,34 @@ impl Tls {
         self.accept_wrapped(stream, |stream| stream).await
     }
 
+    /// Like [`accept`](Self::accept), for a server without HTTP/2.
+    pub async fn accept_http1(&self, stream: TcpStream) -> io::Result<Accepted> {
+        self.handshake(stream, |stream| stream, true).await
+    }
+
     /// Like [`accept`](Self::accept), but runs TLS over the transport that `wrap` returns.
     pub async fn accept_wrapped<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: TcpStream,
         wrap: impl FnOnce(TcpStream) -> S,
     ) -> io::Result<Accepted<S>> {
+        self.handshake(stream, wrap, false).await
+    }
+
+    async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: TcpStream,
+        wrap: impl FnOnce(TcpStream) -> S,
+        is_http1: bool,
+    ) -> io::Result<Accepted<S>> {
         let current = self.0.get();
+        let server = if is_http1 { &current.http1_server } else { &current.server };
         let accepted = async {
             let mut first = [0];
             let is_tls = stream.peek(&mut first).await? == 0 || first == [HANDSHAKE];
             let stream = wrap(stream);
             if is_tls {
-                let acceptor = TlsAcceptor::from(Arc::clone(&current.server));
+                let acceptor = TlsAcceptor::from(Arc::clone(server));
                 acceptor.accept(stream).await.map(Either::Right)
             } else if current.allows_plaintext {
                 Ok(Either::Left(stream))
