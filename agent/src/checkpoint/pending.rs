@@ -1,7 +1,8 @@
 //! Holds executors' status updates until the checkpoint has committed them.
 //!
 //! The file is written but never synced, so it survives any crash that an executor survives. An update that is in it can
-//! get its HTTP response; the ACKNOWLEDGED event still waits for the commit. See `docs/internals/decisions/0057`.
+//! get its HTTP response; the ACKNOWLEDGED event still waits for the commit. See
+//! `docs/internals/decisions/agents.md#executor-updates`.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

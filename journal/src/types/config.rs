@@ -80,7 +80,7 @@ impl Config {
         Duration::from_millis(self.election_ms.1.saturating_mul(5))
     }
 
-    /// Builds openraft's settings. The decision record on openraft explains the fixed ones. A test pins
+    /// Builds openraft's settings. `docs/internals/decisions/raft.md` explains the fixed ones. A test pins
     /// `enable_leader_restore`, since the other value can fork committed data.
     pub(crate) fn to_raft(&self) -> Result<openraft::Config, OpenError> {
         if self.node == 0 {

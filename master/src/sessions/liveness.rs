@@ -1,4 +1,4 @@
-//! Schedules the pings and heartbeats of an agent session. See `docs/internals/decisions/0058`.
+//! Schedules the pings and heartbeats of an agent session. See `docs/internals/decisions/agents.md#liveness`.
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! No eligible framework starves while others repeatedly decline an agent's resources (decision
-//! 0021).
+//! No eligible framework starves while others repeatedly decline an agent's resources
+//! (`docs/internals/decisions/allocation.md#offer-rotation`).
 
 use std::collections::BTreeMap;
 

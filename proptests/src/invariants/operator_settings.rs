@@ -1,5 +1,5 @@
 //! Operator settings change only through their own events, also across failovers, and ids are never
-//! reused (decision 0004).
+//! reused (`docs/internals/decisions/state-machine.md#ids`).
 
 use statemachine::{AgentId, Event, State};
 

@@ -38,8 +38,8 @@ impl<'a> CandidateAgents<'a> {
         Self { book, settings, now, turns, agent_filters }
     }
 
-    /// Returns the candidate for an agent. Precomputed `sums` avoid inspecting each resource on most agents (decision
-    /// 0034).
+    /// Returns the candidate for an agent. Precomputed `sums` avoid inspecting each resource on most agents
+    /// (`docs/internals/decisions/allocation.md#data-layout`).
     pub(super) fn next(
         &mut self,
         agent: &'a Agent,

@@ -234,7 +234,7 @@ pub struct Allocate {
     /// The agents to allocate; none for all.
     pub agents: Option<Vec<AgentId>>,
     /// Agents whose freed resources are coalesced: they are not offered until every framework's minimum is met
-    /// (decision 0041).
+    /// (`docs/internals/decisions/allocation.md#coalescing`).
     pub busy: BTreeSet<AgentId>,
 }
 

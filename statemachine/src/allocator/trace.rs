@@ -45,8 +45,8 @@ pub enum Obstacle {
     Constraints,
     /// An offer filter covers the resources.
     Filter,
-    /// The framework recently declined these resources, and other frameworks have not been offered them since (decision
-    /// 0021).
+    /// The framework recently declined these resources, and other frameworks have not been offered them since
+    /// (`docs/internals/decisions/allocation.md#offer-rotation`).
     Turn,
     /// The role or an ancestor has reached its quota limit.
     Limit,

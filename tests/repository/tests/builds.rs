@@ -1,4 +1,4 @@
-//! Checks the settings that keep builds short. See docs/internals/decisions/0046-build-profiles.md.
+//! Checks the settings that keep builds short. See docs/internals/decisions/builds.md#build-profiles.
 
 use std::collections::BTreeSet;
 

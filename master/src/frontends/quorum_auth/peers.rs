@@ -1,4 +1,4 @@
-//! Verifies Raft peers that share no `--credential` (decision 0052).
+//! Verifies Raft peers that share no `--credential` (`docs/internals/decisions/security.md#raft-peers`).
 //!
 //! Each master sends a random token with its calls and publishes the token's hash. The receiver
 //! fetches the hashes from the members' addresses, so a token is valid only if its owner controls

@@ -1,4 +1,4 @@
-//! Coalesces freed resources for frameworks that need larger offers (decision 0041).
+//! Coalesces freed resources for frameworks that need larger offers (`docs/internals/decisions/allocation.md#coalescing`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

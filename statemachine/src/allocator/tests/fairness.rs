@@ -89,7 +89,7 @@ fn unusable_resources_go_to_other_frameworks() {
     check("cpus:12;mem:12000", &[("a", small), ("b", large)], &[5, 1]);
 }
 
-/// Exercises the offer rotation (decision 0021).
+/// Exercises the offer rotation (`docs/internals/decisions/allocation.md#offer-rotation`).
 #[test]
 fn frameworks_that_decline_everything_do_not_affect_shares() {
     let (a, b) = ("cpus:1;mem:4000", "cpus:3;mem:1000");

@@ -191,7 +191,8 @@ proptest! {
         }
     }
 
-    /// Regardless of what others decline, every eligible client is eventually offered the agent (decision 0021).
+    /// Regardless of what others decline, every eligible client is eventually offered the agent
+    /// (`docs/internals/decisions/allocation.md#offer-rotation`).
     #[test]
     fn every_eligible_client_is_offered_in_rotation(
         mut world in any_world(),

@@ -90,7 +90,8 @@ fn a_task_reported_as_lost_is_counted_as_lost() {
     }
 }
 
-/// A quota limit applies to accepted offers even if an agent re-registers in the meantime (decision 0016).
+/// A quota limit applies to accepted offers even if an agent re-registers in the meantime
+/// (`docs/internals/decisions/allocation.md#quotas`).
 #[test]
 fn returning_tasks_rescind_offers_that_exceed_the_quota() {
     let (mut world, framework) = running(true);

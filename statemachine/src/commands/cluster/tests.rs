@@ -125,7 +125,8 @@ fn a_failover_preserves_all_state() {
     assert_eq!(known.registered_at, crate::Time(1_000_000));
 }
 
-/// Unlike in Mesos, ids derive from the cluster id and continue after a failover (decision 0004).
+/// Unlike in Mesos, ids derive from the cluster id and continue after a failover
+/// (`docs/internals/decisions/state-machine.md#ids`).
 #[test]
 fn ids_remain_valid_and_unique_after_a_failover() {
     let mut world = World::new();

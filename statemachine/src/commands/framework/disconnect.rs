@@ -142,7 +142,7 @@ mod tests {
         assert!(!world.state.frameworks.contains_key(&id));
     }
 
-    /// See decision 0006.
+    /// See `docs/internals/decisions/state-machine.md#leader-changes`.
     #[test]
     fn an_awaited_framework_has_at_least_ten_minutes_from_the_election() {
         let mut world = World::new();

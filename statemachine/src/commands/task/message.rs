@@ -1,5 +1,5 @@
 //! Forwards messages between schedulers and executors. Delivery is best effort, as in Mesos, so they are not
-//! journalled (decision 0005).
+//! journalled (`docs/internals/decisions/state-machine.md#what-is-not-journaled`).
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! Round-robin order for resources that no framework accepts (decision 0021). A framework that declined an agent
-//! is ranked behind frameworks that have not been offered it since. The order resets when resources are accepted
-//! or more become free.
+//! Round-robin order for resources that no framework accepts (`docs/internals/decisions/allocation.md#offer-rotation`).
+//! A framework that declined an agent is ranked behind frameworks that have not been offered it since. The order resets
+//! when resources are accepted or more become free.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};

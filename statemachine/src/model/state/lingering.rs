@@ -1,5 +1,5 @@
 //! Keeps the resources of a removed framework allocated until the agent reports that its containers have stopped
-//! (decision 0033).
+//! (`docs/internals/decisions/state-machine.md#framework-removal`).
 
 use std::sync::Arc;
 
