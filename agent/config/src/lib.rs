@@ -142,7 +142,7 @@ pub struct Config {
     pub strict: bool,
 
     /// Changes to resources, attributes, domain and port that are allowed on restart; a reboot allows all. The masters
-    /// readmit the agent once its resources cover all used and reserved resources
+    /// readmit the agent once its resources cover all used and reserved resources. Unless this is set, resources may also grow
     #[arg(long, env = "MESOLITH_RECONFIGURATION_POLICY", default_value = "equal")]
     pub reconfiguration_policy: ReconfigurationPolicy,
 

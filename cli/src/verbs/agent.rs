@@ -84,6 +84,7 @@ impl FromArgMatches for Daemon {
         // Only the command line shows whether the policy was chosen or is the default.
         if matches.value_source("reconfiguration_policy") == Some(ValueSource::DefaultValue) {
             flags.options.allow_attribute_changes.get_or_insert(true);
+            flags.base.reconfiguration_policy = agent::ReconfigurationPolicy::Additive;
         }
         Ok(Self(Some(flags)))
     }

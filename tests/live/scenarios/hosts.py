@@ -53,6 +53,14 @@ def run(mesolith: str, rng: random.Random) -> None:
             assert [task["state"] for task in json.loads(get(port, "/tasks"))["tasks"]] == ["TASK_RUNNING"]
 
             stop(second)
+            grown = f"--resources=disk:{int(after['resources']['disk']) + 1000}"
+            assert agent("--attributes=rack:b", "--resources=disk:1").wait(TIMEOUT) == 1
+            second = agent("--attributes=rack:b", grown)
+            [larger] = wait("the grown agent", lambda: active_agents(port))
+            assert larger["id"] == before["id"] and larger["resources"]["disk"] > after["resources"]["disk"], larger
+            assert [task["state"] for task in json.loads(get(port, "/tasks"))["tasks"]] == ["TASK_RUNNING"]
+
+            stop(second)
             (root / "elsewhere").mkdir()
             cli(mesolith, "agent", "stop-containers", "--under", root / "elsewhere")
             assert not (root / "flushed").exists()
