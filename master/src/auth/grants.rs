@@ -24,7 +24,13 @@ enum Standing {
     /// It has only these ACLs.
     Framework(Arc<Acls>),
     /// It has only what an entry of the ACLs or one of these memberships grants.
-    Limited(Vec<(Arc<str>, bool)>),
+    Limited(Vec<Membership>),
+}
+
+struct Membership {
+    namespace: Arc<str>,
+    operates: bool,
+    created_ms: u64,
 }
 
 impl StrictAcls {
@@ -55,7 +61,13 @@ impl Access {
                     Some(acls) => self.strict_acls.of(acls),
                     None => NOTHING.clone(),
                 };
-                with(Some(acls)).with_namespaces(namespaces)
+                with(Some(acls))
+                    .with_namespaces(
+                        namespaces.iter().map(|it| (it.namespace.clone(), it.operates)),
+                    )
+                    .with_creation_times(
+                        namespaces.into_iter().map(|it| (it.namespace, it.created_ms)),
+                    )
             }
         })
     }
@@ -85,8 +97,12 @@ impl Access {
                     return Standing::Framework(acls);
                 }
                 namespaces.memberships_of(name, groups).map_or(stranger, |all| {
-                    let operates = |(name, level)| (name, level == Level::Operator);
-                    Standing::Limited(all.into_iter().map(operates).collect())
+                    let membership = |(namespace, level): (Arc<str>, Level)| Membership {
+                        created_ms: namespaces.created_at(&namespace).map_or(0, |it| it.0),
+                        operates: level == Level::Operator,
+                        namespace,
+                    };
+                    Standing::Limited(all.into_iter().map(membership).collect())
                 })
             }
             _ => stranger,

@@ -8,14 +8,15 @@ use prost::Message;
 use protocol::access::{Action, runs_as, user_of};
 use protocol::v1::master::Event;
 use protocol::v1::master::response::get_agents;
-use protocol::v1::{ExecutorInfo, FrameworkInfo};
+use protocol::v1::{ExecutorInfo, FrameworkInfo, TaskInfo};
 use statemachine::agent::{Agent, Lingering};
 use statemachine::framework::{CompletedFramework, Description, Framework};
 use statemachine::framework_capability::EVACUATES_TASKS;
 use statemachine::offer::Offer;
 use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
-use statemachine::{AgentId, FrameworkId, OperatorMessage, Role, State};
+use statemachine::{AgentId, FrameworkId, OperatorMessage, Role, State, Time};
+use task_launch::LaunchMessage;
 
 use crate::auth::Permissions;
 use crate::views::operator;
@@ -45,12 +46,13 @@ impl Permissions {
         if self.can_view_all() {
             return visible;
         }
+        let now = state.cluster.now;
         let mut hidden: BTreeMap<AgentId, Vec<(Role, Resources)>> = BTreeMap::new();
         let known = |id: FrameworkId| state.frameworks.get(&id);
         // A definition from before its namespace can have any role.
         let mut serving = BTreeSet::new();
         for task in state.tasks.values() {
-            if known(task.key.framework).is_some_and(|it| self.can_view_task(it, task)) {
+            if known(task.key.framework).is_some_and(|it| self.can_view_task(it, task, now)) {
                 serving.insert(task.key.framework);
             } else {
                 visible.tasks.remove(&task.key);
@@ -59,7 +61,7 @@ impl Permissions {
             }
         }
         for (key, executor) in &state.executors {
-            if !known(key.framework).is_some_and(|it| self.can_view_executor(it, executor)) {
+            if !known(key.framework).is_some_and(|it| self.can_view_executor(it, executor, now)) {
                 visible.executors.remove(key);
                 let held =
                     executor.holds.then(|| (executor.role.clone(), executor.resources.clone()));
@@ -78,7 +80,7 @@ impl Permissions {
                 || self.serves_member(framework)
                 || serving.contains(id)
             {
-                visible.frameworks.insert(*id, Arc::new(self.redacted_framework(framework)));
+                visible.frameworks.insert(*id, Arc::new(self.redacted_framework(framework, now)));
             } else {
                 visible.frameworks.remove(id);
             }
@@ -86,7 +88,7 @@ impl Permissions {
         let completed =
             state.completed_frameworks.iter().filter(|it| self.can_view_framework(&it.framework));
         let redacted = |it: &Arc<CompletedFramework>| {
-            let framework = self.redacted_framework(&it.framework).into();
+            let framework = self.redacted_framework(&it.framework, now).into();
             Arc::new(CompletedFramework { framework, ..(**it).clone() })
         };
         visible.completed_frameworks = completed.map(redacted).collect();
@@ -114,7 +116,8 @@ impl Permissions {
         let known = |id: &FrameworkId| operator::framework_of(state, *id);
         let is_visible = match message {
             OperatorMessage::TaskAdded(task) | OperatorMessage::TaskUpdated(task, _) => {
-                known(&task.key.framework).is_some_and(|it| self.can_view_task(it, task))
+                known(&task.key.framework)
+                    .is_some_and(|it| self.can_view_task(it, task, state.cluster.now))
             }
             OperatorMessage::FrameworkAdded(id) | OperatorMessage::FrameworkUpdated(id) => {
                 known(id).is_some_and(|it| self.can_view_framework(it))
@@ -146,16 +149,34 @@ impl Permissions {
             && prefix_of_task(id).is_some_and(|it| self.is_member_of(it))
     }
 
-    fn can_view_task(&self, framework: &Framework, task: &Task) -> bool {
+    /// Returns when the principal's namespace was created that a task or executor names.
+    fn creation_time_for(&self, id: &str) -> Time {
+        Time(prefix_of_task(id).map_or(0, |it| self.creation_time(it)))
+    }
+
+    /// Checks whether a task, in a state of the time `now`, is from an earlier owner of its namespace's name. A
+    /// namespace takes over only the unconfined tasks that exist when it is created.
+    pub(crate) fn predates_namespace(&self, task: &Task, now: Time) -> bool {
+        let created_at = self.creation_time_for(&task.key.task);
+        let is_confined = || {
+            let info: TaskInfo = decode_own(&task.payload);
+            LaunchMessage::of(&info, None).is_ok_and(|it| it.is_confined)
+        };
+        task.launched_at < created_at
+            && (task.completed_at.unwrap_or(now) < created_at || is_confined())
+    }
+
+    fn can_view_task(&self, framework: &Framework, task: &Task, now: Time) -> bool {
         let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
-        self.is_own(framework, &task.key.task)
+        self.is_own(framework, &task.key.task) && !self.predates_namespace(task, now)
             || self.can_view_as(Action::ViewTasks, framework, user)
     }
 
-    fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
+    fn can_view_executor(&self, framework: &Framework, executor: &Executor, now: Time) -> bool {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
         self.is_own(framework, &executor.key.executor)
+            && now >= self.creation_time_for(&executor.key.executor)
             || self.can_view_as(Action::ViewExecutors, framework, user)
     }
 
@@ -172,9 +193,9 @@ impl Permissions {
                 || self.may(action, Some(&user().unwrap_or_else(of_framework))))
     }
 
-    fn redacted_framework(&self, framework: &Framework) -> Framework {
+    fn redacted_framework(&self, framework: &Framework, now: Time) -> Framework {
         let completed =
-            framework.completed.iter().filter(|task| self.can_view_task(framework, task));
+            framework.completed.iter().filter(|task| self.can_view_task(framework, task, now));
         let mut visible =
             Framework { completed: completed.cloned().collect(), ..framework.clone() };
         if !self.can_view_framework(framework) {
@@ -247,7 +268,7 @@ impl Permissions {
 #[cfg(test)]
 mod tests {
     use protocol::access;
-    use protocol::v1::{CommandInfo, TaskInfo};
+    use protocol::v1::CommandInfo;
     use statemachine::offer::Operation;
     use statemachine::testing::{World, command_task, resources};
 

@@ -14,15 +14,18 @@ pub struct Rights {
     principal: Option<Arc<str>>,
     /// The namespaces that the principal may view, each with whether it may also change it.
     namespaces: Option<Arc<BTreeMap<Arc<str>, bool>>>,
+    /// When each of those was created, in Unix milliseconds.
+    creation_times: Option<Arc<BTreeMap<Arc<str>, u64>>>,
 }
 
 impl Rights {
     /// Allows everything.
-    pub const ALL: Self = Self { acls: None, principal: None, namespaces: None };
+    pub const ALL: Self =
+        Self { acls: None, principal: None, namespaces: None, creation_times: None };
 
     /// Creates the permissions of a principal, or of an unauthenticated client.
     pub fn new(acls: Option<Arc<Acls>>, principal: Option<Arc<str>>) -> Self {
-        Self { acls, principal, namespaces: None }
+        Self { acls, principal, namespaces: None, creation_times: None }
     }
 
     /// Makes the principal a member of namespaces, each with whether it may change it. A member may view a namespace's
@@ -31,6 +34,17 @@ impl Rights {
     pub fn with_namespaces(self, namespaces: impl IntoIterator<Item = (Arc<str>, bool)>) -> Self {
         let namespaces: BTreeMap<_, _> = namespaces.into_iter().collect();
         Self { namespaces: (!namespaces.is_empty()).then(|| Arc::new(namespaces)), ..self }
+    }
+
+    /// Adds when the principal's namespaces were created, in Unix milliseconds. A name may have had another owner before.
+    #[must_use]
+    pub fn with_creation_times(self, times: impl IntoIterator<Item = (Arc<str>, u64)>) -> Self {
+        Self { creation_times: Some(Arc::new(times.into_iter().collect())), ..self }
+    }
+
+    /// Returns when a namespace of the principal was created, or 0 if that is unknown.
+    pub fn creation_time(&self, namespace: &str) -> u64 {
+        self.creation_times.as_ref().and_then(|all| all.get(namespace).copied()).unwrap_or(0)
     }
 
     /// Returns the authenticated principal.
@@ -130,7 +144,9 @@ impl Rights {
         match (&self.acls, &self.namespaces) {
             (None, _) => String::new(),
             (Some(_), None) => format!(" for {principal:?}"),
-            (Some(_), Some(namespaces)) => format!(" for {principal:?} in {namespaces:?}"),
+            (Some(_), Some(namespaces)) => {
+                format!(" for {principal:?} in {namespaces:?} since {:?}", self.creation_times)
+            }
         }
     }
 }

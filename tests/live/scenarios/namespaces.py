@@ -75,6 +75,23 @@ def existing_group(site: Site) -> None:
     site.admin.run("namespace", "remove", "wiki")
 
 
+def former_team(site: Site) -> None:
+    """A namespace that is created again shows neither the tasks nor the logs of its predecessor, also in past states."""
+    site.admin.run("namespace", "create", "lab", "--operator", "bob")
+    site.bob.run("service", "run", "lab/web", "--image", "plain", "--", "echo confidential; exec sleep 1000")
+    wait("the log", lambda: "confidential" in site.bob.run("service", "logs", "lab/web").stdout)
+    task = next(it for it in site.bob.call("GET", "/tasks")["tasks"] if it["id"].startswith("lab_web"))
+    read = f"/ui/api/files/read?framework_id={task['framework_id']}&task_id={task['id']}&path=stdout&offset=0"
+    index = site.admin.call("GET", "/ui/api/summary")["index"]
+    site.bob.run("service", "remove", "lab")
+    paths = [read, f"{read}&at={index}", f"/api/tasks/{task['framework_id']}/{task['id']}"]
+    assert [site.bob.send("GET", it)[0] for it in paths] == [200] * 3
+    site.admin.run("namespace", "remove", "lab")
+    site.admin.run("namespace", "create", "lab", "--operator", "bob")
+    assert [site.bob.send("GET", it)[0] for it in paths] == [404] * 3
+    assert task["id"] not in site.bob.send("GET", "/state")[1] and site.admin.send("GET", read)[0] == 200
+
+
 def administrators(site: Site) -> None:
     assert "namespace grant" in site.guest.run("service", "list", status=1).stderr
     site.admin.run("admin", "add", "guest")
@@ -93,4 +110,5 @@ def run(mesolith: str, rng: random.Random) -> None:
         links(site)
         quota(site)
         existing_group(site)
+        former_team(site)
         administrators(site)

@@ -3,6 +3,7 @@
 use protocol::access::Action;
 use scheduler_api::{Error, TaskAccess};
 use scheduler_core::volumes::Listed;
+use statemachine::TaskKey;
 use statemachine::task::Task;
 
 use crate::auth::Permissions;
@@ -76,8 +77,17 @@ impl Named<'_> {
         denial: String,
     ) -> Result<(), ApiError> {
         let snapshot = Snapshot::latest(master);
-        let framework = snapshot.machines.cluster.state.framework_by_wire_id(self.framework);
-        let framework = framework.filter(|_| permissions.namespaces().next().is_some());
+        let state = &snapshot.machines.cluster.state;
+        let framework = state.framework_by_wire_id(self.framework);
+        let framework =
+            framework.filter(|_| permissions.namespaces().next().is_some()).filter(|owner| {
+                let key = TaskKey { framework: owner.id, task: self.task.into() };
+                let task = state
+                    .tasks
+                    .get(&key)
+                    .or_else(|| owner.completed.iter().rev().find(|it| it.key == key));
+                !task.is_some_and(|it| permissions.predates_namespace(it, state.cluster.now))
+            });
         match framework.map(|it| {
             snapshot.context(master, permissions).authorize_task(it.id, self.task, access)
         }) {
