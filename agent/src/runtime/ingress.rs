@@ -28,9 +28,15 @@ pub(crate) fn run(flags: &Flags, own: IpAddr, feed: Feed) -> impl Future<Output 
         threads: given.ingress_threads.map_or(cpus.min(DEFAULT_THREADS_MAX), |it| it.get().into()),
         on_start: leave_service,
     };
+    let (work_dir, views) = (flags.work_dir.clone(), feed.subscribe());
+    let is_published = move |port| {
+        let view = views.borrow().clone();
+        network::host::is_published(&work_dir, &view, port)
+    };
     async move {
         let (configs, received) = watch::channel(None);
-        let supervising = process::supervise(options, received, |it| feed.report(TOPIC, it));
+        let supervising =
+            process::supervise(options, received, is_published, |it| feed.report(TOPIC, it));
         tokio::join!(Box::pin(supervising), translate(&feed, configs));
     }
 }

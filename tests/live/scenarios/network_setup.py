@@ -41,7 +41,7 @@ def serve(host: Host, name: str, *flags: str, **options: Any) -> subprocess.Comp
 
 
 def tables(host: Host) -> list[str]:
-    return [it for it in host.run("nft", "list tables").stdout.split() if it.startswith("mesolith")]
+    return [it for it in host.run("nft", "list tables").stdout.split() if it in ("mesolith", "mesolith_guard")]
 
 
 def check_existing_cluster(a: Host, b: Host) -> None:

@@ -7,7 +7,7 @@ use network::model::{self, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
 use scheduler_core::jobs::peer_name;
-use scheduler_core::model::{Job, Path, Run, Scale, Service};
+use scheduler_core::model::{Instance, Job, Path, Run, Scale, Service};
 use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
 
@@ -79,9 +79,12 @@ impl States<'_> {
         let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
         let prefixes = container_prefixes(&workload);
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
-        for instance in
-            service.instances.values().filter(|it| !it.is_stopped() && it.network_of.is_none())
-        {
+        // Agents reset the connections to an instance that is no longer listed.
+        let is_replaced = |it: &Instance| {
+            it.reservation.is_none() && it.silence.is_some_and(|it| it.is_lost && !it.is_published)
+        };
+        let running = service.instances.values().filter(|it| !it.is_stopped() && !is_replaced(it));
+        for instance in running.filter(|it| it.network_of.is_none()) {
             let Some(address) =
                 instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id))
             else {

@@ -37,10 +37,11 @@ pub struct Options {
 /// Runs a proxy whenever the configuration has settings, and passes each changed report to `publish`.
 ///
 /// While the configuration is `None`, running proxies keep the one that they have. So do they after this function has
-/// returned, which it does when the sender is dropped.
+/// returned, which it does when the sender is dropped. A port for which `is_published` holds is left to its service.
 pub async fn supervise(
     options: Options,
     mut configs: watch::Receiver<Option<Arc<Config>>>,
+    is_published: impl Fn(u16) -> bool + Send + 'static,
     publish: impl Fn(&Report),
 ) {
     let file = std::fs::metadata(&options.executable);
@@ -49,6 +50,7 @@ pub async fn supervise(
     let mut supervisor = Supervisor {
         options,
         build,
+        is_published: Box::new(is_published),
         listeners: Listeners::default(),
         links: Vec::new(),
         started: None,
@@ -82,6 +84,7 @@ pub async fn supervise(
 struct Supervisor {
     options: Options,
     build: String,
+    is_published: Box<dyn Fn(u16) -> bool + Send>,
     /// The agent keeps them open, so that connections wait in their queues while a crashed proxy is replaced.
     listeners: Listeners,
     links: Vec<Link>,
@@ -168,6 +171,10 @@ impl Supervisor {
             };
             *slot = match open.iter().position(|it| it.local_addr().is_ok_and(is_wanted)) {
                 Some(index) => Some(open.swap_remove(index)),
+                None if (self.is_published)(port) => {
+                    problems.push(explain(port, &io::ErrorKind::AddrInUse.into()));
+                    None
+                }
                 None => listen((ip, port).into())
                     .inspect_err(|it| problems.push(explain(port, it)))
                     .ok(),

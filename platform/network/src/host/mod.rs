@@ -14,6 +14,7 @@ mod supervisor;
 pub use containers::Container;
 pub use member::{Attached, Member};
 pub use plane::Config;
+pub use ports::is_published;
 pub use removal::remove;
 pub use resolver::{Reply, Resolver};
 

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 
+use super::DIRECTORY;
 use crate::directory::Directory;
+use crate::feed::View;
 use crate::model::HostPort;
 
 /// A port that was in use must have been free for this long, so that its program can restart.
@@ -42,8 +44,7 @@ pub(super) struct Ports {
 impl Ports {
     pub(super) fn new(directory: &Path) -> Self {
         let path = directory.join(FILE);
-        let recorded = fs::read(&path).ok().and_then(|it| serde_json::from_slice(&it).ok());
-        Self { all: BTreeMap::new(), path, recorded: recorded.unwrap_or_default() }
+        Self { all: BTreeMap::new(), recorded: read_blocked(&path), path }
     }
 
     /// Writes the file if it is outdated. A failure is repeated at the next change.
@@ -120,6 +121,23 @@ impl Ports {
     }
 }
 
+fn read_blocked(path: &Path) -> Vec<HostPort> {
+    fs::read(path).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
+}
+
+/// Returns whether a TCP port of this host belongs to a service: one publishes it, and no other program was found there.
+/// The answer does not depend on whether the port is reserved yet, so it also holds while the agent starts.
+pub fn is_published(work_dir: &Path, view: &View, number: u16) -> bool {
+    let (mut directory, port) = (Directory::default(), HostPort { number, is_udp: false });
+    directory.update(&view.table);
+    let mut published = directory.workloads.values().flat_map(|it| &it.published);
+    directory
+        .hosts
+        .get(&view.agent)
+        .is_some_and(|own| published.any(|it| it.port == port && (own.publishes || it.is_loopback)))
+        && !read_blocked(&work_dir.join(DIRECTORY).join(FILE)).contains(&port)
+}
+
 fn reserve(binding: Binding) -> Reservation {
     match open(binding) {
         Ok(socket) => Reservation::Held { _socket: socket },
@@ -139,4 +157,41 @@ fn open((port, is_loopback): Binding) -> io::Result<OwnedFd> {
     bind(&socket, &SocketAddrV4::new(address, port.number))?;
     set_socket_reuseaddr(&socket, false)?;
     Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::model::{HOSTS, Host, Published, WORKLOADS, Workload};
+
+    #[test]
+    fn a_port_keeps_its_first_owner_across_a_restart() {
+        for is_service_first in [true, false] {
+            let work = tempfile::tempdir().expect("a directory");
+            fs::create_dir(work.path().join(DIRECTORY)).expect("created");
+            let other = TcpListener::bind("127.0.0.1:0").expect("a port");
+            let port =
+                HostPort { number: other.local_addr().expect("an address").port(), is_udp: false };
+            let other = (!is_service_first).then_some(other);
+            let (mut view, mut directory) =
+                (View { agent: "1".into(), ..View::default() }, Directory::default());
+            let (address, subnet) = (Ipv4Addr::LOCALHOST, "10.1.0.0/24".parse().expect("a subnet"));
+            let host =
+                Host { name: "h".into(), address, subnet, public_key: None, publishes: true };
+            let published = vec![Published { port, target: 80, is_loopback: true }];
+            view.table.set(&format!("{HOSTS}1"), &host);
+            view.table
+                .set(&format!("{WORKLOADS}/web"), &Workload { published, ..Workload::default() });
+            directory.update(&view.table);
+            Ports::new(&work.path().join(DIRECTORY)).update(&directory, true);
+            drop(other);
+            // No socket is open now.
+            assert_eq!(is_published(work.path(), &view, port.number), is_service_first);
+            let mut restarted = Ports::new(&work.path().join(DIRECTORY));
+            restarted.update(&directory, true);
+            assert_eq!(restarted.blocked().is_empty(), is_service_first);
+        }
+    }
 }

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 
 use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP};
 use netlink_packet_netfilter::conntrack::{
-    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoTuple, Protocol, Status, Tuple,
+    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoInfo, ProtoInfoTCP, ProtoTuple, Protocol,
+    Status, Tuple,
 };
 use netlink_packet_netfilter::{
     NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
@@ -15,13 +16,19 @@ use rustix::net::netlink::NETFILTER;
 
 use super::netlink::Netlink;
 
+/// `TCP_CONNTRACK_ESTABLISHED`.
+const ESTABLISHED: u8 = 3;
+
 /// One direction of a tracked flow.
 #[derive(Debug, Default)]
 pub(super) struct Direction {
     pub(super) is_datagram: bool,
     /// Whether a packet has passed in this direction. Set only for the reply.
     pub(super) is_seen: bool,
+    /// Whether it is a TCP connection that neither side has closed. Set only for the original.
+    pub(super) is_established: bool,
     pub(super) source: Option<IpAddr>,
+    pub(super) source_port: u16,
     pub(super) destination: Option<IpAddr>,
     pub(super) port: u64,
 }
@@ -52,12 +59,15 @@ fn flush(ports: &[(u64, u64)], is_stale: impl Fn(&Direction, &Direction) -> bool
     }
 }
 
-pub(super) fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io::Result<()> {
+/// Returns the original directions of the deleted flows.
+pub(super) fn delete(
+    is_selected: &dyn Fn(&Direction, &Direction) -> bool,
+) -> io::Result<Vec<Direction>> {
     let socket = Netlink::open(Some(NETFILTER))?;
     let request = |family, inner: ConntrackMessage| {
         NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), inner)
     };
-    let mut found = Vec::new();
+    let (mut found, mut selected) = (Vec::new(), Vec::new());
     let all = request(NetfilterProtoFamily::Unspec, ConntrackMessage::Get(Vec::new()));
     socket.request(NLM_F_DUMP, all, |message| {
         let NetfilterMessageInner::Conntrack(ConntrackMessage::New(mut flow)) = message.inner
@@ -73,7 +83,9 @@ pub(super) fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io
             }
         }
         reply.is_seen = flow.iter().any(|it| matches!(it, ConntrackAttribute::CtaStatus(status) if status.contains(Status::SeenReply)));
+        original.is_established = flow.iter().any(is_established);
         if is_selected(&original, &reply) {
+            selected.push(original);
             flow.retain(|part| matches!(part, ConntrackAttribute::CtaTupleOrig(_)));
             found.push(request(message.header.family, ConntrackMessage::Delete(flow)));
         }
@@ -81,7 +93,15 @@ pub(super) fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io
     found.into_iter().try_for_each(|flow| match socket.request(NLM_F_ACK, flow, drop) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         deleted => deleted,
-    })
+    })?;
+    Ok(selected)
+}
+
+fn is_established(part: &ConntrackAttribute) -> bool {
+    let ConntrackAttribute::CtaProtoInfo(all) = part else { return false };
+    all.iter().any(
+        |it| matches!(it, ProtoInfo::TCP(tcp) if tcp.contains(&ProtoInfoTCP::State(ESTABLISHED))),
+    )
 }
 
 fn direction(tuples: &[Tuple]) -> Direction {
@@ -95,6 +115,7 @@ fn direction(tuples: &[Tuple]) -> Direction {
             }),
             Tuple::Proto(fields) => fields.iter().for_each(|field| match field {
                 ProtoTuple::Protocol(Protocol::Udp | Protocol::Sctp) => it.is_datagram = true,
+                ProtoTuple::SourcePort(port) => it.source_port = *port,
                 ProtoTuple::DestinationPort(port) => it.port = u64::from(*port),
                 _ => {}
             }),

@@ -3,13 +3,16 @@
 
 pub mod conntrack;
 mod firewalls;
+pub mod forwarding;
 pub mod guard;
 pub mod links;
 pub mod netlink;
 pub(crate) mod nft;
+mod reset;
 mod rules;
 mod ruleset;
 mod state;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod tool;

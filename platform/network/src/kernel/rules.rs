@@ -32,6 +32,7 @@ pub(super) const DECLARATIONS: &str = "
     set hosts { type ipv4_addr; }
     set peers { type ipv4_addr; }
     chain verify { type filter hook prerouting priority -301; }
+    chain untracked { type filter hook output priority -301; }
     chain prerouting { type nat hook prerouting priority -101; }
     chain output { type nat hook output priority -101; }
     chain postrouting { type nat hook postrouting priority 99; }
@@ -116,7 +117,7 @@ impl Desired<'_> {
         [("prerouting", prerouting), ("output", output.to_owned()), ("postrouting", postrouting)]
     }
 
-    fn filters(&self) -> [(&'static str, String); 7] {
+    fn filters(&self) -> [(&'static str, String); 8] {
         let Settings { range, services, .. } = self.settings;
         // Every packet passes this chain, so the first rules accept the common ones. `route_localnet` would expose the
         // host's loopback services.
@@ -166,6 +167,7 @@ impl Desired<'_> {
         );
         [
             ("verify", verify),
+            ("untracked", super::reset::RULE.to_owned()),
             ("input", input),
             ("forward", forward.to_owned()),
             ("from_container", from_container),

@@ -1,17 +1,16 @@
 //! Brings the kernel to a desired state, and keeps it there.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::rules::{DECLARATIONS, Desired};
 use super::ruleset::{Ruleset, TABLE};
+use super::sweep::Flows;
 use super::tunnel::{self, Tunnel};
-use super::{conntrack, firewalls, nft};
-use crate::model::{Host, HostPort, Settings};
+use super::{firewalls, forwarding, nft};
+use crate::model::Host;
 
 /// How often the tunnel, its routes and the other firewalls are repaired without a sign of a change.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
@@ -19,13 +18,6 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 const FIREWALLS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Checking the other firewalls starts processes, so it is rare while nftables reports their changes.
 const FIREWALLS_INTERVAL_MAX: Duration = Duration::from_secs(300);
-
-/// The endpoints of each published port, and of each service address that has any.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct Flows {
-    services: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
-    ports: BTreeMap<HostPort, Vec<Ipv4Addr>>,
-}
 
 /// What this process has configured in the calling thread's network namespace.
 #[derive(Debug)]
@@ -96,7 +88,7 @@ impl Kernel {
             let context = |error| io::Error::other(format!("cannot set up the tunnel: {error}"));
             (self.mtu, self.tunnel) = (Some(configured.map_err(context)?), Some(wanted));
         }
-        self.note_flows(desired);
+        self.are_flows_stale |= self.flows.update(desired);
         self.open_firewalls();
         Ok(())
     }
@@ -146,6 +138,8 @@ impl Kernel {
                     "another program has removed the rules of the cluster network; restoring them"
                 );
                 (self.ruleset, self.firewalls_at, self.are_flows_stale) = (None, None, true);
+                // Configuring the tunnel restores the limits on forwarding.
+                self.tunnel = None;
                 return true;
             }
         }
@@ -174,57 +168,15 @@ impl Kernel {
         }
     }
 
-    fn note_flows(&mut self, desired: &Desired<'_>) {
-        let mut flows = Flows::default();
-        for workload in desired.directory.workloads.values() {
-            if let Some(address) = workload.address
-                && workload.instances.iter().any(|it| it.is_ready)
-            {
-                flows.services.insert(address, workload.endpoints().collect());
-            }
-            let ports = workload.published.iter().map(|it| it.port);
-            let ports = ports.filter(|it| desired.ports.contains(it));
-            flows.ports.extend(ports.map(|it| (it, workload.endpoints().collect())));
-        }
-        let has_lost = |(address, old): (&Ipv4Addr, &Vec<Ipv4Addr>)| {
-            flows
-                .services
-                .get(address)
-                .is_none_or(|new| new != old && old.iter().any(|it| !new.contains(it)))
-        };
-        self.are_flows_stale |=
-            flows.ports != self.flows.ports || self.flows.services.iter().any(has_lost);
-        self.flows = flows;
-    }
-
-    /// Deletes the UDP flows and the unanswered TCP handshakes that lead elsewhere than to a current endpoint, so that
-    /// their next packet reaches another instance. Reading all flows can take long, so this has its own thread.
+    /// Reading all flows can take long, so that has its own thread.
     fn sweep_flows(&mut self) {
         let Some((tunnel, _)) = &self.tunnel else { return };
         if !self.are_flows_stale || self.sweeper.as_ref().is_some_and(|it| !it.is_finished()) {
             return;
         }
-        let (Settings { range, services, .. }, flows) = (tunnel.settings, self.flows.clone());
+        let (tunnel, flows) = (*tunnel, self.flows.take());
         let sweep = move || {
-            let swept = conntrack::delete(&|original, reply| {
-                let (true, Some(IpAddr::V4(to)), Some(IpAddr::V4(endpoint))) =
-                    (original.is_datagram || !reply.is_seen, original.destination, reply.source)
-                else {
-                    return false;
-                };
-                if services.contains(&to) {
-                    return !flows.services.get(&to).is_some_and(|it| it.contains(&endpoint));
-                }
-                let port = HostPort { number: original.port as u16, is_udp: original.is_datagram };
-                match flows.ports.get(&port) {
-                    _ if range.contains(&to) => false,
-                    Some(current) => {
-                        !current.contains(&endpoint) && std::net::UdpSocket::bind((to, 0)).is_ok()
-                    }
-                    None => range.contains(&endpoint),
-                }
-            });
-            if let Err(error) = swept {
+            if let Err(error) = flows.sweep(&tunnel) {
                 tracing::warn!(%error, "cannot flush conntrack entries; clients may keep sending to stopped instances");
             }
         };
@@ -237,6 +189,7 @@ impl Kernel {
         *self = Self::new(&self.directory);
         tunnel::remove(&self.directory)?;
         firewalls::close();
+        forwarding::disable()?;
         nft::run(&format!("add table {TABLE}\ndelete table {TABLE}\n")).map(drop)
     }
 }

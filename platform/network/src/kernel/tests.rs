@@ -116,6 +116,7 @@ impl Cluster {
         let node = |number: u8| {
             let (namespace, state) = (Namespace::new(), tempfile::tempdir().expect("a directory"));
             let path = namespace.path();
+            namespace.run(|| sysctl("ipv4/ip_forward", "0")).expect("set");
             outside.sh(&format!(
                 "ip link add h{number} mtu 1400 type veth peer eth0 mtu 1400 netns {}; ip link set h{number} master lan up",
                 path.display()
@@ -376,4 +377,123 @@ fn connections_survive_a_flush_and_a_restart() {
     cluster.apply();
     echo(&session);
     assert_eq!(web.reach(db, PORT), Ok("db".into()));
+}
+
+#[test]
+fn waiting_clients_are_reset_once_their_instance_is_gone() {
+    for has_replacement in [true, false] {
+        let Some(mut cluster) = Cluster::new(false) else { return };
+        let port = HostPort { number: 8080, is_udp: false };
+        let published = vec![Published { port, target: PORT, is_loopback: false }];
+        let db = cluster.define(Workload { published, ..workload("/db", None) });
+        let web = cluster.define(workload("/web", None));
+        let ((_lost, direct), client) =
+            (cluster.start("/db", 1, "lost"), cluster.start("/web", 0, "web").0);
+        let Node { namespace, host, .. } = &cluster.nodes[0];
+        let paths = [
+            (&client, db, PORT),
+            (&client, direct, PORT),
+            (namespace, db, PORT),
+            (&cluster.outside, host.address, 8080),
+        ];
+        let sessions =
+            paths.map(|(from, to, port)| from.connect(to, port).expect("a connection").0);
+        let (unrelated, _) = namespace.connect(web, PORT).expect("a connection");
+        cluster.outside.sh("ip link set h2 down");
+        cluster.service("/db").instances.clear();
+        let _replacement = has_replacement.then(|| cluster.start("/db", 0, "new"));
+        for (index, mut session) in sessions.into_iter().enumerate() {
+            session.set_nonblocking(true).expect("set");
+            wait_for(|| {
+                cluster.apply();
+                let kind = session.read(&mut [0]).expect_err("no data").kind();
+                assert!(
+                    matches!(kind, ErrorKind::WouldBlock | ErrorKind::ConnectionReset),
+                    "{index}: {kind}"
+                );
+                kind == ErrorKind::ConnectionReset
+            });
+        }
+        echo(&unrelated);
+    }
+}
+
+/// A host between two networks, with a container behind a bridge as Docker and CNI set it up.
+struct Junction {
+    host: Namespace,
+    left: Namespace,
+    right: Namespace,
+    container: Namespace,
+}
+
+impl Junction {
+    fn new(is_router: bool) -> Self {
+        let [host, left, right, container] = [(); 4].map(|()| Namespace::new());
+        host.run(|| sysctl("ipv4/ip_forward", if is_router { "1" } else { "0" })).expect("set");
+        // The first uplink is itself a bridge.
+        for (number, peer, bridge) in
+            [(1, &left, "br0"), (2, &right, ""), (3, &container, "any-name")]
+        {
+            let (path, own) = (peer.path(), format!("eth{number}"));
+            host.sh(&format!(
+                "ip link add {own} type veth peer eth0 netns {}; ip link set {own} up",
+                path.display()
+            ));
+            if !bridge.is_empty() {
+                host.sh(&format!(
+                    "ip link add {bridge} up type bridge; ip link set {own} master {bridge}"
+                ));
+            }
+            host.sh(&format!(
+                "ip address add 10.{number}.0.1/24 dev {}",
+                if bridge.is_empty() { &own } else { bridge }
+            ));
+            peer.sh(&format!(
+                "ip address add 10.{number}.0.2/24 dev eth0; ip link set eth0 up; ip route add default via 10.{number}.0.1"
+            ));
+            peer.serve("peer");
+        }
+        host.sh("ip route add default via 10.1.0.2");
+        Self { host, left, right, container }
+    }
+
+    fn enable(&self) {
+        self.host.run(|| forwarding::enable(None)).expect("enabled");
+    }
+
+    fn routes(&self) -> bool {
+        let address = ([10, 2, 0, 2], PORT).into();
+        self.left.run(|| TcpStream::connect_timeout(&address, Duration::from_millis(500))).is_ok()
+    }
+}
+
+#[test]
+fn a_host_forwards_only_for_containers_unless_it_was_a_router() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    let router = Junction::new(true);
+    router.enable();
+    wait_for(|| router.routes());
+
+    let junction = Junction::new(false);
+    for _ in 0..2 {
+        junction.host.sh("nft flush ruleset");
+        junction.enable();
+        for address in [[10, 1, 0, 2], [10, 2, 0, 2]] {
+            assert_eq!(junction.container.reach(address.into(), PORT), Ok("peer".into()));
+        }
+        assert_eq!(junction.right.reach([10, 3, 0, 2].into(), PORT), Ok("peer".into()));
+        assert!(!junction.routes());
+    }
+    junction.host.run(forwarding::disable).expect("it stays on for the bridge");
+    assert_eq!(junction.container.reach([10, 1, 0, 2].into(), PORT), Ok("peer".into()));
+    junction.host.sh("echo 1 > /proc/sys/net/ipv4/conf/lo/forwarding");
+    junction.enable();
+    wait_for(|| junction.routes());
+
+    let Node { namespace, kernel, .. } = &mut cluster.nodes[0];
+    namespace.sh("nft list table ip mesolith_transit");
+    namespace.run(|| kernel.clear()).expect("cleared");
+    namespace.sh(
+        "grep -qx 0 /proc/sys/net/ipv4/ip_forward; test -z \"$(nft list tables | grep mesolith)\"",
+    );
 }

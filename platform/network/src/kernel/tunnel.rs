@@ -19,7 +19,7 @@ use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use serde::{Deserialize, Serialize};
 
 use super::links::{self, CREATE, Links, REPLACE, link, route};
-use super::{sysctl, veth, wireguard};
+use super::{forwarding, veth, wireguard};
 use crate::model::{Host, Settings, VXLAN_PORT, gateway};
 
 const VXLAN: &str = "msl-vxlan";
@@ -71,7 +71,7 @@ impl Tunnel {
         let own = gateway(self.subnet);
         links.add_address(&name, own, own.into())?;
         links.set_up(&name)?;
-        sysctl("ipv4/ip_forward", "1")?;
+        forwarding::enable(uplink)?;
         if self.settings.is_encrypted {
             wireguard::configure(directory, &name, peers)?;
         }

@@ -338,6 +338,9 @@ impl<'a> Builder<'a> {
         if checks_names {
             actions.keys().try_for_each(|id| check_name(state, &after, id))?;
             actions.keys().try_for_each(|id| super::names::check_network_names(&after, id))?;
+            actions
+                .keys()
+                .try_for_each(|id| super::names::check_ingress_ports(state, &after, id))?;
         }
         // The rollback of a running deployment must not fail. If another service has taken a route meanwhile, the ingress serves only one.
         let claims = claim_hosts(&mut after, now, actions.keys());

@@ -1,7 +1,8 @@
-//! Keeps the DNS names of services distinct.
+//! Keeps the DNS names and the published ports of services distinct.
 
 use super::command::Rejection;
-use crate::model::{Path, State};
+use crate::model::{Path, Service, State};
+use crate::template::Transport;
 
 /// Rejects a new service whose DNS name another service has in `after`. Existing services keep a name that they share.
 pub(super) fn check_name(before: &State, after: &State, id: &Path) -> Result<(), Rejection> {
@@ -40,4 +41,38 @@ pub(super) fn check_network_names(after: &State, id: &Path) -> Result<(), Reject
         return Err(Rejection::Invalid { id: id.clone(), field: "network", cause });
     }
     Ok(())
+}
+
+/// Rejects a newly published port that the ingress already has. A service that was first keeps its port.
+pub(super) fn check_ingress_ports(
+    before: &State,
+    after: &State,
+    id: &Path,
+) -> Result<(), Rejection> {
+    let settings = &after.platform.ingress.settings;
+    let publishes = |state: &State, port: u16| {
+        let network = state.service(id).and_then(|it| it.current.spec.template.network.cluster());
+        let mut published = network.into_iter().flat_map(|it| &it.published);
+        published.any(|it| it.port == port && it.protocol != Transport::Udp && !it.loopback)
+    };
+    let is_routed = |it: &Service| !it.is_removed && !it.current.spec.template.routes.is_empty();
+    let has_ingress = |state: &State| state.services.values().any(|it| is_routed(it));
+    let was_published = |port: u16| {
+        let name = format!("{port}/tcp");
+        before
+            .network_names
+            .range((name.clone(), Path::root())..)
+            .next()
+            .is_some_and(|(it, _)| *it == name)
+    };
+    let ports = [settings.http_port, settings.https_port];
+    match ports.into_iter().find(|it| publishes(after, *it) && !was_published(*it)) {
+        Some(port) if has_ingress(before) && has_ingress(after) => {
+            let cause = format!(
+                "the ingress uses port {port}; give the service a route, or publish another port"
+            );
+            Err(Rejection::Invalid { id: id.clone(), field: "network", cause })
+        }
+        _ => Ok(()),
+    }
 }

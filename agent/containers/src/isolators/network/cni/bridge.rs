@@ -17,7 +17,7 @@ use crate::container::namespaces;
 use crate::isolators::network::dns_relay::{self, DnsRelay};
 use crate::isolators::network::kernel::iptables::{Firewall, Rule};
 use crate::isolators::network::kernel::links::{self, Links, Veth};
-use crate::isolators::network::kernel::sysctl;
+use crate::isolators::network::kernel::{forwarding, sysctl};
 use crate::isolators::network::resolver;
 
 pub(super) const NETWORK: &str = "bridge";
@@ -141,7 +141,7 @@ fn create(host: &Links, configured: Option<Ipv4Net>) -> io::Result<Ipv4Net> {
     host.add_address(INTERFACE, subnet.addr(), subnet)?;
     let _ = sysctl(&format!("ipv6/conf/{INTERFACE}/accept_ra"), "0");
     sysctl(&format!("ipv4/conf/{INTERFACE}/route_localnet"), "1")?;
-    sysctl("ipv4/ip_forward", "1")?;
+    forwarding::enable(None)?;
     Ok(subnet)
 }
 

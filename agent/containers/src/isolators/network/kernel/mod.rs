@@ -4,4 +4,4 @@ pub(super) mod iptables;
 pub(super) mod shaping;
 pub(super) mod traffic;
 
-pub(super) use network::kernel::{conntrack, links, sysctl};
+pub(super) use network::kernel::{conntrack, forwarding, links, sysctl};

@@ -15,7 +15,7 @@ use crate::container::namespaces::in_network;
 use crate::isolators::network::dns_relay::{self, DnsRelay};
 use crate::isolators::network::kernel::iptables::{Firewall, Rule};
 use crate::isolators::network::kernel::links::{Links, Veth};
-use crate::isolators::network::kernel::{conntrack, sysctl};
+use crate::isolators::network::kernel::{conntrack, forwarding, sysctl};
 use crate::isolators::network::resolver;
 
 pub(super) const INTERFACE: &str = "eth0";
@@ -52,7 +52,7 @@ impl Link {
 
         host.add_address(&host_end, GATEWAY, transit.into())?;
         enable_translation(&host_end)?;
-        sysctl("ipv4/ip_forward", "1")?;
+        forwarding::enable(None)?;
         let link = Self { agent, transit, host_end, ephemeral };
         in_network(namespace, || link.configure_container())?;
         Ok(link)
