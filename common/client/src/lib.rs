@@ -1,5 +1,6 @@
 //! Outgoing HTTP: one request per connection inside the cluster, and a pooling client for servers outside it.
 
+mod retry;
 #[cfg(test)]
 mod tests;
 pub mod tls;
@@ -18,6 +19,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
+
+pub use self::retry::retry_after;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 

@@ -53,6 +53,9 @@ pub struct LaunchMessage {
     /// The stored secret with the login for the image's registry.
     #[serde(skip_serializing_if = "is_default")]
     pub pull_secret: Option<String>,
+    /// Identifies the owner of that login. Its tasks share the images that any of its logins has pulled.
+    #[serde(skip_serializing_if = "is_default")]
+    pub login_owner: Option<String>,
     /// The sources of volumes, by their index in `ContainerInfo.volumes`.
     #[serde(skip_serializing_if = "is_default")]
     pub mounts: BTreeMap<usize, Mount>,

@@ -158,6 +158,8 @@ pub struct JobLaunch<'a> {
     /// See [`View::substitute_user`].
     pub substitute_user: Option<&'a str>,
     pub job: &'a Job,
+    /// When the namespace was created that has its name, if there is one.
+    pub namespace_created: Option<Time>,
     pub run: &'a Run,
     pub attempt: &'a Attempt,
     /// Whether the task may run further indexes of the run.
@@ -185,6 +187,8 @@ pub struct Launch<'a> {
     /// The principal that defined the version. An automatic rollback keeps that of the version it restores.
     pub author: Option<&'a str>,
     pub service: &'a Path,
+    /// When the namespace was created that has its name, if there is one.
+    pub namespace_created: Option<Time>,
     pub version: &'a Version,
     /// Has the task ids, the agent and the host ports.
     pub instance: &'a Instance,

@@ -24,6 +24,7 @@ pub(crate) struct Shared<'a> {
     pub(crate) is_typed: bool,
     /// The start of its name, which is a confined definition's namespace.
     pub(crate) prefix: Option<&'a str>,
+    pub(crate) namespace_created: Option<statemachine::Time>,
     pub(crate) author: Option<&'a str>,
     /// The user of the tasks that name none.
     pub(crate) substitute_user: Option<&'a str>,

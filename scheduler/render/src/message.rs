@@ -50,6 +50,13 @@ pub(crate) fn of(
     let is_default = |name: &&String| !name.starts_with("MESOLITH_") && *name != "MESOS_TASK_ID";
     let yields = shared.is_typed && container.image.is_some();
     let namespace = shared.prefix.filter(|_| shared.spec.is_confined);
+    let pull_secret =
+        container.image.as_ref().and_then(|image| stored(image.pull_secret.as_ref()?));
+    let login_owner =
+        pull_secret.as_ref().map(|secret| match namespace.zip(shared.namespace_created) {
+            Some((name, created)) => format!("{}@{}", principal_of(name), created.0),
+            None => format!("secret:{secret}"),
+        });
     LaunchMessage {
         principal: namespace.map(principal_of).or_else(|| shared.author.map(str::to_owned)),
         is_confined: shared.spec.is_confined,
@@ -62,7 +69,8 @@ pub(crate) fn of(
         post_start: container.post_start.iter().map(hook).collect(),
         pre_stop: container.pre_stop.iter().map(hook).collect(),
         secret_variables: secret_variables.collect(),
-        pull_secret: container.image.as_ref().and_then(|image| stored(image.pull_secret.as_ref()?)),
+        pull_secret,
+        login_owner,
         mounts: mounts.filter_map(|(index, own)| Some((index, mount(&own.source)?))).collect(),
         ..LaunchMessage::default()
     }

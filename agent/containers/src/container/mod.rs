@@ -144,7 +144,7 @@ impl Container {
 
     /// Returns the requested root filesystem image.
     pub(crate) fn requested_image(&self) -> Option<ImageRequest<'_>> {
-        let info = self.info.as_ref()?;
+        let (info, owner) = (self.info.as_ref()?, self.message.login_owner.as_deref());
         if let Some(docker) = info.docker.as_ref().filter(|_| self.is_docker()) {
             let may_be_cached = !docker.force_pull_image();
             let logins =
@@ -155,10 +155,11 @@ impl Container {
                 logins,
                 is_for_docker: true,
                 is_private: logins.is_some(),
+                owner,
             });
         }
         let request = ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)?;
-        Some(ImageRequest { is_private: self.is_confined(), ..request })
+        Some(ImageRequest { is_private: self.is_confined(), owner, ..request })
     }
 
     /// Returns whether an image is provisioned for its root filesystem or a volume.

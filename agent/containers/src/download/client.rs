@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
+use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
 use http_client::external;
 use percent_encoding::percent_decode_str;
@@ -16,6 +16,7 @@ use reqwest::{Client, Request, Response};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::pause::Pause;
 use super::{DownloadError, REDIRECTS, follow, tls};
 
 /// Limits on the error body that is read, and on the part of it that is reported.
@@ -27,6 +28,7 @@ const EXPLANATION_CHARS: usize = 500;
 pub struct HttpClient {
     client: Result<Client, Arc<reqwest::Error>>,
     cluster: Option<Arc<TlsFlags>>,
+    pause: Option<Arc<Pause>>,
     /// The longest time that a server may send nothing.
     pub stall_timeout: Duration,
 }
@@ -35,7 +37,7 @@ impl HttpClient {
     /// Creates a client that uses the proxies in the environment, as curl does.
     pub fn new(cluster: Option<&TlsFlags>, stall_timeout: Duration) -> Result<Self, TlsError> {
         let client = external(tls::standard(cluster)?).build().map_err(Arc::new);
-        Ok(Self { client, cluster: cluster.cloned().map(Arc::new), stall_timeout })
+        Ok(Self { client, cluster: cluster.cloned().map(Arc::new), pause: None, stall_timeout })
     }
 
     /// Returns a client with the certificates in a registry's directory. As in Docker, a registry on loopback is not proxied.
@@ -55,9 +57,15 @@ impl HttpClient {
         Ok(Self { client: builder.build().map_err(Arc::new), ..self.clone() })
     }
 
+    /// Returns a client that records each `Retry-After` in `pause`, and sends nothing until that has ended.
+    pub(crate) fn with_pause(self, pause: Arc<Pause>) -> Self {
+        Self { pause: Some(pause), ..self }
+    }
+
     /// Sends a request and follows redirects. Credentials, including those in the URL, go to their own origin only.
     pub(crate) async fn send(&self, mut request: Request) -> Result<Response, DownloadError> {
         let client = self.client.clone().map_err(DownloadError::Client)?;
+        self.pause.iter().try_for_each(|it| it.check())?;
         let (mut origin, mut authorization) =
             (request.url().origin(), request.headers_mut().remove(AUTHORIZATION));
         let (method, headers) = (request.method().clone(), request.headers().clone());
@@ -89,8 +97,10 @@ impl HttpClient {
         if [StatusCode::OK, StatusCode::PARTIAL_CONTENT].contains(&status) {
             return Ok(response);
         }
-        let seconds =
-            response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+        let retry_after = http_client::retry_after(response.headers());
+        if let Some((pause, delay)) = self.pause.as_ref().zip(retry_after) {
+            pause.record(status, delay);
+        }
         let body = timeout(self.stall_timeout, self.read(response, ERROR_BYTES)).await;
         let body: Value =
             serde_json::from_slice(&body.ok().and_then(Result::ok).unwrap_or_default())
@@ -107,11 +117,7 @@ impl HttpClient {
             .filter(|it| !it.is_control())
             .take(EXPLANATION_CHARS)
             .collect();
-        Err(DownloadError::Status {
-            status,
-            explanation,
-            retry_after: seconds.map(Duration::from_secs),
-        })
+        Err(DownloadError::Status { status, explanation, retry_after })
     }
 
     pub(crate) async fn chunk(

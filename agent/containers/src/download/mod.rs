@@ -2,6 +2,7 @@
 
 pub(crate) mod backoff;
 pub mod client;
+pub(crate) mod pause;
 pub(crate) mod tls;
 
 use std::io;

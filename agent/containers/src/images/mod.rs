@@ -23,6 +23,8 @@ pub mod pushed;
 mod registry;
 mod schema1;
 mod store;
+#[cfg(test)]
+mod tests;
 mod xattrs;
 
 use std::collections::BTreeMap;
@@ -49,6 +51,7 @@ use uuid::Uuid;
 
 pub(crate) use self::config::Runtime;
 use crate::download::client::HttpClient;
+use crate::download::pause::Pauses;
 
 /// Subdirectory for pulls in progress.
 const PARTIAL: &str = "partial";
@@ -108,6 +111,8 @@ pub struct ImageRequest<'a> {
     pub is_for_docker: bool,
     /// Whether only requests with the same `logins` may find the image in the store.
     pub is_private: bool,
+    /// The owner of `logins`. Its requests also find what its earlier logins have pulled.
+    pub owner: Option<&'a str>,
 }
 
 impl<'a> ImageRequest<'a> {
@@ -122,6 +127,7 @@ impl<'a> ImageRequest<'a> {
             logins,
             is_for_docker: false,
             is_private: false,
+            owner: None,
         })
     }
 }
@@ -172,6 +178,8 @@ pub struct Images {
     node: Option<images::Node>,
     /// Serializes pulls per image name, so that a slow registry does not block other images.
     fetching: Arc<Queues<String>>,
+    /// The waits that registries have asked for, by repository and login.
+    pauses: Arc<Pauses>,
     unpacking: Arc<Semaphore>,
     copying: Arc<Semaphore>,
     /// The layers in use, by container id.
@@ -193,6 +201,7 @@ impl Images {
             flags,
             web,
             fetching,
+            pauses: Arc::default(),
             unpacking,
             copying,
             used: Arc::default(),
@@ -259,55 +268,4 @@ impl Images {
 fn failed(doing: &str, path: &Path) -> impl FnOnce(io::Error) -> ImageError {
     let doing = format!("cannot {doing} {}", path.display());
     |source| ImageError::Io { doing, source }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-    use std::time::Duration;
-
-    use super::*;
-
-    /// Returns a store whose local registry directory does not exist.
-    pub(super) fn images(work_dir: &Path) -> Images {
-        let flags = ImageFlags {
-            docker_registry: "/nowhere".to_owned(),
-            docker_config: None,
-            docker_certs_dir: "/nowhere".into(),
-            docker_insecure_registries: Vec::new(),
-            image_gc_config: None,
-            image_provisioner_backend: None,
-        };
-        let web = HttpClient::new(None, Duration::from_secs(60)).expect("certificates");
-        Images::new(work_dir, flags, web).expect("created")
-    }
-
-    #[tokio::test]
-    async fn an_unresponsive_registry_does_not_block_other_pulls() {
-        let work = tempfile::tempdir().expect("a temporary directory");
-        let mut images = images(work.path());
-        images.flags.docker_registry = "registry".to_owned();
-        let registry = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let silent = format!("{}/image", registry.local_addr().expect("an address"));
-        let get = |name| {
-            images.get(
-                ImageRequest {
-                    name,
-                    may_be_cached: true,
-                    logins: None,
-                    is_for_docker: false,
-                    is_private: false,
-                },
-                "container",
-            )
-        };
-        tokio::select! {
-            biased;
-            image = get(&silent) => panic!("{image:?}"),
-            image = get("127.0.0.1:1/image") => {
-                let why = image.expect_err("the port is closed").to_string();
-                assert!(why.contains("cannot connect to the registry"), "{why}");
-            }
-        }
-    }
 }

@@ -185,6 +185,7 @@ mod tests {
             logins: None,
             is_for_docker: false,
             is_private: false,
+            owner: None,
         };
         let names = images.directory.join("names");
         fs::create_dir_all(&names).expect("created");

@@ -16,6 +16,7 @@ use super::pushed::{Located, Requester, is_pushed};
 use super::store::PulledImage;
 use super::{Image, ImageError, ImageRequest, Images, failed, load, local, registry};
 use crate::download::digest_text;
+use crate::download::pause::Pause;
 
 const IGNORED_HELPERS: &str = "credential helpers in a task's Docker config are ignored; name them in the agent's --docker-config";
 
@@ -26,6 +27,8 @@ struct Pull<'a> {
     reference: &'a Reference,
     container_id: &'a str,
     pushed: Option<&'a Located<'a>>,
+    /// The credentials to send, beside the agent's. Those of the request still decide who finds the image in the store.
+    logins: Option<&'a [u8]>,
 }
 
 /// The result of contacting an image's source.
@@ -33,6 +36,10 @@ enum Found {
     /// The stored image is current.
     Stored(Image),
     Pulled(PulledImage),
+}
+
+fn hash(parts: &[&[u8]]) -> String {
+    digest_text(&ring::digest::digest(&ring::digest::SHA256, &parts.concat()))
 }
 
 impl Images {
@@ -47,7 +54,14 @@ impl Images {
         if is_pushed(request.name) {
             return Err(ImageError::Fetch("only services and jobs can run a pushed image".into()));
         }
-        self.complete(Pull { request, reference: &reference, container_id, pushed: None }).await
+        self.complete(Pull {
+            request,
+            reference: &reference,
+            container_id,
+            pushed: None,
+            logins: request.logins,
+        })
+        .await
     }
 
     /// Returns a pushed image. The leader authorizes every launch, also of an image that is in the store.
@@ -63,8 +77,14 @@ impl Images {
         let reference = Reference::parse(&name).ok_or_else(|| ImageError::Name(name.clone()))?;
         let request = ImageRequest { may_be_cached: true, logins: None, ..request };
         let located = Located { requester, name, location };
-        self.complete(Pull { request, reference: &reference, container_id, pushed: Some(&located) })
-            .await
+        self.complete(Pull {
+            request,
+            reference: &reference,
+            container_id,
+            pushed: Some(&located),
+            logins: None,
+        })
+        .await
     }
 
     async fn complete(&self, pull: Pull<'_>) -> Result<Image, ImageError> {
@@ -101,26 +121,60 @@ impl Images {
     /// Returns whether a request can be served without a pull, and reserves the image if so.
     pub(crate) fn is_cached(&self, request: ImageRequest<'_>, container_id: &str) -> bool {
         let reference = Reference::parse(request.name).filter(|_| request.may_be_cached);
-        reference
-            .is_some_and(|it| self.cached(&self.name_file(request, &it), container_id).is_some())
+        reference.is_some_and(|it| self.stored_for(request, &it, container_id).is_some())
+    }
+
+    /// Finds an image in the store. The owner of a login also gets what it could request without being named: the images
+    /// of that very login, and those that need none.
+    fn stored_for(
+        &self,
+        request: ImageRequest<'_>,
+        reference: &Reference,
+        container_id: &str,
+    ) -> Option<Image> {
+        let own = self.name_file(request, reference);
+        self.cached(&own, container_id).or_else(|| {
+            request.owner?;
+            let of_login = self.name_file(ImageRequest { owner: None, ..request }, reference);
+            if let Some(image) = self.cached(&of_login, container_id) {
+                // Without the link, only the owner's next login needs the registry.
+                let _ = fs::hard_link(&of_login, &own);
+                return Some(image);
+            }
+            self.cached(
+                &self.name_file(ImageRequest { logins: None, ..request }, reference),
+                container_id,
+            )
+        })
     }
 
     fn name_file(&self, request: ImageRequest<'_>, reference: &Reference) -> PathBuf {
-        let name = match request.logins.filter(|_| request.is_private) {
-            // No reference has such a file name, because it has no '%'.
-            Some(logins) => {
-                let named = [reference.file_name().as_bytes(), b"\0", logins].concat();
-                digest_text(&ring::digest::digest(&ring::digest::SHA256, &named))
-            }
-            None => reference.file_name(),
+        let name = reference.file_name();
+        // No reference has a hash as its file name, because that has no '%'. Logins are chosen by users, so a separator
+        // before them keeps them from imitating an owner.
+        let name = match (request.logins.filter(|_| request.is_private), request.owner) {
+            (Some(_), Some(owner)) => hash(&[name.as_bytes(), b"\x01", owner.as_bytes()]),
+            (Some(logins), None) => hash(&[name.as_bytes(), b"\0", logins]),
+            (None, _) => name,
         };
         self.directory.join("names").join(name)
     }
 
+    /// Registries limit each account or address, so one team's limit does not pause another's login.
+    fn pause(&self, default: &str, reference: &Reference, logins: Option<&[u8]>) -> Arc<Pause> {
+        let registry = reference.registry.as_deref().unwrap_or(default);
+        let repository = format!("{registry}/{}\0", reference.repository);
+        self.pauses.of(hash(&[repository.as_bytes(), logins.unwrap_or_default()]))
+    }
+
     async fn get_once(&self, pull: Pull<'_>) -> Result<Image, ImageError> {
-        let name_file = self.name_file(pull.request, pull.reference);
+        let Pull { request, reference, container_id, .. } = pull;
+        let name_file = self.name_file(request, reference);
         let cached = || {
-            pull.request.may_be_cached.then(|| self.cached(&name_file, pull.container_id)).flatten()
+            request
+                .may_be_cached
+                .then(|| self.stored_for(request, reference, container_id))
+                .flatten()
         };
         if let Some(image) = cached() {
             return Ok(image);
@@ -133,7 +187,17 @@ impl Images {
         for directory in [&partial.directory, &self.layers(), &self.directory.join("names")] {
             fs::create_dir_all(directory).map_err(failed("create", directory))?;
         }
-        let pulled = match self.find(pull, &partial.directory).await? {
+        let mut found = self.find(pull, &partial.directory).await;
+        // A stored login may have expired, while the image is public or the agent has a credential helper.
+        if matches!(found, Err(ImageError::Closed(_)))
+            && request.owner.and(pull.logins).is_some()
+            && self.pause(&self.flags.docker_registry, reference, pull.logins).check().is_ok()
+        {
+            found = Box::pin(self.find(Pull { logins: None, ..pull }, &partial.directory))
+                .await
+                .or(found);
+        }
+        let pulled = match found? {
             Found::Stored(image) => return Ok(image),
             Found::Pulled(pulled) => pulled,
         };
@@ -169,7 +233,7 @@ impl Images {
                 found => return found.map(Found::Pulled),
             }
         }
-        let (logins, has_helpers) = self.logins(request.logins)?;
+        let (logins, has_helpers) = self.logins(pull.logins)?;
         let is_official = !reference.repository.contains('/');
         let prefix = if is_official { "library/" } else { "" };
         let on_mirror = Reference {
@@ -216,9 +280,9 @@ impl Images {
         pull: Pull<'_>,
         partial: &Path,
     ) -> Result<Found, ImageError> {
+        let web = (&self.web, self.pause(default, reference, pull.logins));
         let session =
-            Box::pin(registry::Session::open(&self.flags, default, reference, logins, &self.web))
-                .await?;
+            Box::pin(registry::Session::open(&self.flags, default, reference, logins, web)).await?;
         let name_file = self.name_file(pull.request, pull.reference);
         let stored = fs::read(&name_file)
             .ok()

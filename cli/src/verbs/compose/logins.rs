@@ -32,7 +32,7 @@ pub(super) async fn add(
 ) -> anyhow::Result<()> {
     let mut registries: BTreeMap<String, Vec<&mut Image>> = BTreeMap::new();
     for image in images {
-        if let Some(registry) = private_registry(&image.name) {
+        if let Some(registry) = registry_of(&image.name) {
             registries.entry(registry).or_default().push(image);
         }
     }
@@ -71,13 +71,12 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// Returns the registry of an image, unless it is pushed or one of Docker Hub's official ones, which are public.
-fn private_registry(name: &str) -> Option<String> {
-    let Reference { registry, repository, .. } = Reference::parse(name)?;
-    let is_official = !repository.contains('/') || repository.starts_with("library/");
+/// Returns the registry of an image, unless it is pushed. A login also lifts Docker Hub's limit on public images.
+fn registry_of(name: &str) -> Option<String> {
+    let Reference { registry, .. } = Reference::parse(name)?;
     match registry.as_deref() {
         None | Some(DOCKER_HUB | "index.docker.io" | "registry-1.docker.io") => {
-            (!is_official).then(|| DOCKER_HUB.into())
+            Some(DOCKER_HUB.into())
         }
         Some(REGISTRY) => None,
         Some(_) => registry,

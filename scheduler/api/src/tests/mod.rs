@@ -146,6 +146,7 @@ impl Client {
             substitute_user: self.context().view.substitute_user(self.harness.state().framework),
             author: service.author_of(&service.current),
             service: &service.id,
+            namespace_created: None,
             version: &service.current,
             instance,
             tasks: &none,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use platform_state::namespaces::prefix_of_job;
 use statemachine::offer::{Offer, Operation};
 use statemachine::task::MessageExecutor;
 use statemachine::{Reason, Status, TaskId, TaskState};
@@ -124,6 +125,8 @@ impl Step<'_> {
             framework: offer.framework,
             substitute_user: view.substitute_user(Some(offer.framework)),
             job,
+            namespace_created: prefix_of_job(name)
+                .and_then(|it| self.scheduler.state.platform.namespaces.created_at(it)),
             run: &run,
             attempt: &attempt,
             may_be_slot,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::namespaces::prefix_of;
 use statemachine::offer::{Accept, Offer, OfferReference, Operation};
 use statemachine::{Reason, Status, TaskId, TaskState};
 
@@ -139,6 +140,12 @@ impl Step<'_> {
             substitute_user: view.substitute_user(Some(offer.framework)),
             author: known.and_then(|it| it.author_of(version)),
             service,
+            namespace_created: self
+                .scheduler
+                .state
+                .platform
+                .namespaces
+                .created_at(prefix_of(service.as_str())),
             version,
             instance: &instance,
             tasks: &allocation.tasks,

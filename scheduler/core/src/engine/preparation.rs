@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use platform_state::namespaces::prefix_of;
 use statemachine::resources::{Name, Ranges, Resource, Resources, Value};
 use statemachine::task::{MessageExecutor, MessageFramework};
 use statemachine::{AgentId, Session, Time};
@@ -124,6 +125,12 @@ impl Step<'_> {
             substitute_user: view.substitute_user(Some(framework)),
             author: service.author_of(version),
             service: &service.id,
+            namespace_created: self
+                .scheduler
+                .state
+                .platform
+                .namespaces
+                .created_at(prefix_of(service.id.as_str())),
             version,
             instance: &instance,
             tasks: &tasks,

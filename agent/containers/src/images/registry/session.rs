@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use agent_config::image_reference::Reference;
 use agent_config::images::ImageFlags;
@@ -19,6 +20,7 @@ use super::{auth, endpoint};
 use crate::download::DownloadError;
 use crate::download::backoff::Backoff;
 use crate::download::client::HttpClient;
+use crate::download::pause::Pause;
 use crate::images::{ImageError, failed};
 
 const MEDIA_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
@@ -58,10 +60,14 @@ impl Session {
         default: &str,
         reference: &Reference,
         logins: Logins,
-        web: &HttpClient,
+        (web, pause): (&HttpClient, Arc<Pause>),
     ) -> Result<Self, ImageError> {
+        if let Err(error) = pause.check() {
+            let waited = Backoff::default().wait(error).await;
+            waited.map_err(|error| registry_error(&error, &reference.repository))?;
+        }
         let (repository, web) = endpoint::resolve(flags, default, reference, web).await?;
-        Ok(Self { web, repository, logins, authorization: Mutex::default() })
+        Ok(Self { web: web.with_pause(pause), repository, logins, authorization: Mutex::default() })
     }
 
     /// Checks whether `version` still has this digest. It uses HEAD, which does not count toward pull rate limits.

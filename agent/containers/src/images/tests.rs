@@ -1,0 +1,198 @@
+//! Pulls from a registry on loopback.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::json;
+
+use super::*;
+use crate::download::digest_text;
+
+/// Returns a store whose local registry directory does not exist.
+pub(super) fn images(work_dir: &Path) -> Images {
+    let flags = ImageFlags {
+        docker_registry: "/nowhere".to_owned(),
+        docker_config: None,
+        docker_certs_dir: "/nowhere".into(),
+        docker_insecure_registries: Vec::new(),
+        image_gc_config: None,
+        image_provisioner_backend: None,
+    };
+    let web = HttpClient::new(None, Duration::from_secs(60)).expect("certificates");
+    Images::new(work_dir, flags, web).expect("created")
+}
+
+#[tokio::test]
+async fn an_unresponsive_registry_does_not_block_other_pulls() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let mut images = images(work.path());
+    images.flags.docker_registry = "registry".to_owned();
+    let registry = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let silent = format!("{}/image", registry.local_addr().expect("an address"));
+    let get = |name| {
+        images.get(
+            ImageRequest {
+                name,
+                may_be_cached: true,
+                logins: None,
+                is_for_docker: false,
+                is_private: false,
+                owner: None,
+            },
+            "container",
+        )
+    };
+    tokio::select! {
+        biased;
+        image = get(&silent) => panic!("{image:?}"),
+        image = get("127.0.0.1:1/image") => {
+            let why = image.expect_err("the port is closed").to_string();
+            assert!(why.contains("cannot connect to the registry"), "{why}");
+        }
+    }
+}
+
+/// What a [`Registry`] does now.
+#[derive(Default)]
+struct Rules {
+    /// The only password that it accepts.
+    password: &'static str,
+    is_limited: bool,
+    requests: usize,
+}
+
+/// Serves one private image under every name.
+struct Registry {
+    address: String,
+    rules: Arc<Mutex<Rules>>,
+}
+
+impl Registry {
+    fn start(password: &'static str) -> Self {
+        let digest =
+            |bytes: &[u8]| digest_text(&ring::digest::digest(&ring::digest::SHA256, bytes));
+        let layer = vec![0; 1024];
+        let config = json!({"rootfs": {"diff_ids": [digest(&layer)]}}).to_string().into_bytes();
+        let part = |bytes: &[u8]| json!({"digest": digest(bytes), "size": bytes.len()});
+        let manifest =
+            json!({"config": part(&config), "layers": [part(&layer)]}).to_string().into_bytes();
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        let rules = Arc::new(Mutex::new(Rules { password, ..Rules::default() }));
+        let shared = Arc::clone(&rules);
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: String = lines.take_while(|it| !it.is_empty()).collect();
+                let mut rules = shared.lock().expect("a lock");
+                rules.requests += 1;
+                let (status, body): (_, &[u8]) = if rules.is_limited {
+                    ("429 X\r\nRetry-After: 3600", b"")
+                } else if head.contains(&BASE64_STANDARD.encode(format!("me:{}", rules.password))) {
+                    let blob = [&config, &layer].into_iter().find(|it| head.contains(&digest(it)));
+                    ("200 X", blob.unwrap_or(&manifest))
+                } else {
+                    ("401 X\r\nWWW-Authenticate: Basic realm=\"r\"", b"")
+                };
+                let head = format!(
+                    "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+                    body.len()
+                );
+                let _ = stream.write_all(&[head.as_bytes(), body].concat());
+            }
+        });
+        Self { address, rules }
+    }
+
+    fn rules(&self) -> std::sync::MutexGuard<'_, Rules> {
+        self.rules.lock().expect("a lock")
+    }
+
+    fn login(&self, password: &str) -> Vec<u8> {
+        json!({"auths": {&self.address: {"username": "me", "password": password}}})
+            .to_string()
+            .into_bytes()
+    }
+
+    fn store(&self, work_dir: &Path) -> Images {
+        let mut images = images(work_dir);
+        images.flags.docker_registry = format!("http://{}", self.address);
+        images
+    }
+
+    async fn get(
+        &self,
+        images: &Images,
+        name: &str,
+        owner: Option<&str>,
+        password: &str,
+    ) -> Result<Image, ImageError> {
+        let login = self.login(password);
+        let logins = Some(&login[..]).filter(|_| !password.is_empty());
+        let request = ImageRequest {
+            name,
+            may_be_cached: true,
+            logins,
+            is_for_docker: true,
+            is_private: true,
+            owner,
+        };
+        images.get(request, "container").await
+    }
+}
+
+#[tokio::test]
+async fn a_stored_image_outlasts_its_login_only_for_its_owner() {
+    let (work, registry) = (tempfile::tempdir().expect("a directory"), Registry::start("first"));
+    let images = registry.store(work.path());
+    let image = registry.get(&images, "a/app", Some("shop"), "first").await.expect("pulled");
+    // Release 0.3.0 knows no owner.
+    registry.get(&images, "a/old", None, "first").await.expect("pulled");
+    *registry.rules() = Rules { password: "nobody has it", ..Rules::default() };
+    let pinned = format!("a/app@{}", image.manifest_digest.as_deref().expect("a digest"));
+    for (name, password) in
+        [("a/app", "second"), (&*pinned, "second"), ("a/old", "first"), ("a/old", "second")]
+    {
+        assert_eq!(registry.get(&images, name, Some("shop"), password).await.expect(name), image);
+    }
+    assert_eq!(registry.rules().requests, 0);
+    for (owner, password) in [(Some("blog"), "second"), (None, "second"), (None, "")] {
+        for name in ["a/app", &*pinned] {
+            let result = registry.get(&images, name, owner, password).await;
+            assert!(matches!(result, Err(ImageError::Closed(_))), "{owner:?}: {result:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_expired_login_yields_to_that_of_the_agent() {
+    let (work, registry) = (tempfile::tempdir().expect("a directory"), Registry::start("agent"));
+    let (mut images, file) = (registry.store(work.path()), work.path().join("config.json"));
+    fs::write(&file, registry.login("agent")).expect("written");
+    images.flags.docker_config = Some(agent_config::images::DockerConfig::File(file));
+    registry.get(&images, "a/app", Some("shop"), "expired").await.expect("pulled");
+    registry.get(&images, "a/public", None, "").await.expect("pulled");
+    registry.rules().requests = 0;
+    registry.get(&images, "a/public", Some("shop"), "added later").await.expect("stored");
+    assert_eq!(registry.rules().requests, 0);
+}
+
+#[tokio::test]
+async fn retry_after_pauses_later_pulls_with_the_same_login() {
+    let (work, registry) = (tempfile::tempdir().expect("a directory"), Registry::start("valid"));
+    let images = registry.store(work.path());
+    registry.rules().is_limited = true;
+    registry.get(&images, "a/app:1", Some("shop"), "limited").await.expect_err("a limit");
+    *registry.rules() = Rules { password: "valid", ..Rules::default() };
+    for name in ["a/app:1", "a/app:2"] {
+        let error =
+            registry.get(&images, name, Some("shop"), "limited").await.expect_err("a pause");
+        assert!(error.to_string().contains("asked for no requests until"), "{error}");
+    }
+    assert_eq!(registry.rules().requests, 0);
+    registry.get(&images, "a/app:1", Some("blog"), "valid").await.expect("another login");
+}
