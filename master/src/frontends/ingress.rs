@@ -28,6 +28,8 @@ use crate::service::ingress::overview::overview;
 use crate::service::ingress::store::Store;
 use crate::service::master::Master;
 
+const PROFILE_BYTES_MAX: usize = 64;
+
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     let (master, host) = (call.master, Arc::<str>::from(&*call.parameter));
     if call.is(&routes::INGRESS) {
@@ -144,6 +146,12 @@ async fn enable_acme(store: Store<'_>, given: api::Acme) -> Result<Command, ApiE
     {
         return Err(invalid("the email address is invalid"));
     }
+    let is_name = |it: &String| {
+        (1..=PROFILE_BYTES_MAX).contains(&it.len()) && it.bytes().all(|it| it.is_ascii_graphic())
+    };
+    if !given.profile.iter().all(is_name) {
+        return Err(invalid("the profile must be a name such as shortlived"));
+    }
     let roots = given.roots.map(|it| certificates::certificates_only(&it)).transpose();
     let roots = roots.map_err(|_| invalid("the server's CA file has no valid PEM certificate"))?;
     let external = match (given.external_id, given.external_key) {
@@ -158,7 +166,14 @@ async fn enable_acme(store: Store<'_>, given: api::Acme) -> Result<Command, ApiE
         _ => return Err(invalid("an external account needs both an id and a key")),
     };
     Ok(Command::ConfigureAcme {
-        acme: Some(Acme { directory, email: given.email, roots, external, account: None }),
+        acme: Some(Acme {
+            directory,
+            email: given.email,
+            roots,
+            external,
+            account: None,
+            profile: given.profile,
+        }),
     })
 }
 

@@ -87,9 +87,15 @@ impl Committed for Master {
 impl Master {
     /// Returns the time for reads: the cluster's time, but not before the last committed entry.
     pub(crate) fn now(&self) -> Time {
+        self.calendar_time().max(self.committed.load().state.cluster.now)
+    }
+
+    /// Returns the cluster's time, for dates that others compare with their own clocks. Unlike the journal's time, it
+    /// goes back when the clocks are corrected.
+    pub(crate) fn calendar_time(&self) -> Time {
         let last_entry = self.committed.load().state.cluster.now;
         let cluster = self.journal.clock().now(UNIX_EPOCH + Duration::from_millis(last_entry.0));
-        cluster.map_or_else(clock::wall, clock::unix_time).max(last_entry)
+        cluster.map_or_else(clock::wall, clock::unix_time)
     }
 
     /// Submits a command, and waits until its result is committed.

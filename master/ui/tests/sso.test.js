@@ -63,7 +63,10 @@ before(async () => {
     claims: { email: ["email", "email_verified"], groups: ["groups"] },
     features: { deviceFlow: { enabled: true } },
     pkce: { required: () => true },
-    findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.org`, groups: GROUPS[sub] }) }),
+    findAccount: (_, sub) => ({
+      accountId: sub,
+      claims: () => ({ sub, email: `${sub}@example.org`, email_verified: true, groups: GROUPS[sub] }),
+    }),
   }).listen(port, "127.0.0.1");
   writeFileSync(`${cluster.dir}/client-secret`, `${CLIENT_SECRET}\n`);
   const flags = ["--client-id=mesolith", `--client-secret-file=${cluster.dir}/client-secret`, "--allow-group=dev"];

@@ -1,6 +1,6 @@
 //! The bodies of `/api/auth`.
 
-use platform_state::people::{Sso, Token};
+use platform_state::people::{Addresses, Sso, Token};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
@@ -121,6 +121,10 @@ pub struct SsoSettings {
     /// Accepts an issuer without TLS that is not on the loopback interface.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allow_http: bool,
+    /// Accepts an email address that the provider has not verified. By default, `false`. Settings of release 0.3.0 lack
+    /// it, and accept an address unless the provider marks it as unverified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trust_unverified_email: Option<bool>,
 }
 
 /// A request to start the authorization code flow.
@@ -230,6 +234,8 @@ impl SsoSettings {
             allowed_groups: sso.allowed_groups.clone(),
             session_seconds: Some(sso.session_ms / 1000),
             allow_http: false,
+            trust_unverified_email: (sso.addresses != Addresses::Undisputed)
+                .then_some(sso.addresses == Addresses::Any),
         }
     }
 
@@ -245,6 +251,11 @@ impl SsoSettings {
             scopes: self.scopes.clone(),
             allowed_groups: self.allowed_groups.clone(),
             session_ms: self.session_seconds.unwrap_or(SESSION_SECONDS).saturating_mul(1000),
+            addresses: if self.trust_unverified_email == Some(true) {
+                Addresses::Any
+            } else {
+                Addresses::Verified
+            },
         }
     }
 }

@@ -46,7 +46,7 @@ pub struct Host {
     pub expires_at: Option<String>,
     /// Whether an ACME order is in progress.
     pub ordering: bool,
-    /// Why the latest order failed.
+    /// Why the latest order failed or is delayed. Without `retryAt`, what else an operator must know.
     pub failure: Option<String>,
     pub retry_at: Option<String>,
 }
@@ -111,6 +111,9 @@ pub struct Acme {
     pub external_id: Option<String>,
     /// Its MAC key, in base64url.
     pub external_key: Option<String>,
+    /// The server's name of the kind of certificate to order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
 }
 
 /// The body of `PUT /api/ingress/hosts/HOST`.

@@ -18,6 +18,10 @@ const AUTHORITY_LIFETIME: u64 = 20 * 365 * DAY;
 const HOST_LIFETIME: u64 = 90 * DAY;
 /// How far a client's clock may lag.
 const BACKDATING: u64 = 3600;
+/// The start of a CA's validity, in 2020. Clients keep the CA, so it must not depend on a clock that may be ahead.
+const AUTHORITY_START: u64 = 1_577_836_800;
+/// Certificates with a shorter life are renewed after half of it, as Let's Encrypt advises.
+const SHORT_LIFETIME: u64 = 10 * DAY;
 
 /// Why a certificate cannot be created or served.
 #[derive(Debug, thiserror::Error)]
@@ -34,8 +38,10 @@ pub enum Error {
     Mismatch,
     #[error("the certificate is not valid for {0}")]
     Name(String),
-    #[error("the certificate has expired, or is not valid yet")]
+    #[error("the certificate has expired")]
     Period,
+    #[error("the certificate is not valid yet; check the masters' clocks")]
+    Early,
 }
 
 /// A certificate chain and its key, in PEM.
@@ -54,7 +60,7 @@ impl std::fmt::Debug for Pair {
 /// The end of a certificate's life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// After two thirds of its lifetime.
+    /// After two thirds of its lifetime, or half of a short one.
     pub renew_at: u64,
     pub expires_at: u64,
 }
@@ -76,7 +82,8 @@ fn parameters(
 
 /// Creates the CA for the host certificates of a cluster.
 pub fn create_authority(cluster: &str, now: u64) -> Result<Pair, Error> {
-    let mut all = parameters(&[], "Mesolith", now, AUTHORITY_LIFETIME)?;
+    let start = AUTHORITY_START.min(now);
+    let mut all = parameters(&[], "Mesolith", start, now - start + AUTHORITY_LIFETIME)?;
     let name: String = format!("Mesolith ingress CA {cluster}").chars().take(64).collect();
     all.distinguished_name.push(DnType::CommonName, name);
     all.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -95,6 +102,11 @@ pub fn sign(authority: &Pair, host: &str, now: u64) -> Result<Pair, Error> {
     all.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let key = KeyPair::generate()?;
     Ok(Pair { chain: all.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
+}
+
+/// Returns whether [`sign`] was called with a time so far ahead that clients do not accept its certificate yet.
+pub fn is_postdated(expires_at: u64, now: u64) -> bool {
+    expires_at > now + HOST_LIFETIME + BACKDATING
 }
 
 /// Creates a self-signed certificate for a name that cannot exist.
@@ -127,6 +139,15 @@ pub(crate) fn load(chain: &str, key: &str) -> Result<CertifiedKey, Error> {
     })
 }
 
+/// Returns the start and the end of the validity of a chain's first certificate.
+pub(crate) fn period(chain: &str) -> Result<[u64; 2], Error> {
+    let chain = parse_chain(chain)?;
+    let own = chain.first().ok_or(Error::Chain)?;
+    let (_, fields) = x509_parser::parse_x509_certificate(own).map_err(|_| Error::Chain)?;
+    let validity = fields.validity();
+    Ok([validity.not_before, validity.not_after].map(|it| it.timestamp().max(0) as u64))
+}
+
 /// Checks that a pair can serve a host now. For a wildcard, the certificate must have that wildcard.
 pub fn check(pair: &Pair, host: &str, now: u64) -> Result<Validity, Error> {
     let loaded = load(&pair.chain, &pair.key)?;
@@ -136,16 +157,16 @@ pub fn check(pair: &Pair, host: &str, now: u64) -> Result<Validity, Error> {
     if !name.is_ok_and(|it| verify_server_name(&parsed, &it).is_ok()) {
         return Err(Error::Name(host.into()));
     }
-    let (_, fields) = x509_parser::parse_x509_certificate(own).map_err(|_| Error::Chain)?;
-    let validity = fields.validity();
-    let [start, end] =
-        [validity.not_before, validity.not_after].map(|it| it.timestamp().max(0) as u64);
-    if now + BACKDATING < start || end <= now.max(start) {
+    let [start, end] = period(&pair.chain)?;
+    if end <= now.max(start) {
         return Err(Error::Period);
+    } else if now + BACKDATING < start {
+        return Err(Error::Early);
     }
     // Counted from now, so that a backdated certificate with a short life is not due at once.
-    let start = start.max(now);
-    Ok(Validity { renew_at: start + (end - start) / 3 * 2, expires_at: end })
+    let remaining = end - start.max(now);
+    let used = if end - start < SHORT_LIFETIME { remaining / 2 } else { remaining / 3 * 2 };
+    Ok(Validity { renew_at: start.max(now) + used, expires_at: end })
 }
 
 #[cfg(test)]
@@ -153,6 +174,27 @@ mod tests {
     use super::*;
 
     const NOW: u64 = 1_800_000_000;
+
+    #[test]
+    fn a_clock_that_was_ahead_leaves_a_usable_authority() -> Result<(), Error> {
+        let ahead = NOW + 400 * DAY;
+        let authority = create_authority("test", ahead)?;
+        assert!(period(&authority.chain)?[0] < NOW);
+        for (signed_at, expected) in [(ahead, true), (NOW + 60, false)] {
+            let [start, end] = period(&sign(&authority, "a.example.org", signed_at)?.chain)?;
+            assert_eq!((is_postdated(end, NOW), start > NOW), (expected, expected));
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_short_certificate_is_renewed_after_half_of_its_life() -> Result<(), Error> {
+        let key = KeyPair::generate()?;
+        let chain = parameters(&["a.example.org"], "test", NOW, 6 * DAY)?.self_signed(&key)?.pem();
+        let pair = Pair { chain, key: key.serialize_pem() };
+        assert_eq!(check(&pair, "a.example.org", NOW)?.renew_at, NOW + 3 * DAY);
+        Ok(())
+    }
 
     #[test]
     fn a_pair_serves_only_its_names_within_its_lifetime() -> Result<(), Error> {

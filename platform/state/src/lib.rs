@@ -9,6 +9,7 @@
 mod events;
 pub mod images;
 pub mod ingress;
+mod level;
 pub mod namespaces;
 pub mod network;
 pub mod nodes;

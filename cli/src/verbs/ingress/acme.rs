@@ -31,6 +31,10 @@ pub(super) struct Enable {
     #[arg(long, value_name = "URL")]
     directory: Option<String>,
 
+    /// Kind of certificate to order, such as `shortlived` at Let's Encrypt [default: the server's]
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
+
     /// PEM file with the CA that verifies a private server [default: the public CAs and those of the leader's host]
     #[arg(long, value_name = "FILE")]
     server_ca: Option<PathBuf>,
@@ -60,6 +64,7 @@ impl Acme {
             accept_terms: true,
             directory: it.directory,
             email: it.email,
+            profile: it.profile,
             roots: it.server_ca.as_deref().map(super::read).transpose()?,
             external_id: it.eab_id,
             external_key: it.eab_key_file.as_deref().map(super::read).transpose()?,

@@ -95,7 +95,7 @@ enum Certificate {
         #[arg(long, value_name = "FILE")]
         key: PathBuf,
     },
-    /// Delete an uploaded certificate; the host then gets an automatic one
+    /// Return to an automatic certificate. The uploaded one is served until ACME has issued that, or until a second call
     #[command(visible_alias = "rm")]
     Remove {
         /// Host name

@@ -65,6 +65,8 @@ impl Row for api::Proxy {
 
 fn order(host: &api::Host) -> String {
     match (&host.failure, &host.retry_at) {
+        (Some(cause), Some(at)) if host.ordering => format!("the order continues at {at}: {cause}"),
+        (Some(cause), None) => cause.clone(),
         _ if host.ordering => "an order is in progress".to_owned(),
         (Some(cause), Some(at)) => format!("the order failed, and is retried at {at}: {cause}"),
         _ => String::new(),

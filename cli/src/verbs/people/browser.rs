@@ -65,7 +65,13 @@ impl SsoFlags {
             }
             self.redirect(leader, browser.as_deref()).await
         };
-        timeout(TIMEOUT, Box::pin(flow)).await.context("the sign-in was not completed in time")?
+        let session = timeout(TIMEOUT, Box::pin(flow)).await;
+        let session = session.context("the sign-in was not completed in time")??;
+        // The leader notes there what the session lacks.
+        if !session.info.description.is_empty() {
+            say(&format!("warning: {}", session.info.description));
+        }
+        Ok(session)
     }
 
     async fn redirect(

@@ -46,6 +46,16 @@ enum Verb {
         #[command(flatten)]
         json: table::JsonFlag,
     },
+    /// Let another account sign in as a principal, with all its permissions, and end the principal's sessions
+    Forget {
+        /// Principal, such as `sso:ann@example.org`
+        #[arg(required_unless_present = "all")]
+        principal: Option<String>,
+
+        /// Forget the accounts of all principals, as after a change of the provider
+        #[arg(long, conflicts_with = "principal")]
+        all: bool,
+    },
     /// Turn single sign-on off, and end its sessions
     #[command(visible_alias = "rm")]
     Remove,
@@ -72,6 +82,10 @@ struct Configure {
     /// Claim that names the user; users must be unable to choose its value [default: email]
     #[arg(long, value_name = "CLAIM")]
     username_claim: Option<String>,
+
+    /// Accept email addresses that the provider has not verified; users must be unable to choose theirs
+    #[arg(long)]
+    trust_unverified_email: bool,
 
     /// Claim that lists the user's groups; dots select a nested one [default: groups]
     #[arg(long, value_name = "CLAIM")]
@@ -115,6 +129,13 @@ impl Sso {
                     print(leader, settings.context("cannot show single sign-on")?, json.is_set)
                         .await
                 }
+                Verb::Forget { principal, all } => {
+                    let request = match &principal {
+                        Some(name) => routes::FORGET_SUBJECTS.query("principal", name),
+                        None => routes::FORGET_SUBJECTS.query("all", &all),
+                    };
+                    leader.call(request).await.map(drop).context("cannot forget the account")
+                }
                 Verb::Remove => {
                     let removed = leader.call(routes::REMOVE_SSO).await;
                     removed.map(drop).context("cannot remove single sign-on")
@@ -137,6 +158,7 @@ impl Configure {
             allowed_groups: self.allowed_groups,
             session_seconds: self.session_ttl.map(|it| it.as_secs()),
             allow_http: self.allow_http,
+            trust_unverified_email: self.trust_unverified_email.then_some(true),
         };
         print(leader, leader.call(routes::CONFIGURE_SSO.with(&settings)).await?, false).await?;
         say(&format!("users log in with: {} --sso", command_for(leader).await));
@@ -171,7 +193,14 @@ async fn print(leader: &Leader, settings: SsoSettings, json: bool) -> anyhow::Re
         .map(|it| format!("{scheme}://{}/", it.as_str().trim_end_matches(default_port)));
     let redirect_uris =
         [format!("http://127.0.0.1:{CALLBACK_PORT}/callback")].into_iter().chain(pages).collect();
-    Ok(table::print_report(&Report { settings, redirect_uris }, json)?)
+    table::print_report(&Report { settings, redirect_uris }, json)?;
+    let is_remote = |it: std::net::SocketAddr| !it.ip().is_loopback();
+    if !json && masters.iter().any(|it| it.as_str().parse().is_ok_and(is_remote)) {
+        say(
+            "Google rejects IP addresses other than 127.0.0.1; there, register a DNS name of the masters and open the web UI by it",
+        );
+    }
+    Ok(())
 }
 
 impl fmt::Display for Report {
@@ -179,6 +208,13 @@ impl fmt::Display for Report {
         let it = &self.settings;
         let lifetime =
             duration_text::format(Duration::from_secs(it.session_seconds.unwrap_or_default()));
+        let addresses = match it.trust_unverified_email {
+            Some(true) => "all",
+            Some(false) => "verified ones",
+            None => {
+                "all that are not marked as unverified; configure again to require verification"
+            }
+        };
         fields(
             f,
             &[
@@ -186,6 +222,7 @@ impl fmt::Display for Report {
                 ("Client id", &it.client_id),
                 ("Client secret", it.client_secret.as_deref().unwrap_or("none")),
                 ("Username claim", it.username_claim.as_deref().unwrap_or_default()),
+                ("Email addresses", addresses),
                 ("Groups claim", it.groups_claim.as_deref().unwrap_or_default()),
                 ("Scopes", &it.scopes.join(" ")),
                 ("Allowed groups", &it.allowed_groups.join(", ")),

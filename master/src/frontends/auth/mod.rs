@@ -66,6 +66,7 @@ async fn lead(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
         REVOKE_TOKENS => tokens::revoke(call, sender).await?,
         SSO => SsoSettings::of(&*sso::configured(call)?),
         CONFIGURE_SSO(settings) => sso::configure(call, sender, settings).await?,
+        FORGET_SUBJECTS => sso::forget(call, sender).await.map(|()| Empty {})?,
         REMOVE_SSO => call.commit_as(&sender.principal, Command::ConfigureSso { sso: None }).await.map(|()| Empty {})?,
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use http::Response;
 use identity::api::{Polled, SsoSettings};
-use identity::oidc::{self, OidcError, Progress, Provider, User};
+use identity::oidc::{self, OidcError, Progress, Provider};
 use identity::token::Bearer;
-use platform_state::people::{CLIENT_SECRET_CONTEXT, Command, SSO_PREFIX, Sso};
+use platform_state::people::{CLIENT_SECRET_CONTEXT, Command, SSO_PREFIX, Sso, User};
 use routes::{FINISH_SSO, POLL_DEVICE, START_DEVICE, START_SSO};
 use tokio::sync::Semaphore;
 
@@ -61,6 +61,17 @@ pub(super) async fn configure(
     let response = SsoSettings::of(&sso);
     call.commit_as(&sender.principal, Command::ConfigureSso { sso: Some(sso.into()) }).await?;
     Ok(response)
+}
+
+/// Frees the parameter `principal`, or with `all` every principal, for another account.
+pub(super) async fn forget(call: &Call<'_>, sender: &Sender) -> Result<(), ApiError> {
+    let principal = match (call.query("principal"), call.query("all").as_deref()) {
+        (Some(name), None) => Some(name.into()),
+        (None, Some("true")) => None,
+        _ => return Err(ApiError::BadRequest("expected either 'principal' or 'all=true'".into())),
+    };
+    sender.check_covers(call.master, &principal.clone().unwrap_or_else(|| SSO_PREFIX.into()))?;
+    call.commit_as(&sender.principal, Command::ForgetSubject { principal }).await
 }
 
 /// The result of an exchange with the provider.
@@ -121,10 +132,10 @@ async fn exchange(call: &Call<'_>, sso: &Sso) -> Result<Outcome, ApiError> {
 }
 
 async fn sign_in(call: &Call<'_>, sso: &Arc<Sso>, user: User) -> Result<Bearer, ApiError> {
-    let (bearer, User { name, groups }) = (generate()?, user);
-    let principal = format!("{SSO_PREFIX}{name}").into();
+    let bearer = generate()?;
+    let principal =
+        call.master.committed.machines().scheduler.platform.people.principal_of(sso, &user);
     let (id, hash) = (bearer.id().into(), bearer.hash().into());
-    call.commit_as(&principal, Command::SignIn { id, hash, sso: sso.clone(), name, groups })
-        .await?;
+    call.commit_as(&principal, Command::SignIn { id, hash, sso: sso.clone(), user }).await?;
     Ok(bearer)
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ingress::certificates::{self, Pair};
-use platform_state::ingress::{AUTHORITY_CONTEXT, Authority, Command, Host, Issuer, State, names};
+use platform_state::ingress::{
+    AUTHORITY_CONTEXT, Authority, Command, Failure, Host, Issuer, State, names,
+};
 use scheduler_api::Transaction as _;
 use scheduler_core::services::{self, host_owner};
 use statemachine::Time;
@@ -29,18 +31,25 @@ pub(super) async fn maintain(master: &Arc<Master>, term: u64) {
     loop {
         // A task that has finished is pruned first, so that the state includes its result.
         running.retain(|_, it| !it.is_finished());
-        let (machines, now) = (master.committed.machines(), master.now());
+        let (machines, now) = (master.committed.machines(), master.calendar_time());
         let (state, hosts) = (&machines.scheduler.platform.ingress, routed(&machines.scheduler));
+        // Backoffs run on the journal's time.
+        let journal_time = master.now();
+        let is_delayed = |it: &Failure| it.retry_at > journal_time;
+        // The first order registers the account, so its failure delays all hosts.
+        let maximum = if state.acme.as_ref().is_some_and(|it| it.account.is_some()) {
+            CONCURRENT_ORDERS_MAX
+        } else {
+            usize::from(!state.failures.values().any(is_delayed))
+        };
         for (host, service) in &hosts {
             let result = if !state.hosts.contains_key(*host) {
                 claim(store, state, host, host_owner(service)).await
             } else if needs_signature(state, host, now) {
                 sign(store, host).await
             } else {
-                // The first order registers the account.
-                let has_account = state.acme.as_ref().is_some_and(|it| it.account.is_some());
-                let maximum = if has_account { CONCURRENT_ORDERS_MAX } else { 1 };
                 if needs_order(state, host, now)
+                    && !state.failures.get(*host).is_some_and(is_delayed)
                     && running.len() < maximum
                     && !running.contains_key(*host)
                 {
@@ -64,6 +73,14 @@ pub(super) async fn maintain(master: &Arc<Master>, term: u64) {
         if let Some(name) = abandoned {
             release(store, name).await;
         }
+        let mut retired = state.certificates.iter().filter(|(_, it)| it.issuer == Issuer::Retired);
+        let replaced = retired.find(|(name, it)| {
+            it.expires_at <= now || !hosts.keys().any(|host| state.stands_in(name, host, now))
+        });
+        if let Some(host) = replaced.map(|(name, _)| name.clone()) {
+            // The next leader tries again.
+            let _ = store.commit(Command::DeleteRetiredCertificate { host }).await;
+        }
         tokio::time::sleep(INTERVAL).await;
     }
 }
@@ -78,9 +95,10 @@ fn needs_signature(state: &State, host: &str, now: Time) -> bool {
     state.uploaded(host).is_none()
         && state.certificates.get(host).is_none_or(|it| {
             let is_requested = it.renew_at == Time(0) && !is_ordered_by_acme(state, host);
+            let is_postdated = certificates::is_postdated(it.expires_at.0 / 1000, now.0 / 1000);
             it.expires_at <= now
                 || is_requested
-                || it.issuer == Issuer::Cluster && it.renew_at <= now
+                || it.issuer == Issuer::Cluster && (it.renew_at <= now || is_postdated)
         })
 }
 
@@ -91,9 +109,8 @@ fn needs_order(state: &State, host: &str, now: Time) -> bool {
         .get(host)
         .is_some_and(|it| Some(&it.issuer) == issuer.as_ref() && it.renew_at > now);
     is_ordered_by_acme(state, host)
-        && !is_current
+        && (!is_current || state.orders.contains_key(host))
         && state.uploaded(host).is_none()
-        && state.failures.get(host).is_none_or(|it| it.retry_at <= now)
 }
 
 /// Assigns a host name that a rollback has brought back.

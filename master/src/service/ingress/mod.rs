@@ -5,6 +5,7 @@ mod endpoints;
 pub(crate) mod hosts;
 mod orders;
 pub(crate) mod overview;
+mod renewals;
 mod reports;
 pub(crate) mod source;
 pub(crate) mod store;
@@ -39,6 +40,7 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
                 tokio::select! {
                     () = Box::pin(reports::collect(&master, term)) => {}
                     () = Box::pin(certificates::maintain(&master, term)) => {}
+                    () = Box::pin(renewals::follow(&master, term)) => {}
                     () = ended => {}
                 }
             }

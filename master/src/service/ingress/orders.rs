@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ingress::acme::{self, Client};
-use ingress::certificates::Pair;
+use ingress::acme::{self, Client, Error};
+use ingress::certificates::{self, Pair};
 use ingress::config::Entry;
 use platform_state::ingress::{
     ACCOUNT_CONTEXT, Acme, Challenge, Command, EXTERNAL_CONTEXT, Issuer, Order, State, key_context,
@@ -15,7 +15,7 @@ use super::source::key;
 use super::store::Store;
 use crate::service::master::Master;
 
-/// The time for a whole order.
+/// The time for one attempt. The next one continues the order.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long an order waits for all proxies to serve its challenge.
 const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,34 +32,42 @@ pub(super) async fn run(master: Arc<Master>, term: u64, host: Arc<str>) {
     let store = Store { master: &master, term };
     let Some(acme) = state(&master).acme else { return };
     let result = timeout(ORDER_TIMEOUT, Box::pin(obtain(store, &host, acme.clone()))).await;
-    match result
-        .unwrap_or_else(|_| Err("the ACME server did not complete the order in time".into()))
-    {
+    let late = |_| Err("the ACME server has not completed the order yet".to_owned().into());
+    match result.unwrap_or_else(late) {
         Ok(()) => tracing::info!(%host, "obtained a certificate"),
         // The settings that replaced these start without a backoff.
         Err(_) if state(&master).acme.is_none_or(|it| it.directory != acme.directory) => {}
-        Err(mut cause) => {
+        Err(Error { mut cause, is_final, retry_after }) => {
             if cause.contains(ACCOUNT_MISSING)
                 && let Ok(Ok(())) = timeout(ORDER_TIMEOUT, Box::pin(register(store, acme))).await
             {
                 cause.push_str("; the next order uses a new account");
             }
             tracing::warn!(%host, cause, "cannot obtain a certificate");
+            let requested_ms = retry_after.as_millis() as u64;
             // It is rejected only if the host no longer needs an order from this master.
-            let _ = store.commit(Command::FailCertificateOrder { host, cause }).await;
+            let _ = store
+                .commit(Command::FailCertificateOrder { host, cause, is_final, requested_ms })
+                .await;
         }
     }
 }
 
-async fn obtain(store: Store<'_>, host: &Arc<str>, mut acme: Arc<Acme>) -> Result<(), String> {
+/// Connects with the stored account.
+pub(super) async fn connect(store: Store<'_>, acme: &Acme) -> Result<Client, Error> {
+    let account =
+        acme.account.as_ref().ok_or_else(|| "the ACME settings have changed".to_owned())?;
+    Client::open(&store.open(ACCOUNT_CONTEXT, account)?, acme.roots.as_deref()).await
+}
+
+async fn obtain(store: Store<'_>, host: &Arc<str>, mut acme: Arc<Acme>) -> Result<(), Error> {
     if acme.account.is_none() {
-        register(store, acme).await.map_err(|it| format!("cannot register an account: {it}"))?;
-        acme = state(store.master).acme.ok_or("ACME was disabled")?;
+        let context =
+            |it: Error| Error { cause: format!("cannot register an account: {it}"), ..it };
+        register(store, acme).await.map_err(context)?;
+        acme = state(store.master).acme.ok_or_else(|| "ACME was disabled".to_owned())?;
     }
-    let credentials = store
-        .open(ACCOUNT_CONTEXT, acme.account.as_ref().ok_or("the ACME settings have changed")?)?;
-    let client =
-        Client::open(&credentials, acme.roots.as_deref()).await.map_err(|it| it.to_string())?;
+    let client = connect(store, &acme).await?;
     let order = match state(store.master).orders.get(host).cloned() {
         Some(order) => Order::clone(&order),
         None => place(store, &client, host, acme.clone()).await?,
@@ -69,21 +77,27 @@ async fn obtain(store: Store<'_>, host: &Arc<str>, mut acme: Arc<Acme>) -> Resul
         let _ = timeout(CHALLENGE_TIMEOUT, await_challenge(store.master, host)).await;
     }
     let key = store.open_text(&key_context(host), &order.key)?;
-    let chain = client.complete(&order.url, host, &key).await.map_err(|it| it.to_string())?;
-    let issuer = Issuer::Acme(acme.directory.as_str().into());
-    store.commit(store.prepare(host, &Pair { chain, key }, issuer).await?).await
+    let pair = Pair { chain: client.complete(&order.url, host, &key).await?, key };
+    match certificates::check(&pair, host, store.seconds()) {
+        // Time repairs that error, which `prepare` reports.
+        Ok(_) | Err(certificates::Error::Early) => {}
+        Err(error) => return Err(Error::ending(error)),
+    }
+    Ok(store.commit(store.prepare(host, &pair, issuer(&acme)).await?).await?)
 }
 
-async fn register(store: Store<'_>, acme: Arc<Acme>) -> Result<(), String> {
+fn issuer(acme: &Acme) -> Issuer {
+    Issuer::Acme(acme.directory.as_str().into())
+}
+
+async fn register(store: Store<'_>, acme: Arc<Acme>) -> Result<(), Error> {
     let external = acme.external.as_ref();
     let key = external.map(|it| store.open(EXTERNAL_CONTEXT, &it.key)).transpose()?;
     let external = external.map(|it| it.id.as_str()).zip(key.as_deref());
     let server = (acme.directory.as_str(), acme.roots.as_deref());
-    let credentials = acme::register(server, acme.email.as_deref(), external)
-        .await
-        .map_err(|it| it.to_string())?;
+    let credentials = acme::register(server, acme.email.as_deref(), external).await?;
     let account = store.seal(ACCOUNT_CONTEXT, &credentials).await?;
-    store.commit(Command::RegisterAcmeAccount { acme, account }).await
+    Ok(store.commit(Command::RegisterAcmeAccount { acme, account }).await?)
 }
 
 async fn place(
@@ -91,8 +105,11 @@ async fn place(
     client: &Client,
     host: &Arc<str>,
     acme: Arc<Acme>,
-) -> Result<Order, String> {
-    let placed = client.place(host).await.map_err(|it| it.to_string())?;
+) -> Result<Order, Error> {
+    let replaced =
+        state(store.master).certificates.get(host).filter(|it| it.issuer == issuer(&acme)).cloned();
+    let replaced = replaced.as_ref().map(|it| it.chain.as_str());
+    let placed = client.place(host, acme.profile.as_deref(), replaced).await?;
     let order = Order {
         key: store.seal(&key_context(host), placed.key.as_bytes()).await?,
         url: placed.url,

@@ -5,11 +5,12 @@ use std::time::Instant;
 
 use ingress::api::{self, Overview};
 use network::model::{STATUS_TOPIC, Status};
-use platform_state::ingress::State;
+use platform_state::ingress::{Issuer, State};
 use scheduler_api::{Context, permissions};
 use scheduler_core::ingress::routes;
 use scheduler_core::model::Service;
 use scheduler_render::timestamp;
+use statemachine::Time;
 
 use super::endpoints::describe;
 use crate::auth::Permissions;
@@ -52,15 +53,20 @@ pub(crate) fn overview(
         },
         acme_directory: state.acme.as_ref().map(|it| it.directory.clone()),
         authority: state.authority.as_ref().map(|it| it.certificate.clone()),
-        hosts: names.into_iter().map(|it| host(state, it)).collect(),
+        hosts: names.into_iter().map(|it| host(state, it, master.calendar_time())).collect(),
         services: services.into_iter().map(|it| service(master, snapshot, it)).collect(),
         proxies: proxies(master, snapshot),
     }
 }
 
-fn host(state: &State, name: &str) -> api::Host {
-    let certificate =
-        state.uploaded(name).map(|(_, it)| it).or_else(|| state.certificates.get(name));
+fn host(state: &State, name: &str, now: Time) -> api::Host {
+    let certificate = state.served(name).map(|(_, it)| it);
+    let has_expired =
+        certificate.is_some_and(|it| it.issuer == Issuer::Uploaded && it.expires_at <= now);
+    let expired = || {
+        has_expired
+            .then(|| "the certificate has expired; upload another one, or remove it".to_owned())
+    };
     let failure = state.failures.get(name);
     api::Host {
         name: name.to_owned(),
@@ -68,7 +74,7 @@ fn host(state: &State, name: &str) -> api::Host {
         issuer: certificate.map(|it| it.issuer.name().to_owned()),
         expires_at: certificate.map(|it| timestamp(it.expires_at)),
         ordering: state.orders.contains_key(name),
-        failure: failure.map(|it| it.cause.to_string()),
+        failure: failure.map(|it| it.cause.to_string()).or_else(expired),
         retry_at: failure.map(|it| timestamp(it.retry_at)),
     }
 }

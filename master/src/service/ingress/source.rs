@@ -136,7 +136,7 @@ impl IngressSource {
     ) {
         let name = key("certificate", &host);
         // A proxy prefers the exact name, so an automatic certificate would hide an uploaded wildcard.
-        let is_replaced = state.uploaded(&host).is_some_and(|(name, _)| *name != host);
+        let is_replaced = state.served(&host).is_some_and(|(name, _)| *name != host);
         let stored = state.certificates.get(&host).filter(|_| !is_replaced);
         let Some(Certificate { chain, key, .. }) = stored.map(AsRef::as_ref) else {
             return table.remove(&name);

@@ -19,7 +19,7 @@ pub(crate) struct Store<'a> {
 
 impl Store<'_> {
     pub(super) fn seconds(self) -> u64 {
-        self.master.now().0 / 1000
+        self.master.calendar_time().0 / 1000
     }
 
     pub(super) async fn commit(self, command: Command) -> Result<(), String> {

@@ -36,9 +36,7 @@ pub(super) fn add(metrics: &mut Metrics, master: &Master, snapshot: &Snapshot) {
         }
     }
     for host in hosts::routed(scheduler).into_keys() {
-        let certificate =
-            state.uploaded(host).map(|(_, it)| it).or_else(|| state.certificates.get(host));
-        let expiry = certificate.map_or(0, |it| it.expires_at.0 / 1000);
+        let expiry = state.served(host).map_or(0, |(_, it)| it.expires_at.0 / 1000);
         set(Kind::Gauge, &[("host", host)], "certificate_expiry_secs", expiry as f64);
         let failures = state.failures.get(host).map_or(0, |it| it.count);
         set(Kind::Gauge, &[("host", host)], "certificate_failures", f64::from(failures));

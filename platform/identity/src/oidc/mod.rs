@@ -13,15 +13,14 @@ use std::time::UNIX_EPOCH;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use platform_state::people::Sso;
+use platform_state::people::{Sso, User};
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Client, RequestBuilder};
+use reqwest::{Client, RequestBuilder, StatusCode};
 use ring::{digest, rand};
 use serde::Deserialize;
 use serde_json::Value;
 use url::{Host, Url, form_urlencoded};
 
-pub use self::claims::User;
 use self::id_token::Expected;
 use self::transport::{TransportError, cause, json};
 use crate::api::{Authorization, Device, Finish};
@@ -30,6 +29,8 @@ use crate::api::{Authorization, Device, Finish};
 const SCOPES: [&str; 3] = ["email", "profile", "groups"];
 /// The default pause between polls in the device flow, from RFC 8628.
 const POLL_SECONDS: u64 = 5;
+/// Starts a device code that carries its PKCE verifier, as `pkce.VERIFIER.CODE`. Clients treat the code as opaque.
+const PKCE_PREFIX: &str = "pkce.";
 
 /// Why a step of a sign-in failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -88,6 +89,8 @@ struct Metadata {
 
 #[derive(Deserialize)]
 struct KeySet {
+    /// Authentik omits it if it signs with the client secret.
+    #[serde(default)]
     keys: Vec<Value>,
 }
 
@@ -145,13 +148,12 @@ impl Provider {
     /// Starts the authorization code flow.
     pub fn start(&self, redirect_uri: &str) -> Result<Authorization, OidcError> {
         let (state, nonce, verifier) = (random()?, random()?, random()?);
-        let challenge = digest::digest(&digest::SHA256, verifier.as_bytes());
         let mut url = page(&self.metadata.authorization_endpoint)?;
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &self.sso.client_id),
             ("state", &state),
-            ("code_challenge", &BASE64_URL_SAFE_NO_PAD.encode(challenge)),
+            ("code_challenge", &challenge(&verifier)),
             ("code_challenge_method", "S256"),
             ("redirect_uri", redirect(redirect_uri)?),
             ("scope", &self.scope()),
@@ -176,8 +178,7 @@ impl Provider {
     pub async fn start_device(&self) -> Result<Device, OidcError> {
         let endpoint = self.metadata.device_authorization_endpoint.as_ref();
         let endpoint = endpoint.ok_or_else(|| rejected("it has no device flow"))?;
-        let started: DeviceResponse =
-            json(self.post(endpoint, &[("scope", &self.scope())])).await?;
+        let started = self.request_device(endpoint, &random()?).await?;
         Ok(Device {
             device_code: started.device_code,
             user_code: started.user_code,
@@ -188,12 +189,48 @@ impl Provider {
         })
     }
 
+    /// Sends the request in each form that providers require, until one is accepted. Their metadata does not say which.
+    ///
+    /// Dex reads the client's credentials only from the form, and notices their absence only later, so that comes first.
+    /// Keycloak can require PKCE, which RFC 8628 does not define, so that comes second.
+    async fn request_device(
+        &self,
+        endpoint: &str,
+        verifier: &str,
+    ) -> Result<DeviceResponse, OidcError> {
+        let (scope, challenge) = (self.scope(), challenge(verifier));
+        let fields = [
+            ("scope", &*scope),
+            ("code_challenge", &*challenge),
+            ("code_challenge_method", "S256"),
+        ];
+        let mut first_error = None;
+        for (in_header, has_pkce) in [(false, false), (false, true), (true, false), (true, true)] {
+            if in_header && self.secret.is_none() {
+                break;
+            }
+            let fields = if has_pkce { &fields[..] } else { &fields[..1] };
+            match json::<DeviceResponse>(self.post_as(endpoint, fields, in_header)).await {
+                Ok(started) if has_pkce => {
+                    let device_code = format!("{PKCE_PREFIX}{verifier}.{}", started.device_code);
+                    return Ok(DeviceResponse { device_code, ..started });
+                }
+                Err(error) if concerns_form(&error) => first_error = first_error.or(Some(error)),
+                result => return Ok(result?),
+            }
+        }
+        Err(first_error.map_or_else(|| rejected("it has no device flow"), OidcError::from))
+    }
+
     /// Asks once whether the user has confirmed a device code.
     pub async fn poll(&self, device_code: &str) -> Result<Progress, OidcError> {
-        let form = [
-            ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
-            ("device_code", device_code),
-        ];
+        let mut form = vec![("grant_type", "urn:ietf:params:oauth:grant-type:device_code")];
+        match device_code.strip_prefix(PKCE_PREFIX).and_then(|it| it.split_once('.')) {
+            Some((verifier, code)) => {
+                form.extend([("device_code", code), ("code_verifier", verifier)]);
+            }
+            None => form.push(("device_code", device_code)),
+        }
         match json(self.post(&self.metadata.token_endpoint, &form)).await {
             Err(TransportError::OAuth { code, .. }) if code == "authorization_pending" => {
                 Ok(Progress::Pending)
@@ -224,12 +261,17 @@ impl Provider {
         let methods = self.metadata.token_endpoint_auth_methods_supported.as_ref();
         let has_basic =
             methods.is_none_or(|all| all.iter().any(|name| name == "client_secret_basic"));
+        self.post_as(endpoint, fields, has_basic)
+    }
+
+    /// Prepares a request with the client's secret either in a header or in the form.
+    fn post_as(&self, endpoint: &str, fields: &[(&str, &str)], in_header: bool) -> RequestBuilder {
         let encode =
             |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
         let mut request = self.client.post(endpoint);
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.extend_pairs(fields);
-        if let Some(secret) = self.secret.as_ref().filter(|_| has_basic) {
+        if let Some(secret) = self.secret.as_ref().filter(|_| in_header) {
             request = request.basic_auth(encode(&self.sso.client_id), Some(encode(secret)));
         } else {
             form.append_pair("client_id", &self.sso.client_id);
@@ -250,13 +292,17 @@ impl Provider {
             nonce,
             now_seconds: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64(),
         };
+        if self.keys.is_empty() && self.secret.is_none() {
+            return Err(rejected(
+                "it publishes no key; give it a signing key, or pass --client-secret-file to `mesolith sso configure`",
+            ));
+        }
         let claims = expected.validate(&token).map_err(|cause| {
             rejected(&format!(
                 "its ID token is invalid ({cause}); check the clocks and the client id"
             ))
         })?;
-        let names = [&self.sso.username_claim, &self.sso.groups_claim];
-        let is_complete = names.iter().all(|name| claims::find(&claims, name).is_some());
+        let is_complete = claims::are_complete(&self.sso, &claims);
         let mut sources = vec![claims];
         if !is_complete && let Some(endpoint) = &self.metadata.userinfo_endpoint {
             let info: Value =
@@ -268,6 +314,20 @@ impl Provider {
         }
         claims::user(&self.sso, &sources).map_err(OidcError::Rejected)
     }
+}
+
+/// Returns whether another way to authenticate, or another parameter, could avoid an error.
+fn concerns_form(error: &TransportError) -> bool {
+    match error {
+        TransportError::OAuth { code, .. } => {
+            ["invalid_request", "invalid_client", "unauthorized_client"].contains(&code.as_str())
+        }
+        other => matches!(other, TransportError::Status(StatusCode::UNAUTHORIZED)),
+    }
+}
+
+fn challenge(verifier: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(digest::digest(&digest::SHA256, verifier.as_bytes()))
 }
 
 fn random() -> Result<String, OidcError> {

@@ -20,6 +20,10 @@ pub const SETTINGS_ITEMS_MAX: usize = 64;
 pub const RETRY_FIRST_MS: u64 = 60_000;
 /// The longest delay between two orders for a host.
 pub const RETRY_MAX_MS: u64 = 6 * 3_600_000;
+/// The first delay before an order continues. That costs no validation and no certificate.
+const RESUME_FIRST_MS: u64 = 5000;
+/// The longest delay that a server can request. The limits of Let's Encrypt last at most a week.
+const REQUESTED_MAX_MS: u64 = 7 * 86_400_000;
 const CAUSE_CHARS_MAX: usize = 1000;
 
 named! {
@@ -40,13 +44,17 @@ named! {
         ReleaseHost { host: Arc<str> },
         /// Stores an order that the leader placed under the settings `acme`.
         OrderCertificate { host: Arc<str>, acme: Arc<Acme>, order: Order },
-        /// Ends a host's order, and delays the next one.
-        FailCertificateOrder { host: Arc<str>, cause: String },
+        /// Delays a host's next attempt by at least the server's `requested_ms`. Only a final error ends the order.
+        FailCertificateOrder { host: Arc<str>, cause: String, is_final: bool, requested_ms: u64 },
+        /// Moves the renewal of the certificate `chain`, unless an operator has requested it.
+        ScheduleRenewal { host: Arc<str>, chain: String, renew_at: Time },
+        /// Deletes a retired certificate that is no longer needed.
+        DeleteRetiredCertificate { host: Arc<str> },
         /// Stores a certificate. Only an uploaded one replaces an uploaded one.
         StoreCertificate { host: Arc<str>, certificate: Certificate },
         /// Makes the leader replace a certificate now.
         RenewCertificate { host: Arc<str> },
-        /// Deletes an uploaded certificate.
+        /// Retires an uploaded certificate if ACME is to replace it, and otherwise deletes it. Deletes a retired one.
         DeleteCertificate { host: Arc<str> },
     }
 }
@@ -83,18 +91,30 @@ pub(crate) fn decide(
             }
             Event::CertificateOrdered { host, order: Arc::new(order) }
         }
-        Command::FailCertificateOrder { host, cause } => state.fail(host, now, &cause)?,
+        Command::FailCertificateOrder { host, cause, is_final, requested_ms } => {
+            state.fail(host, now, &cause, (is_final, requested_ms))?
+        }
+        Command::ScheduleRenewal { host, chain, renew_at } => {
+            let stored = state.certificates.get(&host).filter(|it| it.chain == chain);
+            // The time 0 stands for an operator's request.
+            let renew_at = renew_at.max(Time(1));
+            if stored.is_none_or(|it| it.renew_at == Time(0) || it.renew_at == renew_at) {
+                return Ok(Vec::new());
+            }
+            Event::CertificateRenewalScheduled { host, renew_at }
+        }
+        Command::DeleteRetiredCertificate { host } => {
+            if state.certificates.get(&host).is_none_or(|it| it.issuer != Issuer::Retired) {
+                return Ok(Vec::new());
+            }
+            Event::CertificateDeleted { host }
+        }
         Command::StoreCertificate { host, certificate } => state.store(host, certificate)?,
         Command::RenewCertificate { host } => {
             state.check_automatic(&host)?;
             Event::CertificateRenewalRequested { host }
         }
-        Command::DeleteCertificate { host } => {
-            if state.uploaded(&host).is_none_or(|(name, _)| *name != host) {
-                return Err(Rejection::NotFound(format!("an uploaded certificate for {host}")));
-            }
-            Event::CertificateDeleted { host }
-        }
+        Command::DeleteCertificate { host } => state.delete(host, now)?,
     };
     Ok(vec![event])
 }
@@ -145,16 +165,40 @@ impl State {
         Ok(Event::HostAssigned { host, owner })
     }
 
-    fn fail(&self, host: Arc<str>, now: Time, cause: &str) -> Result<Event, Rejection> {
+    fn fail(
+        &self,
+        host: Arc<str>,
+        now: Time,
+        cause: &str,
+        (is_final, requested_ms): (bool, u64),
+    ) -> Result<Event, Rejection> {
         self.check_automatic(&host)?;
+        let continues = !is_final && self.orders.contains_key(&host);
         let earlier = self.failures.get(&host).map_or(0, |it| it.count);
-        let delay_ms = RETRY_FIRST_MS.saturating_mul(3_u64.saturating_pow(earlier));
+        let first_ms = if continues { RESUME_FIRST_MS } else { RETRY_FIRST_MS };
+        let delay_ms = first_ms.saturating_mul(3_u64.saturating_pow(earlier)).min(RETRY_MAX_MS);
         let failure = Failure {
             count: earlier.saturating_add(1),
             cause: cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into(),
-            retry_at: now.after_ms(delay_ms.min(RETRY_MAX_MS)),
+            retry_at: now.after_ms(delay_ms.max(requested_ms.min(REQUESTED_MAX_MS))),
         };
-        Ok(Event::CertificateOrderFailed { host, failure })
+        Ok(if continues {
+            Event::CertificateOrderDeferred { host, failure }
+        } else {
+            Event::CertificateOrderFailed { host, failure }
+        })
+    }
+
+    fn delete(&self, host: Arc<str>, now: Time) -> Result<Event, Rejection> {
+        match self.certificates.get(&host).map(|it| &it.issuer) {
+            Some(Issuer::Uploaded)
+                if self.hosts.keys().any(|it| self.stands_in(&host, it, now)) =>
+            {
+                Ok(Event::CertificateRetired { host })
+            }
+            Some(Issuer::Uploaded | Issuer::Retired) => Ok(Event::CertificateDeleted { host }),
+            _ => Err(Rejection::NotFound(format!("an uploaded certificate for {host}"))),
+        }
     }
 
     fn store(&self, host: Arc<str>, certificate: Certificate) -> Result<Event, Rejection> {

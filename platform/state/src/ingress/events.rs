@@ -28,6 +28,12 @@ named! {
         CertificateOrdered { host: Arc<str>, order: Arc<Order> },
         /// An ACME order failed.
         CertificateOrderFailed { host: Arc<str>, failure: Failure },
+        /// An ACME order continues later. Requires feature level 6.
+        CertificateOrderDeferred { host: Arc<str>, failure: Failure },
+        /// The ACME server suggested another time for a renewal. Requires feature level 6.
+        CertificateRenewalScheduled { host: Arc<str>, renew_at: Time },
+        /// An operator removed an upload, which is served until ACME has replaced it. Requires feature level 6.
+        CertificateRetired { host: Arc<str> },
         /// A host has a new certificate.
         CertificateStored { host: Arc<str>, certificate: Arc<Certificate> },
         /// An operator requested a new certificate, which ends the backoff.
@@ -69,6 +75,15 @@ impl State {
                 self.orders.remove(host);
                 self.failures.insert(host.clone(), failure.clone());
             }
+            Event::CertificateOrderDeferred { host, failure } => {
+                self.failures.insert(host.clone(), failure.clone());
+            }
+            Event::CertificateRenewalScheduled { host, renew_at } => {
+                self.change_certificate(host, |it| it.renew_at = *renew_at);
+            }
+            Event::CertificateRetired { host } => {
+                self.change_certificate(host, |it| it.issuer = Issuer::Retired);
+            }
             Event::CertificateStored { host, certificate } => {
                 self.certificates.insert(host.clone(), certificate.clone());
                 // The cluster's certificate only stands in while an order is pending.
@@ -85,13 +100,17 @@ impl State {
             }
             Event::CertificateRenewalRequested { host } => {
                 self.failures.remove(host);
-                if let Some(certificate) = self.certificates.get_mut(host) {
-                    Arc::make_mut(certificate).renew_at = Time(0);
-                }
+                self.change_certificate(host, |it| it.renew_at = Time(0));
             }
             Event::CertificateDeleted { host } => {
                 self.certificates.remove(host);
             }
+        }
+    }
+
+    fn change_certificate(&mut self, host: &str, change: impl FnOnce(&mut Certificate)) {
+        if let Some(certificate) = self.certificates.get_mut(host) {
+            change(Arc::make_mut(certificate));
         }
     }
 
@@ -122,7 +141,11 @@ impl Event {
             Self::HostAssigned { host, owner } => {
                 vec![name(host), ("namespace", owner.namespace.to_string())]
             }
-            Self::CertificateOrderFailed { host, failure } => {
+            Self::CertificateRenewalScheduled { host, renew_at } => {
+                vec![name(host), ("renew_at", renew_at.0.to_string())]
+            }
+            Self::CertificateOrderFailed { host, failure }
+            | Self::CertificateOrderDeferred { host, failure } => {
                 vec![name(host), ("cause", failure.cause.to_string())]
             }
             Self::CertificateStored { host, certificate } => {
@@ -131,6 +154,7 @@ impl Event {
             Self::HostReleased { host }
             | Self::CertificateOrdered { host, .. }
             | Self::CertificateRenewalRequested { host }
+            | Self::CertificateRetired { host }
             | Self::CertificateDeleted { host } => vec![name(host)],
         }
     }
@@ -142,7 +166,7 @@ impl Issuer {
         match self {
             Self::Cluster => "cluster",
             Self::Acme(_) => "acme",
-            Self::Uploaded => "uploaded",
+            Self::Uploaded | Self::Retired => "uploaded",
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct State {
     pub certificates: OrdMap<Arc<str>, Arc<Certificate>>,
     /// The ACME orders in progress, which a new leader continues.
     pub orders: OrdMap<Arc<str>, Arc<Order>>,
-    /// The hosts whose latest order failed.
+    /// The hosts whose latest order failed, or is delayed.
     pub failures: OrdMap<Arc<str>, Failure>,
 }
 
@@ -74,6 +74,9 @@ pub struct Acme {
     pub external: Option<ExternalAccount>,
     /// The account's URL and key, once it is registered.
     pub account: Option<Sealed>,
+    /// The server's name of the kind of certificate to order. Requires feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
 }
 
 /// The credential that binds an ACME account to a customer of the CA.
@@ -119,6 +122,8 @@ pub enum Issuer {
     /// The ACME server with this directory.
     Acme(Arc<str>),
     Uploaded,
+    /// An upload that was removed. It is served until ACME has replaced it. Requires feature level 6.
+    Retired,
 }
 
 /// An ACME order for one host.
@@ -138,7 +143,7 @@ pub struct Challenge {
     pub response: String,
 }
 
-/// The consecutive failed orders of a host.
+/// The consecutive failed attempts to get a certificate for a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub count: u32,
@@ -165,6 +170,31 @@ impl State {
             self.certificates.get_key_value(name).filter(|(_, it)| it.issuer == Issuer::Uploaded)
         };
         find(host).or_else(|| find(&names::wildcard_of(host)?))
+    }
+
+    /// Returns the certificate that the proxies serve for a host, with the name under which it is stored.
+    pub fn served(&self, host: &str) -> Option<(&Arc<str>, &Arc<Certificate>)> {
+        let own = self.certificates.get_key_value(host);
+        let retired = || {
+            let wildcard = self.certificates.get_key_value(names::wildcard_of(host)?.as_str());
+            wildcard.filter(|(_, it)| it.issuer == Issuer::Retired)
+        };
+        let trusted = own.filter(|(_, it)| it.issuer != Issuer::Cluster);
+        self.uploaded(host).or(trusted).or_else(retired).or(own)
+    }
+
+    /// Returns whether a host would get the cluster's certificate until its order completes, were the certificate
+    /// stored under `name` deleted.
+    pub fn stands_in(&self, name: &str, host: &str, now: Time) -> bool {
+        let is_usable = |it: &Arc<Certificate>| it.issuer != Issuer::Cluster && it.expires_at > now;
+        let has_own = || self.certificates.get(host).is_some_and(is_usable);
+        let wildcard = names::wildcard_of(host);
+        let is_affected = if name == host {
+            wildcard.is_none_or(|it| self.uploaded(&it).is_none())
+        } else {
+            wildcard.is_some_and(|it| it == name) && !has_own()
+        };
+        self.acme.is_some() && names::is_public(host) && is_affected
     }
 
     /// Visits every sealed value, to seal it with another key.

@@ -18,7 +18,7 @@ fn sealed() -> Sealed {
 
 fn acme() -> Acme {
     let directory = "https://ca.example.org/directory".into();
-    Acme { directory, email: None, roots: None, external: None, account: None }
+    Acme { directory, email: None, roots: None, external: None, account: None, profile: None }
 }
 
 fn command(state: &State, kind: u8, host: &str, flag: bool) -> Command {
@@ -45,7 +45,12 @@ fn command(state: &State, kind: u8, host: &str, flag: bool) -> Command {
             let order = Order { url: "url".into(), key: sealed(), challenge };
             Command::OrderCertificate { host, acme: current, order }
         }
-        6 => Command::FailCertificateOrder { host, cause: "no such host".into() },
+        6 => Command::FailCertificateOrder {
+            host,
+            cause: "no such host".into(),
+            is_final: flag,
+            requested_ms: 0,
+        },
         7 => store(host, if flag { Issuer::Acme("url".into()) } else { Issuer::Cluster }),
         8 => Command::RenewCertificate { host },
         9 => store(host, Issuer::Uploaded),
@@ -102,6 +107,63 @@ fn failed_orders_back_off() {
     assert_eq!([8, 6, 7].map(&mut step), [None, Some(1), None]);
 }
 
+/// Runs commands about one host, and returns the names of their events.
+fn steps(all: &mut crate::State, host: &str, kinds: &[(u8, bool)]) -> Vec<&'static str> {
+    let mut names = Vec::new();
+    for (kind, flag) in kinds {
+        let command = command(&all.ingress, *kind, host, *flag);
+        names.extend(run(all, command).expect("accepted").iter().map(crate::Event::name));
+    }
+    names
+}
+
+#[test]
+fn an_order_lasts_until_its_error_is_final_and_the_server_can_extend_the_delay() {
+    let mut all = crate::State::default();
+    steps(&mut all, HOSTS[0], &[(1, true), (4, true), (5, true)]);
+    let mut fail = |is_final, requested_ms| {
+        let (host, cause) = (HOSTS[0].into(), String::new());
+        run(&mut all, Command::FailCertificateOrder { host, cause, is_final, requested_ms })
+            .expect("accepted");
+        (all.ingress.orders.len(), all.ingress.failures[HOSTS[0]].retry_at.0 / 1000)
+    };
+    assert_eq!(fail(false, 2000), (1, 5));
+    assert_eq!(fail(false, 86_400_000), (1, 86_400));
+    assert_eq!(fail(true, 0), (0, 540));
+    assert_eq!(fail(false, u64::MAX), (0, 7 * 86_400));
+}
+
+#[test]
+fn a_suggested_renewal_applies_only_to_its_certificate_and_yields_to_an_operator() {
+    let mut all = crate::State::default();
+    steps(&mut all, HOSTS[0], &[(4, true), (7, true)]);
+    let schedule = |all: &mut crate::State, chain: &str| {
+        let (host, chain) = (HOSTS[0].into(), chain.into());
+        run(all, Command::ScheduleRenewal { host, chain, renew_at: Time(30) }).expect("accepted");
+        all.ingress.certificates[HOSTS[0]].renew_at
+    };
+    assert_eq!([schedule(&mut all, "other"), schedule(&mut all, "chain")], [Time(60), Time(30)]);
+    steps(&mut all, HOSTS[0], &[(8, true)]);
+    assert_eq!(schedule(&mut all, "chain"), Time(0));
+}
+
+#[test]
+fn a_removed_upload_is_served_until_acme_has_replaced_it() {
+    for name in [HOSTS[0], HOSTS[2]] {
+        let mut all = crate::State::default();
+        let issuer =
+            |all: &crate::State| all.ingress.served(HOSTS[0]).expect("served").1.issuer.clone();
+        steps(&mut all, HOSTS[0], &[(1, true), (4, true), (7, false)]);
+        assert_eq!(steps(&mut all, name, &[(9, true), (10, true)])[1], "CertificateRetired");
+        assert_eq!(steps(&mut all.clone(), name, &[(10, true)]), ["CertificateDeleted"]);
+        steps(&mut all, HOSTS[0], &[(5, true)]);
+        assert_eq!(issuer(&all), Issuer::Retired);
+        steps(&mut all, HOSTS[0], &[(7, true)]);
+        assert_eq!(issuer(&all), Issuer::Acme("url".into()));
+        assert!(!all.ingress.stands_in(HOSTS[2], HOSTS[0], Time(0)));
+    }
+}
+
 #[test]
 fn names_are_checked_and_classified() {
     for name in ["localhost", "a.b-c.org", "*.example.org", "10.0.0.1"] {
@@ -120,6 +182,8 @@ fn names_are_checked_and_classified() {
 fn every_command_still_records_its_stored_sample() {
     let (mut all, mut lines) = (crate::State::default(), String::new());
     for kind in 0..12 {
+        // While ACME is enabled, an upload would be retired.
+        all.ingress.acme.take_if(|_| kind == 10);
         let command = command(&all.ingress, kind, HOSTS[0], true);
         for event in run(&mut all, command).expect("accepted") {
             let _ = write!(lines, "{} ", event.name());

@@ -8,6 +8,7 @@ use super::grants::{FrameworkGrant, GRANTED_MAX, ShareMode, check_path, controls
 use super::names::{FIRST_ADMINISTRATOR, GROUP_PREFIX, check_member, check_name, prefix_of};
 use super::{Command, Event, Level, Member, Name, State};
 use crate::Rejection;
+use crate::people::normalized;
 
 /// The maximum number of namespaces. The built-in scheduler subscribes to the role of each.
 pub const NAMESPACES_MAX: usize = 500;
@@ -23,12 +24,18 @@ pub(crate) fn decide(
 ) -> Result<Vec<Event>, Rejection> {
     let state = &platform.namespaces;
     match command {
-        Command::CreateNamespace { name, members } => create(state, name, members),
+        Command::CreateNamespace { name, members } => {
+            let members = members.iter().map(|(it, level)| (normalized(it).into(), *level));
+            create(state, name, &members.collect::<Vec<_>>())
+        }
         Command::DeleteNamespace { name } => {
             find(state, name).map(|name| vec![Event::NamespaceDeleted { name }])
         }
         Command::SetMember { namespace, member, level } => {
             let namespace = find(state, namespace)?;
+            let is_stored =
+                state.memberships.get(member).is_some_and(|it| it.contains_key(&namespace));
+            let member = &stored_name(member, is_stored);
             admit(state, [member].into_iter())?;
             match change(state, &namespace, member, *level) {
                 None if level.is_none() => {
@@ -49,6 +56,7 @@ pub(crate) fn decide(
             Ok(vec![Event::FrameworkGrantChanged { principal, grant }])
         }
         Command::SetAdministrator { member, is_administrator } => {
+            let member = &stored_name(member, state.administrators.contains(member));
             admit(state, [member].into_iter())?;
             match (state.administrators.contains(member), *is_administrator) {
                 (true, true) => Ok(Vec::new()),
@@ -63,6 +71,11 @@ pub(crate) fn decide(
             }
         }
     }
+}
+
+/// Returns the name under which a grant is stored. Release 0.3.0 kept the capitals of an email address.
+fn stored_name(member: &Member, is_stored: bool) -> Member {
+    if is_stored { member.clone() } else { normalized(member).into() }
 }
 
 fn check_share(

@@ -111,7 +111,7 @@ impl State {
         self.namespaces.keys()
     }
 
-    /// Returns when a namespace was created.
+    /// Returns when a namespace was created. That tells it from earlier ones of its name.
     pub fn created_at(&self, name: &str) -> Option<Time> {
         self.namespaces.get(name).copied()
     }
@@ -187,6 +187,18 @@ impl State {
             }
         }
         found
+    }
+
+    /// Returns whether groups have permissions, and a principal has none of its own.
+    pub(crate) fn depends_on_groups(&self, principal: &str) -> bool {
+        let mut members = self.memberships.keys();
+        !names::identities(principal, [""; 0]).any(|it| self.has_grants(&it))
+            && members.any(|it| it.starts_with(GROUP_PREFIX) && self.has_grants(it))
+    }
+
+    fn has_grants(&self, member: &str) -> bool {
+        self.administrators.contains(member)
+            || self.memberships.get(member).is_some_and(|own| !own.is_empty())
     }
 
     /// Checks the invariants: valid names, the limits, and no membership in a namespace that does not exist.

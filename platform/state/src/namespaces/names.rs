@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 pub use task_usage::prefix_of_task;
 
+use crate::people::normalized;
+
 /// The administrator that every managed cluster has.
 pub const FIRST_ADMINISTRATOR: &str = "admin";
 /// The start of a member that is a single sign-on group.
@@ -42,8 +44,9 @@ pub(super) fn identities(
     groups: impl IntoIterator<Item = impl AsRef<str>>,
 ) -> impl Iterator<Item = Cow<'_, str>> {
     let own = (!principal.starts_with(GROUP_PREFIX)).then_some(Cow::Borrowed(principal));
+    let lowercase = Some(normalized(principal)).filter(|it| *it != principal);
     let groups = groups.into_iter().map(|it| Cow::Owned(format!("{GROUP_PREFIX}{}", it.as_ref())));
-    own.into_iter().chain(groups)
+    own.into_iter().chain(lowercase).chain(groups)
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), String> {

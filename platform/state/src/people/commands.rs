@@ -7,10 +7,10 @@ use bytes::Bytes;
 use statemachine::{Principal, Time};
 
 use super::model::{
-    GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, SSO_PREFIX, Sso, TOKENS_MAX,
-    TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_sso,
+    GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX,
+    Token, TokenId, is_sso, normalized,
 };
-use super::{Event, State};
+use super::{Event, State, User};
 use crate::Rejection;
 
 /// The part of [`TOKENS_MAX`] that only administrators can use.
@@ -20,6 +20,8 @@ const NAME_BYTES_MAX: usize = 64;
 const SSO_NAME_BYTES_MAX: usize = 120;
 const TEXT_BYTES_MAX: usize = 256;
 const CA_BYTES_MAX: usize = 32 << 10;
+const GROUPS_OMITTED: &str = "the provider omitted the user's groups, because they are too many; let it send only the \
+                              groups that are assigned to this application";
 
 /// A token to create.
 #[derive(Clone, Debug)]
@@ -53,8 +55,10 @@ named! {
             /// Whether the creator may administer the token's principal. The token then does not depend on the creator's.
             is_administrator: bool,
         },
-        /// Creates a session for the name and the groups that the provider of `sso` has confirmed.
-        SignIn { id: TokenId, hash: Bytes, sso: Arc<Sso>, name: String, groups: Vec<Arc<str>> },
+        /// Creates a session for a user whom the provider of `sso` has confirmed.
+        SignIn { id: TokenId, hash: Bytes, sso: Arc<Sso>, user: User },
+        /// Frees a principal, or with `None` all, for the next account that signs in with its name. Its sessions end.
+        ForgetSubject { principal: Option<Principal> },
         /// Revokes tokens, and those that were created with them.
         RevokeTokens { ids: Vec<TokenId> },
         /// Configures or removes single sign-on. The sessions end unless the new settings admit them too.
@@ -63,11 +67,11 @@ named! {
 }
 
 pub(crate) fn decide(
-    state: &crate::State,
+    platform: &crate::State,
     now: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let state = &state.people;
+    let state = &platform.people;
     match command {
         Command::CreateToken { token, creator, presented, has_password, is_administrator } => {
             let presented = presented.as_ref().map(|id| valid(state, now, id)).transpose()?;
@@ -101,14 +105,15 @@ pub(crate) fn decide(
             }
             add(state, now, (&token.id, stored), is_independent)
         }
-        Command::SignIn { id, hash, sso, name, groups } => {
+        Command::SignIn { id, hash, sso, user } => {
             if !state.sso.as_ref().is_some_and(|it| sso.admits_the_same_as(it)) {
                 return Err(Rejection::Conflict(
                     "single sign-on has changed; sign in again".into(),
                 ));
             }
-            sign_in(state, now, (id, hash), sso, (name, groups))
+            sign_in(platform, now, (id, hash), sso, user)
         }
+        Command::ForgetSubject { principal } => forget(state, now, principal.as_ref()),
         Command::RevokeTokens { ids } => {
             if let Some(id) = ids.iter().find(|it| !state.tokens.contains_key(*it)) {
                 return Err(Rejection::NotFound(format!("token {id}")));
@@ -180,12 +185,19 @@ impl NewToken {
 }
 
 fn sign_in(
-    state: &State,
+    platform: &crate::State,
     now: Time,
     (id, hash): (&TokenId, &Bytes),
     sso: &Sso,
-    (name, groups): (&str, &[Arc<str>]),
+    user: &User,
 ) -> Result<Vec<Event>, Rejection> {
+    let (state, name) = (&platform.people, &user.name);
+    let groups = user.groups.as_deref().unwrap_or_default();
+    if user.subject.is_empty() || !is_text(&user.subject) {
+        return Err(invalid(format!(
+            "the claim 'sub' must be one line of 1 to {TEXT_BYTES_MAX} bytes"
+        )));
+    }
     if name.is_empty()
         || name.len() > SSO_NAME_BYTES_MAX
         || !name.chars().all(|it| it.is_ascii_graphic())
@@ -195,6 +207,13 @@ fn sign_in(
              can choose another with `mesolith sso configure --username-claim`",
             sso.username_claim
         )));
+    }
+    let principal = state.principal_of(sso, user);
+    let bound = state.bind(sso, user, &principal)?;
+    let needs_groups =
+        || !sso.allowed_groups.is_empty() || platform.namespaces.depends_on_groups(&principal);
+    if user.groups.is_none() && needs_groups() {
+        return Err(invalid(GROUPS_OMITTED));
     }
     let is_allowed = |group: &Arc<str>| sso.allowed_groups.iter().any(|it| **it == **group);
     if !sso.allowed_groups.is_empty() && !groups.iter().any(is_allowed) {
@@ -209,21 +228,42 @@ fn sign_in(
             sso.groups_claim
         )));
     }
-    let principal = Principal::from(format!("{SSO_PREFIX}{name}"));
     let token = NewToken {
         id: id.clone(),
         hash: hash.clone(),
         principal: principal.clone(),
         kind: Kind::Session,
-        description: String::new(),
+        description: if user.groups.is_none() { GROUPS_OMITTED } else { "" }.into(),
         lifetime_ms: sso.session_ms,
     };
     let mut events = add(state, now, (id, token.stored(&principal, now)?), false)?;
+    events.extend(bound);
     let groups: Vec<_> = groups.into_iter().collect();
     if state.groups_of(&principal) != groups {
         events.push(Event::GroupsRecorded { principal, groups });
     }
     Ok(events)
+}
+
+fn forget(
+    state: &State,
+    now: Time,
+    principal: Option<&Principal>,
+) -> Result<Vec<Event>, Rejection> {
+    let key = principal.map(|it| normalized(it));
+    match &key {
+        Some(key) if !state.subjects.contains_key(&**key) => {
+            return Err(Rejection::NotFound(format!("an account that signed in as {key}")));
+        }
+        None if state.subjects.is_empty() => return Ok(Vec::new()),
+        _ => {}
+    }
+    let is_affected =
+        |name: &str| is_sso(name) && key.as_ref().is_none_or(|key| *key == normalized(name));
+    let sessions = state.tokens().filter(|(_, it)| is_affected(&it.principal));
+    let revoked = revoke(state, now, sessions.map(|(id, _)| id.clone()).collect());
+    let forgotten = Event::SubjectForgotten { principal: principal.cloned() };
+    Ok([forgotten].into_iter().chain(revoked).collect())
 }
 
 /// Adds a token within the limits. It comes first, so that pruning keeps the groups of its principal.

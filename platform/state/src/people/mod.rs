@@ -2,6 +2,7 @@
 
 mod commands;
 mod model;
+mod subjects;
 #[cfg(test)]
 mod tests;
 
@@ -14,10 +15,12 @@ use statemachine::{Principal, Time};
 
 pub(crate) use self::commands::decide;
 pub use self::commands::{Command, NewToken};
+pub(crate) use self::model::normalized;
 pub use self::model::{
-    CLIENT_SECRET_CONTEXT, GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, SSO_PREFIX, Sso,
-    TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_sso,
+    Addresses, CLIENT_SECRET_CONTEXT, GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, SSO_PREFIX,
+    Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_sso,
 };
+pub use self::subjects::{Binding, SUBJECTS_MAX, User};
 use crate::{Facts, Sealed};
 
 /// Access tokens and single sign-on.
@@ -29,6 +32,9 @@ pub struct State {
     /// The provider's groups at each principal's last sign-in.
     groups: OrdMap<Principal, Vec<Arc<str>>>,
     sso: Option<Arc<Sso>>,
+    /// By the normalized principal.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    subjects: OrdMap<Arc<str>, Arc<Binding>>,
 }
 
 named! {
@@ -45,6 +51,10 @@ named! {
         GroupsRecorded { principal: Principal, groups: Vec<Arc<str>> },
         /// Single sign-on was configured or removed.
         SsoConfigured { sso: Option<Arc<Sso>> },
+        /// An account signed in for the first time. Requires feature level 6.
+        SubjectBound { binding: Arc<Binding> },
+        /// A principal, or with `None` every principal, is free for another account. Requires feature level 6.
+        SubjectForgotten { principal: Option<Principal> },
     }
 }
 
@@ -123,6 +133,13 @@ impl State {
                 self.groups.insert(principal.clone(), groups.clone());
             }
             Event::SsoConfigured { sso } => self.sso.clone_from(sso),
+            Event::SubjectBound { binding } => {
+                self.subjects.insert(normalized(&binding.principal).into(), binding.clone());
+            }
+            Event::SubjectForgotten { principal: Some(principal) } => {
+                self.subjects.remove(&*normalized(principal));
+            }
+            Event::SubjectForgotten { principal: None } => self.subjects.clear(),
         }
     }
 }
@@ -140,6 +157,14 @@ impl Event {
             Self::TokensPruned { ids } => vec![("count", ids.len().to_string())],
             Self::GroupsRecorded { principal, groups } => {
                 vec![("of", principal.to_string()), ("groups", groups.join(","))]
+            }
+            Self::SubjectBound { binding } => vec![
+                ("of", binding.principal.to_string()),
+                ("issuer", binding.issuer.clone()),
+                ("subject", binding.subject.clone()),
+            ],
+            Self::SubjectForgotten { principal } => {
+                principal.iter().map(|it| ("of", it.to_string())).collect()
             }
             Self::SsoConfigured { sso } => {
                 vec![("issuer", sso.as_ref().map_or("none", |it| &it.issuer).to_owned())]

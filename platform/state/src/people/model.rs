@@ -1,5 +1,6 @@
 //! The stored form of a token and of the settings of single sign-on, with their limits.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -83,11 +84,42 @@ pub struct Sso {
     pub allowed_groups: Vec<String>,
     /// The lifetime of a session.
     pub session_ms: u64,
+    /// Which email addresses can name a principal. Any but the default requires feature level 6.
+    #[serde(default, skip_serializing_if = "Addresses::is_default")]
+    pub addresses: Addresses,
+}
+
+/// Which email addresses can name a principal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Addresses {
+    /// All that the provider does not mark as unverified. The settings of release 0.3.0 have this.
+    #[default]
+    Undisputed,
+    /// Those that the provider marks as verified.
+    Verified,
+    Any,
+}
+
+impl Addresses {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands out references")]
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Returns whether a principal comes from single sign-on.
 pub fn is_sso(principal: &str) -> bool {
     principal.starts_with(SSO_PREFIX)
+}
+
+/// Returns a principal of single sign-on in lower case, if it is an email address. Other names are case-sensitive.
+pub(crate) fn normalized(principal: &str) -> Cow<'_, str> {
+    let has_capitals = principal.contains(|it: char| it.is_ascii_uppercase());
+    if has_capitals && is_sso(principal) && principal.contains('@') {
+        principal.to_ascii_lowercase().into()
+    } else {
+        principal.into()
+    }
 }
 
 impl Token {
@@ -118,7 +150,9 @@ impl Sso {
         let is_kept = |it| next.allowed_groups.contains(it);
         let is_as_wide = next.allowed_groups.is_empty()
             || !self.allowed_groups.is_empty() && self.allowed_groups.iter().all(is_kept);
+        let is_stricter = self.addresses == Addresses::Any && next.addresses != Addresses::Any;
         is_as_wide
+            && !is_stricter
             && (&self.issuer, &self.client_id) == (&next.issuer, &next.client_id)
             && (&self.username_claim, &self.groups_claim)
                 == (&next.username_claim, &next.groups_claim)

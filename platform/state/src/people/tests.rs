@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::Rejection;
+use crate::{Rejection, namespaces};
 
 #[derive(Default)]
 struct Cluster {
@@ -11,7 +11,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn run(&mut self, command: Command) -> Result<(), Rejection> {
+    fn run(&mut self, command: impl Into<crate::Command>) -> Result<(), Rejection> {
         for event in self.state.decide(self.now, &command.into())? {
             self.state.apply(self.now, &event);
         }
@@ -66,10 +66,29 @@ impl Cluster {
     }
 
     fn sign_in(&mut self, name: &str, groups: &[&str]) -> Result<TokenId, Rejection> {
+        self.sign_in_as(name, name, Some(groups))
+    }
+
+    fn sign_in_as(
+        &mut self,
+        subject: &str,
+        name: &str,
+        groups: Option<&[&str]>,
+    ) -> Result<TokenId, Rejection> {
         let (id, sso) = (self.next_id(), self.state.people.sso().cloned().unwrap_or_default());
-        let (name, groups) = (name.to_owned(), groups.iter().map(|it| (*it).into()).collect());
-        self.run(Command::SignIn { id: id.clone(), hash: "hash".into(), sso, name, groups })?;
+        let groups = groups.map(|all| all.iter().map(|it| (*it).into()).collect());
+        let user = User { subject: subject.into(), name: name.into(), groups };
+        self.run(Command::SignIn { id: id.clone(), hash: "hash".into(), sso, user })?;
         Ok(id)
+    }
+
+    fn set_administrator(&mut self, member: &str, is_administrator: bool) {
+        self.run(namespaces::Command::SetAdministrator { member: member.into(), is_administrator })
+            .expect(member);
+    }
+
+    fn is_administrator(&self, session: &str) -> bool {
+        self.state.namespaces.is_administrator(&self.token(session).principal, [""; 0])
     }
 
     fn token(&self, id: &str) -> &Token {
@@ -140,6 +159,61 @@ fn sessions_end_when_the_settings_no_longer_admit_them() {
     assert!(cluster.is_valid(&session));
     cluster.configure("https://b", &["dev", "ops"]);
     assert!(!cluster.is_valid(&session));
+}
+
+#[test]
+fn a_principal_belongs_to_the_issuer_and_subject_that_first_signed_in() {
+    let mut cluster = Cluster::default();
+    cluster.configure("https://a", &[]);
+    // Release 0.3.0 stored a grant as it was typed.
+    let granted = namespaces::Event::AdministratorChanged {
+        member: "sso:Ann@x".into(),
+        is_administrator: true,
+    };
+    cluster.state.apply(Time(0), &granted.into());
+    let first = cluster.sign_in_as("1", "Ann@x", Some(&[])).expect("signed in");
+    assert!(cluster.is_administrator(&first));
+    for name in ["Ann@x", "ann@x"] {
+        let error = cluster.sign_in_as("2", name, Some(&[])).expect_err("another subject");
+        assert!(error.to_string().contains("sso forget"), "{error}");
+    }
+    let renamed = cluster.sign_in_as("1", "bob@x", Some(&[])).expect("signed in");
+    assert_eq!(&*cluster.token(&renamed).principal, "sso:Ann@x");
+
+    cluster.run(Command::ForgetSubject { principal: Some("sso:ann@x".into()) }).expect("forgotten");
+    assert!(!cluster.is_valid(&first) && !cluster.is_valid(&renamed));
+    cluster.sign_in_as("2", "Ann@x", Some(&[])).expect("the name is free");
+    cluster.configure("https://b", &[]);
+    cluster.sign_in_as("2", "Ann@x", Some(&[])).expect_err("another issuer");
+    cluster.run(Command::ForgetSubject { principal: None }).expect("forgotten");
+    cluster.sign_in_as("2", "Ann@x", Some(&[])).expect("the name is free");
+}
+
+#[test]
+fn only_addresses_ignore_case() {
+    for (granted, name, matches) in
+        [("al@x", "Al@X", true), ("Al@X", "al@x", true), ("al", "Al", false)]
+    {
+        let mut cluster = Cluster::default();
+        cluster.configure("https://a", &[]);
+        cluster.set_administrator(&format!("sso:{granted}"), true);
+        let session = cluster.sign_in(name, &[]).expect("signed in");
+        assert_eq!(cluster.is_administrator(&session), matches, "{granted}");
+        cluster.set_administrator(&format!("sso:{granted}"), false);
+        assert!(!cluster.is_administrator(&session));
+    }
+}
+
+#[test]
+fn omitted_groups_are_reported() {
+    let mut cluster = Cluster::default();
+    cluster.configure("https://a", &[]);
+    cluster.set_administrator("group:ops", true);
+    let error = cluster.sign_in_as("1", "ann", None).expect_err("it would have no permission");
+    assert!(error.to_string().contains("too many"), "{error}");
+    cluster.set_administrator("sso:ann", true);
+    let session = cluster.sign_in_as("1", "ann", None).expect("it has a grant of its own");
+    assert!(cluster.token(&session).description.contains("too many"));
 }
 
 #[test]

@@ -102,10 +102,15 @@ pub(super) fn token(state: &people::State, rng: &mut Rng) -> Option<Order> {
             (people::Command::RevokeTokens { ids: vec![id.clone()] }, Some(Fact::TokenRevoked(id)))
         }
         _ => match state.sso().filter(|_| rng.chance(800)).cloned() {
+            Some(_) if rng.chance(100) => {
+                (people::Command::ForgetSubject { principal: None }, None)
+            }
             Some(sso) => {
-                let (name, groups) =
-                    (one_of(&PEOPLE, rng).into(), vec![one_of(&NAMESPACES, rng).into()]);
-                (people::Command::SignIn { id, hash, sso, name, groups }, created)
+                let name = one_of(&PEOPLE, rng);
+                let subject = if rng.chance(200) { one_of(&PEOPLE, rng) } else { name };
+                let groups = Some(vec![one_of(&NAMESPACES, rng).into()]);
+                let user = people::User { subject: subject.into(), name: name.into(), groups };
+                (people::Command::SignIn { id, hash, sso, user }, created)
             }
             None => (people::Command::ConfigureSso { sso: Some(Arc::new(provider(rng))) }, None),
         },

@@ -144,6 +144,9 @@ impl Scheduler {
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
         let level = view.cluster.cluster.feature_level;
         services::complete(&self.state, (level, caller), command, &mut decision.events)?;
+        if !view.has_level_6() {
+            decision.events = services::at_level_5(decision.events)?;
+        }
         services::keep_writers(&self.state, view.cluster, &mut decision.events);
         let mut step = Step { scheduler: self, host };
         if let Command::Adopt(adoption) = command {

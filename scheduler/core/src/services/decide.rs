@@ -82,3 +82,15 @@ fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejecti
     }
     Ok(events)
 }
+
+/// Replaces the platform's events that release 0.3.0 lacks.
+pub(crate) fn at_level_5(events: Vec<Event>) -> Result<Vec<Event>, Rejection> {
+    let mut kept = Vec::with_capacity(events.len());
+    for event in events {
+        match event {
+            Event::Platform(event) => kept.extend(event.at_level_5()?.map(Event::Platform)),
+            other => kept.push(other),
+        }
+    }
+    Ok(kept)
+}

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use platform_state::{ingress, namespaces};
+use platform_state::{ingress, namespaces, people};
+use statemachine::cluster::FeatureLevel;
 
 use super::AGENT;
 use crate::model::{Scale, Spec};
 use crate::services::{Change, Command};
-use crate::template::{Container, Template};
+use crate::template::{ClusterNetwork, Container, Network, PublishedPort, Template, Transport};
 use crate::testing::{Harness, definition, path, spec};
 
 /// Defines services, each with one route, in one change.
@@ -54,6 +55,65 @@ fn a_host_name_stays_with_the_namespace_that_routed_it_first() {
     let release = ingress::Command::ReleaseHost { host: "shop.test".into() };
     harness.request(&Command::Platform(release.into())).expect("accepted");
     route(&mut harness, &[("blog/web", "shop.test")]).expect("the name is free");
+}
+
+#[test]
+fn a_port_stays_with_the_ingress_or_the_service_that_had_it_first() {
+    let publish = |harness: &mut Harness, port, version| {
+        let published =
+            vec![PublishedPort { port, target: 80, protocol: Transport::Tcp, loopback: false }];
+        let network = Network::Cluster(ClusterNetwork { published, ..ClusterNetwork::default() });
+        let template = Arc::new(Template {
+            containers: vec![Container::default()],
+            network,
+            ..Template::default()
+        });
+        let services = vec![definition("old", Spec { template, ..spec(version) }, Scale::Count(0))];
+        let change = Change { services, force: true, ..Change::default() };
+        harness.request(&Command::Change(change)).map(drop).map_err(|it| it.to_string())
+    };
+    let mut harness = Harness::new(&[AGENT]);
+    publish(&mut harness, 80, 1).expect("no ingress runs");
+    route(&mut harness, &[("web", "web.test")]).expect("it has port 443");
+    publish(&mut harness, 80, 2).expect("it was first");
+    assert_rejected(publish(&mut harness, 443, 3), "the ingress uses port 443");
+}
+
+#[test]
+fn subjects_are_bound_only_at_feature_level_6() {
+    for (level, binds) in [(FeatureLevel::WORKLOADS, false), (FeatureLevel::LATEST, true)] {
+        let mut harness = Harness::at_level(level, &[AGENT]);
+        let [issuer, client_id, username_claim, groups_claim] =
+            ["i", "c", "email", "groups"].map(String::from);
+        let (addresses, rest) = (people::Addresses::Verified, people::Sso::default());
+        let sso = Arc::new(people::Sso {
+            issuer,
+            client_id,
+            username_claim,
+            groups_claim,
+            addresses,
+            session_ms: 60_000,
+            ..rest
+        });
+        let mut run =
+            |command: people::Command| harness.request(&Command::Platform(command.into())).is_ok();
+        assert!(run(people::Command::ConfigureSso { sso: Some(sso.clone()) }));
+        let accepted = ["1", "2"].map(|subject| {
+            let user = people::User {
+                subject: subject.into(),
+                name: "ann".into(),
+                groups: Some(Vec::new()),
+            };
+            run(people::Command::SignIn {
+                id: subject.into(),
+                hash: "hash".into(),
+                sso: sso.clone(),
+                user,
+            })
+        });
+        assert_eq!(accepted, [true, !binds]);
+        assert_eq!(harness.state().platform.people.sso() == Some(&sso), binds);
+    }
 }
 
 #[test]

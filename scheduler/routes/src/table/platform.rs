@@ -41,6 +41,8 @@ routes! {
     CONFIGURE_SSO = PUT "api/auth/sso", auth::SsoSettings => auth::SsoSettings, Administrator, SMALL, Safe;
     /// Turn single sign-on off
     REMOVE_SSO = DELETE "api/auth/sso", () => Empty, Administrator, SMALL, Safe;
+    /// Free a principal of single sign-on, or all, for another account
+    FORGET_SUBJECTS = DELETE "api/auth/sso/subjects" [principal, all], () => Empty, Administrator, SMALL, Safe;
     /// Start the authorization code flow
     START_SSO = POST "api/auth/sso/start", auth::Start => auth::Authorization, Public, SMALL, Safe;
     /// Exchange an authorization code for a session

@@ -1,0 +1,40 @@
+//! Keeps what release 0.3.0 cannot read out of the journal, until all masters are upgraded.
+
+use std::sync::Arc;
+
+use crate::people::Addresses;
+use crate::{Event, Rejection, ingress, people};
+
+impl Event {
+    /// Returns what to record instead at feature level 5, which is what release 0.3.0 would have done.
+    pub fn at_level_5(self) -> Result<Option<Self>, Rejection> {
+        let requires = |what: &str| {
+            Err(Rejection::Conflict(format!(
+                "{what} requires feature level 6; finish upgrading the masters"
+            )))
+        };
+        Ok(Some(match self {
+            Self::People(people::Event::SubjectBound { .. })
+            | Self::Ingress(ingress::Event::CertificateRenewalScheduled { .. }) => return Ok(None),
+            Self::People(people::Event::SsoConfigured { sso: Some(mut sso) }) => {
+                if sso.addresses == Addresses::Any {
+                    return requires("trusting unverified addresses");
+                }
+                Arc::make_mut(&mut sso).addresses = Addresses::Undisputed;
+                people::Event::SsoConfigured { sso: Some(sso) }.into()
+            }
+            Self::Ingress(ingress::Event::AcmeConfigured { acme: Some(acme) })
+                if acme.profile.is_some() =>
+            {
+                return requires("a profile");
+            }
+            Self::Ingress(ingress::Event::CertificateOrderDeferred { host, failure }) => {
+                ingress::Event::CertificateOrderFailed { host, failure }.into()
+            }
+            Self::Ingress(ingress::Event::CertificateRetired { host }) => {
+                ingress::Event::CertificateDeleted { host }.into()
+            }
+            other => other,
+        }))
+    }
+}
