@@ -14,7 +14,7 @@ from web.clients import Load, Site, WebSocket, application
 from web.pebble import Pebble
 
 TOOLS = {"pebble": "pebble", "openssl": "openssl", "nft": "nftables"}
-# Pebble's certificates are renewed after two thirds of this.
+# Pebble's certificates are renewed after half of this.
 LIFETIME_SECONDS = 15
 
 

@@ -270,6 +270,7 @@ admin    DELETE /api/auth/tokens?principal=admin
 admin    GET    /api/auth/sso
 admin    PUT    /api/auth/sso {"issuer": "https://issuer.invalid", "clientId": "a"}
 admin    DELETE /api/auth/sso
+admin    DELETE /api/auth/sso/subjects?all=true
 public   GET    /enroll/authority
 public   POST   /enroll/join {}
 public   POST   /enroll/renew {}
