@@ -767,6 +767,7 @@ export type SsoSettings = {
   issuer: string;
   scopes: Array<string>;
   sessionSeconds: number | null;
+  trustUnverifiedEmail?: boolean | null;
   usernameClaim: string | null;
 };
 export type Started = { deploymentId: string; version: string; };
