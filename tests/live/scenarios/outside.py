@@ -23,7 +23,8 @@ NAME = "shop.example.org"
 
 
 def check_prometheus(site: Site) -> None:
-    access = {"scheme": "https", "tls_config": {"ca_file": str(site.ca)}, "authorization": {"credentials": site.admin.token}}
+    certificate, key = map(str, site.host.administrator)
+    access = {"scheme": "https", "tls_config": {"ca_file": str(site.ca), "cert_file": certificate, "key_file": key}}
     targets = [{"targets": [f"{site.host.ip}:{port}" for port in (5050, 5051)]}]
     jobs = [{"job_name": "default"}, {"job_name": "documented", "metrics_path": "/metrics/prometheus"}]
     config = {"global": {"scrape_interval": "2s"}, "scrape_configs": [it | access | {"static_configs": targets} for it in jobs]}
