@@ -46,13 +46,12 @@ impl Permissions {
         if self.can_view_all() {
             return visible;
         }
-        let now = state.cluster.now;
         let mut hidden: BTreeMap<AgentId, Vec<(Role, Resources)>> = BTreeMap::new();
         let known = |id: FrameworkId| state.frameworks.get(&id);
         // A definition from before its namespace can have any role.
         let mut serving = BTreeSet::new();
         for task in state.tasks.values() {
-            if known(task.key.framework).is_some_and(|it| self.can_view_task(it, task, now)) {
+            if known(task.key.framework).is_some_and(|it| self.can_view_task(it, task)) {
                 serving.insert(task.key.framework);
             } else {
                 visible.tasks.remove(&task.key);
@@ -61,7 +60,7 @@ impl Permissions {
             }
         }
         for (key, executor) in &state.executors {
-            if !known(key.framework).is_some_and(|it| self.can_view_executor(it, executor, now)) {
+            if !known(key.framework).is_some_and(|it| self.can_view_executor(it, executor)) {
                 visible.executors.remove(key);
                 let held =
                     executor.holds.then(|| (executor.role.clone(), executor.resources.clone()));
@@ -80,7 +79,7 @@ impl Permissions {
                 || self.serves_member(framework)
                 || serving.contains(id)
             {
-                visible.frameworks.insert(*id, Arc::new(self.redacted_framework(framework, now)));
+                visible.frameworks.insert(*id, Arc::new(self.redacted_framework(framework)));
             } else {
                 visible.frameworks.remove(id);
             }
@@ -88,7 +87,7 @@ impl Permissions {
         let completed =
             state.completed_frameworks.iter().filter(|it| self.can_view_framework(&it.framework));
         let redacted = |it: &Arc<CompletedFramework>| {
-            let framework = self.redacted_framework(&it.framework, now).into();
+            let framework = self.redacted_framework(&it.framework).into();
             Arc::new(CompletedFramework { framework, ..(**it).clone() })
         };
         visible.completed_frameworks = completed.map(redacted).collect();
@@ -116,8 +115,7 @@ impl Permissions {
         let known = |id: &FrameworkId| operator::framework_of(state, *id);
         let is_visible = match message {
             OperatorMessage::TaskAdded(task) | OperatorMessage::TaskUpdated(task, _) => {
-                known(&task.key.framework)
-                    .is_some_and(|it| self.can_view_task(it, task, state.cluster.now))
+                known(&task.key.framework).is_some_and(|it| self.can_view_task(it, task))
             }
             OperatorMessage::FrameworkAdded(id) | OperatorMessage::FrameworkUpdated(id) => {
                 known(id).is_some_and(|it| self.can_view_framework(it))
@@ -149,34 +147,29 @@ impl Permissions {
             && prefix_of_task(id).is_some_and(|it| self.is_member_of(it))
     }
 
-    /// Returns when the principal's namespace was created that a task or executor names.
-    fn creation_time_for(&self, id: &str) -> Time {
-        Time(prefix_of_task(id).map_or(0, |it| self.creation_time(it)))
-    }
-
-    /// Checks whether a task, in a state of the time `now`, is from an earlier owner of its namespace's name. A
-    /// namespace takes over only the unconfined tasks that exist when it is created.
-    pub(crate) fn predates_namespace(&self, task: &Task, now: Time) -> bool {
-        let created_at = self.creation_time_for(&task.key.task);
+    /// Checks whether a task is from an earlier owner of its namespace's name. A namespace takes over only the
+    /// unconfined tasks that have not completed when it is created.
+    pub(crate) fn predates_namespace(&self, task: &Task) -> bool {
+        let created_at =
+            Time(prefix_of_task(&task.key.task).map_or(0, |it| self.creation_time(it)));
         let is_confined = || {
             let info: TaskInfo = decode_own(&task.payload);
             LaunchMessage::of(&info, None).is_ok_and(|it| it.is_confined)
         };
         task.launched_at < created_at
-            && (task.completed_at.unwrap_or(now) < created_at || is_confined())
+            && (task.completed_at.is_some_and(|at| at < created_at) || is_confined())
     }
 
-    fn can_view_task(&self, framework: &Framework, task: &Task, now: Time) -> bool {
+    fn can_view_task(&self, framework: &Framework, task: &Task) -> bool {
         let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
-        self.is_own(framework, &task.key.task) && !self.predates_namespace(task, now)
+        self.is_own(framework, &task.key.task) && !self.predates_namespace(task)
             || self.can_view_as(Action::ViewTasks, framework, user)
     }
 
-    fn can_view_executor(&self, framework: &Framework, executor: &Executor, now: Time) -> bool {
+    fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
         self.is_own(framework, &executor.key.executor)
-            && now >= self.creation_time_for(&executor.key.executor)
             || self.can_view_as(Action::ViewExecutors, framework, user)
     }
 
@@ -193,9 +186,9 @@ impl Permissions {
                 || self.may(action, Some(&user().unwrap_or_else(of_framework))))
     }
 
-    fn redacted_framework(&self, framework: &Framework, now: Time) -> Framework {
+    fn redacted_framework(&self, framework: &Framework) -> Framework {
         let completed =
-            framework.completed.iter().filter(|task| self.can_view_task(framework, task, now));
+            framework.completed.iter().filter(|task| self.can_view_task(framework, task));
         let mut visible =
             Framework { completed: completed.cloned().collect(), ..framework.clone() };
         if !self.can_view_framework(framework) {

@@ -104,7 +104,7 @@ def check_registry(site: Site) -> None:
         deploy(caller, namespace)
         failure = wait("the failed pull", lambda: caller.workloads("GET", f"services/{namespace}/app").get("lastFailure"))
         assert "401" in json.dumps(failure), failure
-        caller.run("service", "remove", namespace, "--force")
+        caller.run("service", "remove", namespace)
 
     site.admin.run("namespace", "create", "lab", "--operator", "ann")
     with mock((GATEWAY, 80), respond):

@@ -86,7 +86,7 @@ impl Named<'_> {
                     .tasks
                     .get(&key)
                     .or_else(|| owner.completed.iter().rev().find(|it| it.key == key));
-                !task.is_some_and(|it| permissions.predates_namespace(it, state.cluster.now))
+                !task.is_some_and(|it| permissions.predates_namespace(it))
             });
         match framework.map(|it| {
             snapshot.context(master, permissions).authorize_task(it.id, self.task, access)
