@@ -4,6 +4,8 @@ use crate::rng::Rng;
 
 /// The megabytes that an agent has for each CPU.
 pub(super) const MEM_PER_CPU: u32 = 1024;
+/// The [`Tenant::answer_ms`] of a framework that neither accepts nor declines.
+const NEVER_MS: u64 = 3_600_000;
 
 /// How a tenant submits its tasks. All but a service always have more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub(super) struct Tenant {
     pub(super) seconds: u64,
     pub(super) has_time_limit: bool,
     pub(super) priority: i32,
+    /// The mean time for which a framework keeps an offer. Unless that is zero, it sets no filter.
+    pub(super) answer_ms: u64,
 }
 
 impl Tenant {
@@ -42,6 +46,7 @@ impl Tenant {
             seconds: 2,
             has_time_limit: false,
             priority: 0,
+            answer_ms: 0,
         }
     }
 
@@ -67,6 +72,8 @@ impl Mix {
         let [a, b] = ["a", "b"].map(|role| Tenant::new(role, Work::Array));
         let (gangs, framework) =
             (Tenant::new("a", Work::Gangs(3)), Tenant::new("c", Work::Framework));
+        let [late, slow, silent] =
+            [300, 2000, NEVER_MS].map(|answer_ms| Tenant { answer_ms, ..framework });
         vec![
             (mix(&[b, gangs]), None),
             (
@@ -88,10 +95,20 @@ impl Mix {
                 },
                 None,
             ),
+            (mix(&[late, gangs]), None),
+            (mix(&[slow, gangs]), None),
+            (mix(&[slow, Tenant { cpus: 4, ..a }]), None),
+            (mix(&[a, Tenant { priority: -1, ..b }, slow]), None),
+            (
+                Self { agents: 6, ..mix(&[slow, b, gangs, Tenant::new("d", Work::Service(3))]) },
+                None,
+            ),
+            (mix(&[silent, gangs]), None),
+            (mix(&[silent, b]), None),
         ]
     }
 
-    /// Draws a framework, an array, gangs and a service, with their sizes, weights and priorities.
+    /// Draws a framework, an array, gangs and a service, with their sizes, weights, priorities and speed.
     pub fn generate(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let (gangs, service) =
@@ -111,7 +128,10 @@ impl Mix {
             };
             tenants.insert(rng.below(tenants.len() as u64 + 1) as usize, tenant);
         }
-        Self { agents: rng.between(3, 4) as u32, cpus: 8, tenants }
+        let agents = rng.between(3, 4) as u32;
+        let answer_ms = [0, 0, 100, 500, 2000, NEVER_MS][rng.below(6) as usize];
+        tenants.iter_mut().for_each(|tenant| tenant.answer_ms = answer_ms);
+        Self { agents, cpus: 8, tenants }
     }
 
     /// Returns the fractions of the cluster's CPUs and memory that one task of a tenant takes.

@@ -63,7 +63,7 @@ pub fn measure(mix: &Mix, seed: u64, bug: Option<&'static str>) -> Result<Vec<Sh
     Ok(shares.collect())
 }
 
-/// Returns the time for which the tasks of each tenant ran in all.
+/// Returns the time for which the tasks of each tenant ran in all. As in the allocator, offers count too.
 fn simulate(mix: &Mix, seed: u64) -> Result<Vec<u64>, String> {
     let (mut tenants, mut task_ms) = (Tenants::new(mix, seed), vec![0; mix.tenants.len()]);
     let mut arrivals = 0..mix.tenants.len();
@@ -81,8 +81,8 @@ fn simulate(mix: &Mix, seed: u64) -> Result<Vec<u64>, String> {
         }
         tenants.act()?;
         if elapsed_ms >= WARM_UP_MS {
-            for (position, _) in tenants.running.values() {
-                task_ms[*position] += TICK_MS;
+            for (position, tasks) in tenants.holdings() {
+                task_ms[position] += tasks * TICK_MS;
             }
         }
     }

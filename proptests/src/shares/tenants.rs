@@ -12,10 +12,10 @@ use statemachine::resources::{Name, Scalar};
 use statemachine::task::{Acknowledge, Task, Update};
 use statemachine::testing::command_task;
 use statemachine::{
-    FrameworkId, Reason, Reply, Source, Status, TaskKey, TaskState, Time, UpdateId,
+    FrameworkId, OfferId, Reason, Reply, Source, Status, TaskKey, TaskState, Time, UpdateId,
 };
 
-use super::leader::Leader;
+use super::leader::{Cluster, Leader};
 use super::mix::{Mix, Tenant, Work};
 
 /// More tasks than an array can finish.
@@ -30,7 +30,9 @@ pub(super) struct Tenants<'a> {
     frameworks: BTreeMap<FrameworkId, usize>,
     workloads: BTreeMap<Workload, usize>,
     /// The tenant and the end of each running task.
-    pub(super) running: BTreeMap<TaskKey, (usize, Time)>,
+    running: BTreeMap<TaskKey, (usize, Time)>,
+    /// The tenant of each offer that a slow framework keeps, when it answers, and how many tasks fit.
+    kept: BTreeMap<OfferId, (usize, Time, i64)>,
 }
 
 impl<'a> Tenants<'a> {
@@ -41,6 +43,7 @@ impl<'a> Tenants<'a> {
             frameworks: BTreeMap::new(),
             workloads: BTreeMap::new(),
             running: BTreeMap::new(),
+            kept: BTreeMap::new(),
         }
     }
 
@@ -91,8 +94,11 @@ impl<'a> Tenants<'a> {
             }
         }
         for offer in self.leader.cluster.world.state.offers.clone().values() {
-            self.answer(offer)?;
+            if self.leader.cluster.world.state.offers.contains_key(&offer.id) {
+                self.answer(offer)?;
+            }
         }
+        self.kept.retain(|id, _| self.leader.cluster.world.state.offers.contains_key(id));
         for task in self.leader.cluster.world.state.tasks.clone().values() {
             if task.state == TaskState::Staging {
                 self.start(task)?;
@@ -108,6 +114,12 @@ impl<'a> Tenants<'a> {
         Ok(())
     }
 
+    /// Iterates over the tenants with tasks that they run, or could launch on an offer that they keep.
+    pub(super) fn holdings(&self) -> impl Iterator<Item = (usize, u64)> {
+        let offered = self.kept.values().map(|(position, _, tasks)| (*position, *tasks as u64));
+        self.running.values().map(|(position, _)| (*position, 1)).chain(offered)
+    }
+
     fn request(&mut self, command: &jobs::Command) -> Result<(), String> {
         self.leader
             .scheduler
@@ -115,20 +127,25 @@ impl<'a> Tenants<'a> {
             .map_err(|error| error.to_string())
     }
 
-    /// Launches as many tasks as fit on a framework's offer.
+    /// Launches as many tasks as fit on a framework's offer, once its answer is due.
     fn answer(&mut self, offer: &Offer) -> Result<(), String> {
         let framework = offer.framework;
         let Some(position) = self.frameworks.get(&framework) else { return Ok(()) };
-        let Tenant { cpus, mem, .. } = self.mix.tenants[*position];
+        let Tenant { cpus, mem, answer_ms, .. } = self.mix.tenants[*position];
         let copies =
             |name: Name, amount: u32| offer.resources.scalar(&name).0 / (i64::from(amount) * 1000);
         let count = copies(Name::Cpus, cpus).min(copies(Name::Mem, mem));
+        let refuse_seconds = (answer_ms > 0).then_some(0.0);
+        if answer_ms > 0 {
+            let Cluster { world, rng } = &mut self.leader.cluster;
+            let mut due = || world.now.after_ms(rng.between(answer_ms / 2, answer_ms * 3 / 2));
+            if self.kept.entry(offer.id).or_insert_with(|| (*position, due(), count)).1 > world.now
+            {
+                return Ok(());
+            }
+        }
         if count == 0 {
-            self.leader.call(Decline {
-                framework,
-                offers: vec![offer.id],
-                refuse_seconds: None,
-            })?;
+            self.leader.call(Decline { framework, offers: vec![offer.id], refuse_seconds })?;
         } else {
             let resources = format!("cpus:{cpus};mem:{mem}");
             let tasks = (0..count).map(|index| {
@@ -138,7 +155,7 @@ impl<'a> Tenants<'a> {
                 vec![self.leader.cluster.world.reference(offer.id)],
                 vec![Operation::Launch(tasks.collect())],
             );
-            self.leader.call(Accept { framework, offers, operations, refuse_seconds: None })?;
+            self.leader.call(Accept { framework, offers, operations, refuse_seconds })?;
         }
         self.leader.iterate()
     }
