@@ -106,7 +106,14 @@ impl Leader {
             self.scheduler.step(&mut self.cluster);
             !self.scheduler.is_due(&self.cluster.world.state, self.cluster.world.now)
         });
-        if is_idle { Ok(()) } else { Err("the scheduler does not become idle".into()) }
+        if is_idle {
+            Ok(())
+        } else {
+            Err(format!(
+                "the scheduler does not become idle, with {:?}",
+                self.scheduler.state().holds
+            ))
+        }
     }
 
     /// Discards what only the leader's memory has.

@@ -96,7 +96,7 @@ impl Mix {
                 None,
             ),
             (mix(&[late, gangs]), None),
-            (mix(&[slow, gangs]), None),
+            (mix(&[slow, gangs]), Some("HoldsIgnoreOffers")),
             (mix(&[slow, Tenant { cpus: 4, ..a }]), None),
             (mix(&[a, Tenant { priority: -1, ..b }, slow]), None),
             (
@@ -104,7 +104,7 @@ impl Mix {
                 None,
             ),
             (mix(&[silent, gangs]), None),
-            (mix(&[silent, b]), None),
+            (mix(&[silent, b]), Some("OffersKeptForGood")),
         ]
     }
 

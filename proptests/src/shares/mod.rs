@@ -23,6 +23,8 @@ const MEASURED_MS: u64 = 60_000;
 #[derive(Clone, Debug)]
 pub struct Share {
     tenant: String,
+    running: f64,
+    /// With the offers that it kept.
     mean: f64,
     fair: f64,
     /// A tenth of `fair`, or one of its tasks or gangs.
@@ -39,7 +41,11 @@ impl Share {
 
 impl fmt::Display for Share {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:.1} of {:.1}", self.tenant, self.mean, self.fair)
+        write!(f, "{} {:.1} of {:.1}", self.tenant, self.mean, self.fair)?;
+        if self.mean - self.running >= 0.05 {
+            write!(f, " ({:.1} running)", self.running)?;
+        }
+        Ok(())
     }
 }
 
@@ -55,7 +61,8 @@ pub fn measure(mix: &Mix, seed: u64, bug: Option<&'static str>) -> Result<Vec<Sh
         mix.tenants.iter().zip(task_ms?).zip(model::fair_tasks(mix)).map(|((tenant, ms), fair)| {
             Share {
                 tenant: format!("{}:{:?}", tenant.role, tenant.work),
-                mean: ms as f64 / MEASURED_MS as f64,
+                running: ms[0] / MEASURED_MS as f64,
+                mean: ms[1] / MEASURED_MS as f64,
                 fair,
                 tolerance: f64::max(fair / 10.0, f64::from(tenant.together())),
             }
@@ -63,9 +70,9 @@ pub fn measure(mix: &Mix, seed: u64, bug: Option<&'static str>) -> Result<Vec<Sh
     Ok(shares.collect())
 }
 
-/// Returns the time for which the tasks of each tenant ran in all. As in the allocator, offers count too.
-fn simulate(mix: &Mix, seed: u64) -> Result<Vec<u64>, String> {
-    let (mut tenants, mut task_ms) = (Tenants::new(mix, seed), vec![0; mix.tenants.len()]);
+/// Sums the [holdings](Tenants::holdings) of each tenant over the measured milliseconds.
+fn simulate(mix: &Mix, seed: u64) -> Result<Vec<[f64; 2]>, String> {
+    let (mut tenants, mut task_ms) = (Tenants::new(mix, seed), vec![[0.0; 2]; mix.tenants.len()]);
     let mut arrivals = 0..mix.tenants.len();
     for elapsed_ms in (0..WARM_UP_MS + MEASURED_MS).step_by(TICK_MS as usize) {
         let world = &mut tenants.leader.cluster.world;
@@ -81,8 +88,10 @@ fn simulate(mix: &Mix, seed: u64) -> Result<Vec<u64>, String> {
         }
         tenants.act()?;
         if elapsed_ms >= WARM_UP_MS {
-            for (position, tasks) in tenants.holdings() {
-                task_ms[position] += tasks * TICK_MS;
+            for (sum, tasks) in
+                task_ms.iter_mut().flatten().zip(tenants.holdings().into_iter().flatten())
+            {
+                *sum += tasks * TICK_MS as f64;
             }
         }
     }

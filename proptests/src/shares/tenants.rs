@@ -31,8 +31,8 @@ pub(super) struct Tenants<'a> {
     workloads: BTreeMap<Workload, usize>,
     /// The tenant and the end of each running task.
     running: BTreeMap<TaskKey, (usize, Time)>,
-    /// The tenant of each offer that a slow framework keeps, when it answers, and how many tasks fit.
-    kept: BTreeMap<OfferId, (usize, Time, i64)>,
+    /// The tenant of each offer that a slow framework keeps, and when it answers.
+    kept: BTreeMap<OfferId, (usize, Time)>,
 }
 
 impl<'a> Tenants<'a> {
@@ -114,10 +114,21 @@ impl<'a> Tenants<'a> {
         Ok(())
     }
 
-    /// Iterates over the tenants with tasks that they run, or could launch on an offer that they keep.
-    pub(super) fn holdings(&self) -> impl Iterator<Item = (usize, u64)> {
-        let offered = self.kept.values().map(|(position, _, tasks)| (*position, *tasks as u64));
-        self.running.values().map(|(position, _)| (*position, 1)).chain(offered)
+    /// Returns each tenant's running tasks, and its dominant share in tasks. As in DRF, that includes the offers that it keeps.
+    pub(super) fn holdings(&self) -> Vec<[f64; 2]> {
+        let all = self.mix.tenants.iter().enumerate().map(|(position, tenant)| {
+            let running = self.running.values().filter(|(own, _)| *own == position).count() as f64;
+            let kept = self.kept.iter().filter(|(_, (own, _))| *own == position);
+            let kept = kept.filter_map(|(id, _)| self.leader.cluster.world.state.offers.get(id));
+            let mut held = [running; 2];
+            for offer in kept {
+                held[0] += offer.resources.scalar(&Name::Cpus).to_f64() / f64::from(tenant.cpus);
+                held[1] += offer.resources.scalar(&Name::Mem).to_f64() / f64::from(tenant.mem);
+            }
+            let [cpus, mem] = self.mix.fractions(tenant);
+            [running, f64::max(held[0] * cpus, held[1] * mem) / self.mix.share(tenant)]
+        });
+        all.collect()
     }
 
     fn request(&mut self, command: &jobs::Command) -> Result<(), String> {
@@ -139,8 +150,7 @@ impl<'a> Tenants<'a> {
         if answer_ms > 0 {
             let Cluster { world, rng } = &mut self.leader.cluster;
             let mut due = || world.now.after_ms(rng.between(answer_ms / 2, answer_ms * 3 / 2));
-            if self.kept.entry(offer.id).or_insert_with(|| (*position, due(), count)).1 > world.now
-            {
+            if self.kept.entry(offer.id).or_insert_with(|| (*position, due())).1 > world.now {
                 return Ok(());
             }
         }

@@ -43,6 +43,12 @@ impl Hold {
             let Some(held) = self.amounts.get(&resource.name).filter(|_| is_plain) else {
                 return Some(resource.clone());
             };
+            if let Value::Ranges(ranges) = &resource.value {
+                let left = ranges.without_highest(held.0.unsigned_abs() / 1000);
+                let has_some = !left.is_empty();
+                return has_some
+                    .then(|| Resource { value: Value::Ranges(left), ..resource.clone() });
+            }
             let left = resource.value.thousandths().saturating_sub(held.0);
             (left > 0).then(|| Resource { value: Value::Scalar(Scalar(left)), ..resource.clone() })
         })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use platform_state::network::Event as Network;
 use statemachine::{AgentId, Event as ClusterEvent, FrameworkId, TaskId, Time};
 
+use super::crowding::OfferAges;
 use super::gangs::Formation;
 use super::queue::{Class, ClassId, Queue, Waiting};
 use super::unsurveyed::Survey;
@@ -51,6 +52,7 @@ pub(super) struct Agenda {
     pub(super) gathered: BTreeSet<ClassId>,
     /// Whether an offer has ended since `gangs` were checked.
     pub(super) has_free_offers: bool,
+    pub(super) offer_ages: OfferAges,
     /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
     pub(super) unrelocatable: BTreeSet<statemachine::Role>,
     /// The gangs whose offers are being accepted.

@@ -84,7 +84,7 @@ impl Step<'_> {
         }
     }
 
-    fn rescind(&mut self, offers: Vec<OfferId>) {
+    pub(super) fn rescind(&mut self, offers: Vec<OfferId>) {
         if !offers.is_empty() {
             let events = self.host.rescind(offers);
             self.scheduler.observe(self.host.view().cluster, &events);

@@ -5,14 +5,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use statemachine::{AgentId, Role};
+use statemachine::agent::Agent;
+use statemachine::{AgentId, Role, Time};
 
 use super::queue::{ClassId, Position};
 use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Amounts, CapacityHold, Instance, Service, Urgency, Workload};
 use crate::placement::{Demand, binding_holds, consumption, quota_allowance};
-use crate::queue::{Proposal, Wait, limit_hold, propose, waiting_since};
+use crate::queue::{Awaited, Proposal, Wait, limit_hold, propose, waiting_since};
 
 /// The maximum number of holds of each kind: for the queue, and for restarts.
 pub(super) const HOLDS_MAX: usize = 32;
@@ -25,14 +26,20 @@ const PATIENCE_MS: u64 = 30_000;
 pub(super) const HOLD_SEARCHES_MAX: usize = 4;
 
 /// Awaits only the tasks of the bound roles, if those free enough. A holder that awaited its own would never grow.
+/// Offers are awaited too, unless that would revoke a `promised` start for a framework that is about to decline.
 fn prefer_bound(
     bound: Option<&BTreeSet<Role>>,
-    search: impl Fn(Option<&BTreeSet<Role>>) -> Option<Proposal>,
+    promised: Option<Time>,
+    search: impl Fn(Awaited<'_>) -> Option<Proposal>,
 ) -> Option<Proposal> {
-    bound
-        .filter(|roles| !roles.is_empty())
-        .and_then(|roles| search(Some(roles)))
-        .or_else(|| search(None))
+    let roles = bound.filter(|roles| !roles.is_empty());
+    let attempt = |includes_offers| {
+        let preferred = roles.and_then(|_| search(Awaited { roles, includes_offers }));
+        preferred.or_else(|| search(Awaited { roles: None, includes_offers }))
+    };
+    let proposal = attempt(roles.is_some());
+    let is_late = |start| proposal.as_ref().is_none_or(|it| it.wait > Wait::Until(start));
+    if roles.is_some() && promised.is_some_and(is_late) { attempt(false) } else { proposal }
 }
 
 impl Step<'_> {
@@ -75,8 +82,12 @@ impl Step<'_> {
         let (id, demand) = (id.clone(), waiting.demand.clone());
         match self.first_proposal(&demand, &bound) {
             Some(proposal) => {
-                let bound = self.host.view().has_level_6().then(|| Arc::new(bound));
-                self.hold(&id, CapacityHold { bound, ..proposal.into_hold(&demand, self.now()) });
+                let mut hold = proposal.into_hold(&demand, self.now());
+                if self.host.view().has_level_6() {
+                    hold.bound = Some(Arc::new(bound));
+                    hold.ports = demand.needs.ports.len() as u32;
+                }
+                self.hold(&id, hold);
                 self.scheduler.agenda.waiting.promote(&id);
                 self.scheduler.agenda.waiting.search(class);
             }
@@ -112,7 +123,7 @@ impl Step<'_> {
         let (seed, view) = (self.host.random(), self.host.view());
         let agents = &view.cluster.agents;
         let start = AgentId((seed % (u64::from(agents.get_max()?.0.0) + 1)) as u32);
-        prefer_bound(bound, |awaited| {
+        prefer_bound(bound, None, |awaited| {
             let others = agents.range(start..).chain(agents.range(..start));
             let others = others.filter(|(id, _)| !offered.contains(*id)).map(|(_, it)| it);
             let all = offered.iter().filter_map(|it| agents.get(it)).chain(others).map(|it| &**it);
@@ -170,6 +181,7 @@ impl Step<'_> {
             since: view.now,
             moved_at: view.now,
             bound: None,
+            ports: 0,
         };
         // Each event repeats all agents.
         if hold.agents.len() <= HOLDS_MAX {
@@ -181,14 +193,13 @@ impl Step<'_> {
     pub(super) fn review_holds(&mut self, changed: &BTreeSet<AgentId>) {
         let is_periodic = std::mem::take(&mut self.scheduler.agenda.is_review_due);
         for (id, hold) in &self.scheduler.state.holds.clone() {
-            let is_changed = is_periodic || hold.agents.keys().any(|it| changed.contains(it));
             let is_kept = match id {
                 Workload::Service(service) if hold.is_restart => {
                     let backoff = self.scheduler.state.service(service).and_then(|it| it.backoff);
                     backoff.and_then(|it| it.pending(self.now())).is_some()
                 }
                 _ if !self.scheduler.state.holds.contains_key(id) => continue,
-                _ => self.review(id, hold, (is_changed, is_periodic)).is_some(),
+                _ => self.review(id, hold, (changed, is_periodic)).is_some(),
             };
             if !is_kept {
                 self.release_hold(id);
@@ -201,7 +212,7 @@ impl Step<'_> {
         &mut self,
         id: &Workload,
         hold: &CapacityHold,
-        (is_changed, is_periodic): (bool, bool),
+        (changed, is_periodic): (&BTreeSet<AgentId>, bool),
     ) -> Option<()> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let (demand, now) = (&self.scheduler.agenda.waiting.get(id)?.demand, view.now);
@@ -220,12 +231,30 @@ impl Step<'_> {
         if hold.agents.is_empty() {
             return self.review_limit((id, hold), &demand.clone(), is_periodic);
         }
-        if !is_changed {
+        // A gang collects what is freed anywhere. A bound role would otherwise get it, and might be slow to return it.
+        let bound = hold.bound.as_deref();
+        let is_collecting =
+            hold.tasks > 1 && hold.start.is_none() && bound.is_some_and(|roles| !roles.is_empty());
+        let mut concerned =
+            changed.iter().filter(|it| is_collecting || hold.agents.contains_key(it));
+        if !is_periodic && concerned.next().is_none() {
             return Some(());
         }
-        let current = prefer_bound(hold.bound.as_deref(), |awaited| {
-            propose((state, view), demand, agents().map(|it| &**it), awaited)
-        })?;
+        let propose_with = |others: &[&Agent]| {
+            prefer_bound(bound, hold.start.map(|it| it.max(now)), |awaited| {
+                let all = agents().map(|it| &**it).chain(others.iter().copied());
+                propose((state, view), demand, all, awaited)
+            })
+        };
+        let mut current = propose_with(&[])?;
+        let freed = changed.iter().filter(|it| is_collecting && !hold.agents.contains_key(it));
+        let freed = freed.filter_map(|it| view.cluster.agents.get(it)).map(|it| &**it);
+        let freed: Vec<&Agent> =
+            freed.filter(|it| !self.scheduler.contacts.is_silent(it)).collect();
+        if !freed.is_empty() {
+            current =
+                propose_with(&freed).filter(|it| it.missing < current.missing).unwrap_or(current);
+        }
         if hold.start.is_some_and(|it| current.wait > Wait::Until(it.max(now))) {
             return None;
         }

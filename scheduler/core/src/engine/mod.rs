@@ -5,6 +5,7 @@
 mod agenda;
 mod claims;
 mod contact;
+mod crowding;
 mod failures;
 mod gangs;
 mod group_volumes;
@@ -312,6 +313,7 @@ impl Step<'_> {
                 self.settle_claims();
                 self.review_holds(&agents);
                 self.request_offers(&agents);
+                self.rescind_overdue_offers();
                 self.use_offers();
                 return;
             }

@@ -44,7 +44,7 @@ impl Gate<'_> {
     }
 
     /// Counts the instances, up to a whole gang, that fit into the available resources of an agent.
-    fn copies(self, demand: &Demand, agent: &Agent) -> usize {
+    pub(super) fn copies(self, demand: &Demand, agent: &Agent) -> usize {
         if !demand.concerns(agent.id) || self.state.is_excluded(agent.id) {
             return 0;
         }

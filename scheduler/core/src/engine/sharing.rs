@@ -41,10 +41,11 @@ impl Step<'_> {
         }
     }
 
-    /// Lets each role's first blocked work hold capacity against the roles with larger shares, before those are offered it.
+    /// Lets each role's first blocked or crowded work hold capacity against the roles with larger shares, before those are offered it.
     pub(super) fn hold_against_roles(&mut self) {
+        let crowded = self.crowded_classes();
         let (state, queue) = (&self.scheduler.state, &self.scheduler.agenda.waiting);
-        if queue.blocked().next().is_none() {
+        if queue.blocked().next().is_none() && crowded.is_empty() && state.holds.is_empty() {
             return;
         }
         let (view, foreign) = (self.host.view(), self.foreign_roles());
@@ -67,7 +68,7 @@ impl Step<'_> {
                 extended.push(Event::CapacityHeld { workload: id.clone(), hold });
             }
         }
-        let new = self.new_holders(&shares, &foreign);
+        let new = self.new_holders(&shares, &foreign, &crowded);
         if !extended.is_empty() || !new.is_empty() {
             self.scheduler.agenda.waiting.search_ready();
         }
@@ -79,7 +80,7 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the roles in which other frameworks accept offers.
+    /// Returns the roles in which other frameworks accept or have offers.
     fn foreign_roles(&self) -> BTreeSet<Role> {
         let mut roles = BTreeSet::new();
         for other in self.host.view().cluster.frameworks.values() {
@@ -92,6 +93,10 @@ impl Step<'_> {
                         .filter(|role| !other.suppressed.contains(*role))
                         .cloned(),
                 );
+                // A framework can suppress its roles, and keep their offers.
+                let offers = other.offers.iter().filter(|_| !other.suppressed.is_empty());
+                let offers = offers.filter_map(|id| self.host.view().cluster.offers.get(id));
+                roles.extend(offers.map(|offer| offer.role.clone()));
             }
         }
         roles
@@ -102,18 +107,22 @@ impl Step<'_> {
         &self,
         shares: &Shares<'_>,
         foreign: &BTreeSet<Role>,
+        crowded: &BTreeSet<ClassId>,
     ) -> Vec<(ClassId, BTreeSet<Role>)> {
         let queue = &self.scheduler.agenda.waiting;
         let firsts = queue.roles().filter_map(|role| {
-            let first = self.frontier(role)?;
-            let is_next = queue.first_ready(role).is_none_or(|ready| first < ready);
-            is_next.then(|| (shares.at_depth(role, 0, Amounts::default()), first))
+            let ready = queue.first_ready(role);
+            let blocked = self.frontier(role).filter(|it| ready.is_none_or(|ready| *it < ready));
+            let first = blocked.or(ready.filter(|it| crowded.contains(&it.class)))?;
+            Some((shares.at_depth(role, 0, Amounts::default()), first))
         });
         let mut firsts: Vec<(f64, Position)> = firsts.collect();
         firsts.sort_by(|one, other| one.0.total_cmp(&other.0).then(one.1.cmp(&other.1)));
         let holders = firsts.into_iter().take(HOLDS_MAX).filter_map(|(_, first)| {
             let bound = self.larger_roles(shares, foreign, queue.head(first.class)?.0);
-            let has_precedence = first.urgency.0.is_replacement && queue.roles().nth(1).is_some();
+            let has_precedence = first.urgency.0.is_replacement
+                && queue.roles().nth(1).is_some()
+                && !crowded.contains(&first.class);
             (has_precedence || !bound.is_empty()).then_some((first.class, bound))
         });
         holders.take(HOLD_SEARCHES_MAX).collect()
@@ -130,9 +139,11 @@ impl Step<'_> {
             (&self.scheduler.state, &self.scheduler.agenda.waiting, self.now());
         let Some(Waiting { demand, .. }) = queue.get(id) else { return BTreeSet::new() };
         let (own, none) = (&demand.needs.role, Amounts::default());
-        let may_overshoot = shares.is_idle(own)
-            || now.since_ms(waiting_since(state, now, id)) >= OVERSHOOT_DELAY_MS;
-        let more = if may_overshoot {
+        let is_overdue = now.since_ms(waiting_since(state, now, id)) >= OVERSHOOT_DELAY_MS;
+        let whole = LazyCell::new(|| Shares::with_whole_offers(state, self.host.view()));
+        // A framework may be keeping the memory that the workload waits for.
+        let shares = if is_overdue && !foreign.is_empty() { &*whole } else { shares };
+        let more = if is_overdue || shares.is_idle(own) {
             none
         } else {
             none.plus(demand.together() as i64, demand.needs.total())
@@ -142,7 +153,16 @@ impl Step<'_> {
             shares.compare(own, more, role).is_lt() && !shares.is_guaranteed(role, own)
                 || crate::planted("HoldsIgnoreShares") && demand.duration_ms.is_some()
         });
-        larger.cloned().collect()
+        let larger: BTreeSet<Role> = larger.cloned().collect();
+        // What is withheld from a role must not go to one that the allocator ranks behind it.
+        let behind = foreign.iter().filter(|role| {
+            !larger.contains(*role)
+                && larger
+                    .iter()
+                    .any(|bound| bound != *role && whole.compare(bound, none, role).is_lt())
+                && !whole.is_guaranteed(role, own)
+        });
+        behind.chain(&larger).cloned().collect()
     }
 
     /// Returns whether another service or job would get the resources that one task of a workload frees on an agent.

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use statemachine::allocator::Exclusions;
+use statemachine::resources::{Name, Scalar};
 use statemachine::{AgentId, FrameworkId, Role, Time};
 
 use super::needs::Amounts;
+use crate::template::is_default;
 
 /// What orders a role's waiting work before the resources in use do. The greater one is first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,6 +42,9 @@ pub struct CapacityHold {
     /// the services and jobs of all roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Arc<BTreeSet<Role>>>,
+    /// The number of host ports of one task. An offer would otherwise contain all that an agent has.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: u32,
 }
 
 impl CapacityHold {
@@ -47,7 +52,9 @@ impl CapacityHold {
     pub(super) fn withhold(&self, framework: FrameworkId, exclusions: &mut Exclusions) {
         let Some(bound) = &self.bound else { return };
         for (agent, tasks) in &self.agents {
-            let amounts = Amounts::default().plus((*tasks).into(), self.amounts).named().collect();
+            let ports = Scalar(i64::from(tasks.saturating_mul(self.ports)) * 1000);
+            let amounts = Amounts::default().plus((*tasks).into(), self.amounts).named();
+            let amounts = amounts.chain([(Name::Ports, ports)]).collect();
             exclusions.hold(*agent, (framework, self.role.clone()), amounts, bound.clone());
         }
     }

@@ -46,16 +46,24 @@ pub(crate) fn lowest_priority(state: &State) -> Option<i32> {
     state.preemptible.values().copied().chain(preemptible.map(|it| it.priority)).min()
 }
 
+/// Iterates over the offers of an agent that other frameworks have.
+pub(crate) fn foreign_offers<'a>(
+    state: &'a State,
+    view: View<'a>,
+    agent: &'a Agent,
+) -> impl Iterator<Item = &'a Offer> {
+    let offers = agent.offers.iter().filter_map(move |id| view.cluster.offers.get(id));
+    offers.map(|offer| &**offer).filter(move |offer| Some(offer.framework) != state.framework)
+}
+
 /// Iterates over the offers of an agent that other frameworks have in preemptible roles.
 pub(crate) fn preemptible_offers<'a>(
     state: &'a State,
     view: View<'a>,
     agent: &'a Agent,
 ) -> impl Iterator<Item = &'a Offer> {
-    let offers = agent.offers.iter().filter_map(move |it| view.cluster.offers.get(it));
-    offers.map(|it| &**it).filter(move |it| {
-        Some(it.framework) != state.framework && state.preemptible_priority(&it.role).is_some()
-    })
+    foreign_offers(state, view, agent)
+        .filter(move |it| state.preemptible_priority(&it.role).is_some())
 }
 
 /// Returns the offers to rescind so that up to `count` instances fit on `agents` without any eviction, with their

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::agent::Agent;
-use statemachine::resources::Quantities;
+use statemachine::resources::{Quantities, Resources};
 use statemachine::{AgentId, Role, Time};
 
 use crate::host::View;
@@ -11,6 +11,7 @@ use crate::model::{Amounts, CapacityHold, State};
 use crate::placement::{
     Demand, Departure, assign, available, consumption, departures, quota_allowance,
 };
+use crate::preemption::foreign_offers;
 
 /// The number of suitable agents, beyond those needed, after which the search takes the best so far.
 const ALTERNATIVES_MAX: usize = 32;
@@ -28,9 +29,14 @@ pub(crate) enum Wait {
 }
 
 impl Wait {
-    fn after(departure: &Departure<'_>, tasks: usize, now: Time) -> Self {
+    fn after(departure: &Departure<'_>, now: Time) -> Self {
         let age = (now.since_ms(departure.task.launched_at) / 1000 + 1).ilog2();
-        departure.at.map_or(Self::Unknown { age, tasks }, |it| Self::Until(it.max(now)))
+        departure.at.map_or(Self::Unknown { age, tasks: 0 }, |it| Self::Until(it.max(now)))
+    }
+
+    /// Returns the wait for this many tasks, of which this one ends last.
+    fn of(self, tasks: usize) -> Self {
+        if let Self::Unknown { age, .. } = self { Self::Unknown { age, tasks } } else { self }
     }
 
     pub(crate) fn start(self) -> Option<Time> {
@@ -43,6 +49,17 @@ impl Wait {
 pub(crate) struct Proposal {
     pub(crate) agents: BTreeMap<AgentId, u32>,
     pub(crate) wait: Wait,
+    /// The number of tasks that do not fit yet.
+    pub(crate) missing: usize,
+}
+
+/// What a [`Proposal`] may wait for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Awaited<'a> {
+    /// The roles whose tasks and offers may end. `None` stands for all.
+    pub(crate) roles: Option<&'a BTreeSet<Role>>,
+    /// Whether the offers of other frameworks have to end too. They count as free otherwise.
+    pub(crate) includes_offers: bool,
 }
 
 impl Proposal {
@@ -58,17 +75,18 @@ impl Proposal {
             since: now,
             moved_at: now,
             bound: None,
+            ports: 0,
         }
     }
 }
 
 /// Chooses among `agents` those where the next task of a demand, or its whole gang, fits first. Returns `None` if it
-/// does not fit even after the tasks of jobs have ended: those in the `awaited` roles, or all.
+/// does not fit even after what is `awaited` has ended.
 pub(crate) fn propose<'a>(
     (state, view): (&'a State, View<'a>),
     demand: &Demand,
     agents: impl Iterator<Item = &'a Agent>,
-    awaited: Option<&BTreeSet<Role>>,
+    awaited: Awaited<'_>,
 ) -> Option<Proposal> {
     let (mut openings, mut suitable) = (Vec::new(), 0);
     let mut enough = demand.together() + ALTERNATIVES_MAX;
@@ -104,39 +122,50 @@ fn add_openings<'a>(
     (state, view): (&'a State, View<'a>),
     demand: &Demand,
     agent: &'a Agent,
-    awaited: Option<&BTreeSet<Role>>,
+    awaited: Awaited<'_>,
     openings: &mut Vec<Opening<'a>>,
 ) {
     if demand.copies(view, agent, &agent.total) == 0 {
         return;
     }
-    let mut departures: Vec<_> = departures(state, view, agent).collect();
-    departures.retain(|it| awaited.is_none_or(|roles| roles.contains(&it.task.role)));
-    departures.sort_by_key(|it| Wait::after(it, 0, view.now));
-    let mut departures = departures.iter().zip(1..);
+    let is_awaited = |role: &Role| awaited.roles.is_none_or(|roles| roles.contains(role));
+    let tasks = departures(state, view, agent).filter(|it| is_awaited(&it.task.role));
+    let mut ends: Vec<(Wait, &Resources)> =
+        tasks.map(|it| (Wait::after(&it, view.now), &it.task.resources)).collect();
     let (mut pool, mut wait, mut fitting) = (available(agent), Wait::Until(view.now), 0);
+    for offer in foreign_offers(state, view, agent).filter(|_| awaited.includes_offers) {
+        pool = pool.without(&offer.resources);
+        if is_awaited(&offer.role) {
+            ends.push((Wait::Unknown { age: 0, tasks: 0 }, &offer.resources));
+        }
+    }
+    ends.sort_by_key(|(wait, _)| *wait);
+    let mut ends = ends.into_iter().zip(1..);
     loop {
         let copies = demand.copies(view, agent, &pool);
         if copies > fitting {
             openings.push((wait, agent, copies - fitting));
             fitting = copies;
         }
-        let Some((next, tasks)) = departures.next().filter(|_| fitting < demand.together()) else {
+        let Some(((end, freed), tasks)) = ends.next().filter(|_| fitting < demand.together())
+        else {
             return;
         };
-        pool.add_all(&next.task.resources);
-        wait = Wait::after(next, tasks, view.now);
+        pool.add_all(freed);
+        wait = end.of(tasks);
     }
 }
 
 fn choose(view: View<'_>, demand: &Demand, openings: &mut [Opening<'_>]) -> Option<Proposal> {
     openings.sort_by_key(|(wait, ..)| *wait);
     let places: Vec<_> = openings.iter().map(|(_, agent, copies)| (*agent, *copies)).collect();
-    let mut proposal = Proposal { agents: BTreeMap::new(), wait: Wait::Until(view.now) };
+    let mut proposal =
+        Proposal { agents: BTreeMap::new(), wait: Wait::Until(view.now), missing: 0 };
     for position in assign(view, demand, &places)? {
         let (wait, agent, _) = openings[position];
         *proposal.agents.entry(agent.id).or_default() += 1;
         proposal.wait = proposal.wait.max(wait);
+        proposal.missing += usize::from(wait > Wait::Until(view.now));
     }
     Some(proposal)
 }
@@ -147,7 +176,7 @@ pub(crate) fn limit_hold((state, view): (&State, View<'_>), demand: &Demand) -> 
     let mut consumption = consumption(state, view);
     let tasks = view.cluster.tasks_of(state.framework?);
     let mut departures: Vec<_> = tasks.filter_map(|it| Departure::of(state, it)).collect();
-    departures.sort_by_key(|it| Wait::after(it, 0, view.now));
+    departures.sort_by_key(|it| Wait::after(it, view.now));
     for (departure, tasks) in departures.iter().zip(1..) {
         let (role, resources) = (&departure.task.role, departure.task.resources.iter());
         let freed = Quantities::of(resources.filter(|it| it.role().is_none()));
@@ -158,8 +187,8 @@ pub(crate) fn limit_hold((state, view): (&State, View<'_>), demand: &Demand) -> 
         }
         let allowed = quota_allowance((state, view), &consumption, demand, Amounts::default());
         if allowed >= demand.together() {
-            let wait = Wait::after(departure, tasks, view.now);
-            return Some(Proposal { agents: BTreeMap::new(), wait });
+            let wait = Wait::after(departure, view.now).of(tasks);
+            return Some(Proposal { agents: BTreeMap::new(), wait, missing: demand.together() });
         }
     }
     None

@@ -7,7 +7,7 @@ use statemachine::agent::Agent;
 use statemachine::{AgentId, Time};
 
 use super::forecast::Forecast;
-use super::hold::{eventual_copies, propose};
+use super::hold::{Awaited, eventual_copies, propose};
 use super::order::{ENTRIES_MAX, Item, Stage, items};
 use crate::host::View;
 use crate::jobs::demand_of;
@@ -229,7 +229,9 @@ impl<'a> Lister<'a> {
         let start = self.forecast.book(demand, &survey.agents, from);
         if start.is_none() && self.forecast.closed.is_empty() && item.stage == Stage::Placeable {
             let agents = survey.agents.iter().copied();
-            let planned = || Some(propose((self.state, self.view), demand, agents, None)?.agents);
+            let planned = || {
+                Some(propose((self.state, self.view), demand, agents, Awaited::default())?.agents)
+            };
             let reserved = hold.map(|it| it.agents.clone()).or_else(planned);
             self.forecast.closed.extend(reserved.unwrap_or_default().into_keys());
         }

@@ -8,7 +8,7 @@ mod listing;
 mod order;
 mod shares;
 
-pub(crate) use hold::{Proposal, Wait, eventual_copies, limit_hold, propose};
+pub(crate) use hold::{Awaited, Proposal, Wait, eventual_copies, limit_hold, propose};
 pub use listing::{Cause, Entry, Listing, list};
 pub(crate) use order::waiting_since;
 pub(crate) use shares::{Shares, shared_total, used_by};

@@ -1,10 +1,11 @@
-//! Compares roles as the allocator does, by weighted dominant shares, but counts only the resources in use.
+//! Compares roles as the allocator does, by weighted dominant shares, but without the scheduler's own offers, which it is
+//! about to answer.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use statemachine::Role;
-use statemachine::resources::Quantities;
+use statemachine::resources::{Name, Quantities};
 
 use crate::host::View;
 use crate::model::{Amounts, State, Workload};
@@ -58,7 +59,18 @@ fn lineage(role: &str) -> impl Iterator<Item = &str> {
 }
 
 impl<'a> Shares<'a> {
+    /// Counts only the CPUs and GPUs of other frameworks' offers. An offer also has all free memory and disk space of its
+    /// agent, of which its framework uses little.
     pub(crate) fn new(state: &State, view: View<'a>) -> Self {
+        Self::count(state, view, true)
+    }
+
+    /// Counts all of other frameworks' offers, as the allocator does.
+    pub(crate) fn with_whole_offers(state: &State, view: View<'a>) -> Self {
+        Self::count(state, view, false)
+    }
+
+    fn count(state: &State, view: View<'a>, omits_rest: bool) -> Self {
         let mut roles: BTreeMap<&'a str, Usage> = BTreeMap::new();
         for ((framework, role), holding) in view.cluster.book.held.iter() {
             let usage = roles.entry(&**role).or_default();
@@ -68,12 +80,16 @@ impl<'a> Shares<'a> {
             }
         }
         for offer in view.cluster.offers.values() {
-            let offered =
-                Quantities::of(offer.resources.iter().filter(|resource| !resource.shared));
-            let usage = roles.entry(&*offer.role).or_default();
-            usage.direct.remove_all(&offered);
-            if Some(offer.framework) == state.framework {
-                usage.builtin.remove_all(&offered);
+            let is_own = Some(offer.framework) == state.framework;
+            let omitted = offer.resources.iter().filter(|resource| {
+                let is_rest = !matches!(resource.name, Name::Cpus | Name::Gpus);
+                !resource.shared && (is_own || omits_rest && is_rest)
+            });
+            let (omitted, usage) =
+                (Quantities::of(omitted), roles.entry(&*offer.role).or_default());
+            usage.direct.remove_all(&omitted);
+            if is_own {
+                usage.builtin.remove_all(&omitted);
             }
         }
         let direct: Vec<(&'a str, Quantities)> =

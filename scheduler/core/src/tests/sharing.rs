@@ -137,3 +137,22 @@ fn a_gang_that_a_guarantee_keeps_back_takes_no_agent_out_of_turn() {
     harness.run(6, |_| ());
     assert_eq!(running(&harness, ["mpi"]), [3]);
 }
+
+#[test]
+fn an_offer_that_a_larger_role_keeps_is_rescinded_for_a_holder() {
+    let mut harness = Harness::new(&["cpus:4;mem:4096;ports:[31000-31009]"]);
+    let framework = harness.host.world.framework(&["batch"]);
+    harness.run(1, |_| ());
+    let kept = harness.host.world.offers(framework);
+    assert_eq!(kept.len(), 1);
+    harness.start_job("mpi", gang(2, 1, 0));
+    harness.run(4, |_| ());
+    assert_eq!((running(&harness, ["mpi"]), harness.host.world.offers(framework)), ([0], kept));
+    harness.run(17, |_| ());
+    assert_eq!(running(&harness, ["mpi"]), [2]);
+    // The framework has no more than its share now.
+    let kept = harness.host.world.offers(framework);
+    harness.start_job("more", job(1, 1, 0));
+    harness.run(60, |_| ());
+    assert_eq!((running(&harness, ["more"]), harness.host.world.offers(framework)), ([0], kept));
+}

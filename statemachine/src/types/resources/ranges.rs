@@ -39,6 +39,20 @@ impl Ranges {
     }
 
     /// Adds all numbers of `other`.
+    /// Returns the set without its `count` highest numbers.
+    pub(crate) fn without_highest(&self, mut count: u64) -> Self {
+        let mut left = self.0.clone();
+        while count > 0
+            && let Some((begin, end)) = left.pop()
+        {
+            if end - begin >= count {
+                left.push((begin, end - count));
+            }
+            count = count.saturating_sub((end - begin).saturating_add(1));
+        }
+        Self(left)
+    }
+
     pub(super) fn add(&mut self, other: &Self) {
         *self = Self::new(self.iter().chain(other.iter()));
     }
