@@ -28,6 +28,17 @@ pub fn executors(work_dir: &Path, agent_id: &str, framework_id: &str) -> PathBuf
     work_dir.join("slaves").join(agent_id).join("frameworks").join(framework_id).join("executors")
 }
 
+/// Returns the framework and executor ids in the path of an executor's sandbox, or of a directory in it.
+pub fn executor_of(sandbox: &Path) -> Option<(&str, &str)> {
+    let parts: Vec<&str> = sandbox.to_str()?.split('/').collect();
+    parts.windows(7).find_map(|window| match *window {
+        ["slaves", _, "frameworks", framework, "executors", executor, "runs"] => {
+            Some((framework, executor))
+        }
+        _ => None,
+    })
+}
+
 /// Returns the sandbox of a nested container.
 pub fn nested(parent: &Path, container_id: &str) -> PathBuf {
     parent.join("containers").join(container_id::own(container_id))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agent_config::Config;
+use agent_config::{Config, Flags};
 use agent_containers::containerizer::nested::remove_sandbox;
 use agent_containers::containerizer::{Containerizer, nested_isolated};
 use agent_core::state::Executor;
@@ -21,6 +21,7 @@ use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::file;
 use agent_sys::remove::remove_within;
 use nix::sys::statvfs::statvfs;
+use task_usage::is_job_task;
 use tokio::time::sleep;
 
 use super::event_loop::SharedData;
@@ -38,12 +39,15 @@ pub(crate) struct Counts {
 }
 
 /// Scans for old sandboxes periodically. Never returns.
-pub(crate) async fn run(config: &Config, data: SharedData, counts: Arc<Counts>) {
+pub(crate) async fn run(config: &Flags, data: SharedData, counts: Arc<Counts>) {
     let with_clients = config.gc.gc_non_executor_container_sandboxes;
     loop {
         sleep(config.gc.disk_watch_interval).await;
         let usage = disk_usage(&config.work_dir);
         let age = allowed_age(config.gc.gc_delay, config.gc.gc_disk_headroom, usage);
+        // Eviction frees the disk then, and spares results for as long as it can.
+        let results_age =
+            if config.options.eviction.is_enabled() { config.gc.gc_delay } else { age };
         let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());
         let (counts, data) = (Arc::clone(&counts), data.clone());
         let scan = move || {
@@ -52,7 +56,8 @@ pub(crate) async fn run(config: &Config, data: SharedData, counts: Arc<Counts>) 
             if with_clients {
                 count += collect_of_groups(&work_dir, &data, age, &counts);
             }
-            Ok(count + collect(&work_dir, || used(&data, with_clients), age, &counts)?)
+            Ok(count
+                + collect(&work_dir, || used(&data, with_clients), (age, results_age), &counts)?)
         };
         match tokio::task::spawn_blocking(scan).await {
             Ok(Ok(0)) => {}
@@ -207,12 +212,12 @@ fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
     false
 }
 
-/// Removes the sandboxes that are older than `age` and not `used`, and returns their number. A failed removal is
-/// retried in the next scan.
+/// Removes the sandboxes that are not `used` and older than `age`, or `results_age` for a job's, and returns their
+/// number. A failed removal is retried in the next scan.
 fn collect(
     work_dir: &Path,
     used: impl Fn() -> BTreeSet<String>,
-    age: Duration,
+    (age, results_age): (Duration, Duration),
     counts: &Counts,
 ) -> io::Result<u64> {
     let (mut pending, mut count) = (0, 0);
@@ -228,6 +233,8 @@ fn collect(
         // Only clients choose and reuse ids.
         let is_clients = runs.ends_with(STANDALONE);
         let is_relaunched = |id: &str| is_clients && used().contains(id);
+        let is_job = sandbox_layout::executor_of(&runs).is_some_and(|(_, id)| is_job_task(id));
+        let age = if is_job { results_age } else { age };
         for sandbox in sandboxes {
             let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
             if name == LATEST && !is_clients {
@@ -320,6 +327,20 @@ mod tests {
     }
 
     #[test]
+    fn results_have_their_own_age() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let sandboxes = ["ct~1~0~a~1.0", "a.instance-1"]
+            .map(|id| work.path().join(format!("slaves/a/frameworks/f/executors/{id}/runs/c")));
+        for sandbox in &sandboxes {
+            fs::create_dir_all(sandbox).expect("created");
+            set_modified(sandbox, UNIX_EPOCH);
+        }
+        let ages = (Duration::ZERO, Duration::MAX);
+        collect(work.path(), BTreeSet::new, ages, &Counts::default()).expect("collected");
+        assert_eq!(sandboxes.map(|sandbox| sandbox.exists()), [true, false]);
+    }
+
+    #[test]
     fn relaunched_standalone_container_keeps_its_sandbox() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let own = sandbox_layout::standalone(work.path(), "again");
@@ -327,7 +348,7 @@ mod tests {
         set_modified(&own, UNIX_EPOCH);
         let is_relaunched = std::cell::Cell::new(false);
         let used = || is_relaunched.replace(true).then(|| "again".to_owned()).into_iter().collect();
-        collect(work.path(), used, Duration::ZERO, &Counts::default()).expect("collected");
+        collect(work.path(), used, Default::default(), &Counts::default()).expect("collected");
         assert!(own.exists());
     }
 
@@ -381,7 +402,7 @@ mod tests {
         let counts = Counts::default();
         let collect = |used: &[&str], age| {
             let used = || used.iter().map(|name| (*name).to_owned()).collect();
-            let count = collect(work.path(), used, age, &counts).expect("collected");
+            let count = collect(work.path(), used, (age, age), &counts).expect("collected");
             (count, counts.pending.load(Ordering::Relaxed))
         };
         assert_eq!(collect(&["silent"], 3 * hour), (0, 2), "two are terminated but too young");

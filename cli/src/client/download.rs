@@ -5,9 +5,10 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use futures::{StreamExt, TryStreamExt};
 use protocol::v1::FileInfo;
+use task_usage::TOMBSTONE;
 
 use super::relay::{AgentRoute, AgentTarget};
 use super::sandbox_location::{Location, OutputError, list_files, read_file};
@@ -15,6 +16,7 @@ use crate::say::say;
 
 /// Agents return at most this much per read.
 const CHUNK_BYTES: u64 = 64 << 10;
+const CAUSE_BYTES_MAX: u64 = 512;
 const CONCURRENT_READS: usize = 4;
 /// Agents truncate a listing at this many entries, or at 16 MiB of paths.
 const LISTED_MAX: usize = 100_000;
@@ -33,10 +35,16 @@ pub(crate) struct Download {
 
 impl Download {
     /// Finds the sandbox of the task with these framework and task ids.
-    pub(crate) async fn open(target: &AgentTarget, ids: (&str, &str)) -> Result<Self, OutputError> {
+    pub(crate) async fn open(target: &AgentTarget, ids: (&str, &str)) -> anyhow::Result<Self> {
         let agent = target.reach("access=logs").await?;
         let found = Location::new(ids, None).find(&agent).await?;
         let directory = found.ok_or_else(|| OutputError::Missing(agent.agent.clone()))?;
+        let tombstone =
+            read_file(&agent, format!("{directory}/{TOMBSTONE}"), (0, CAUSE_BYTES_MAX)).await?;
+        if let Some(file) = tombstone.and_then(|(_, response)| response.read_file) {
+            // A task can write this file too.
+            bail!("{}", String::from_utf8_lossy(&file.data).replace(char::is_control, ""));
+        }
         Ok(Self { agent, directory })
     }
 

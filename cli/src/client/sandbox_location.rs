@@ -23,7 +23,7 @@ pub(crate) enum OutputError {
     #[error("cannot read {path}: agent {agent} returned status {status}: {text}")]
     Rejected { agent: Address, path: String, status: u16, text: String },
     #[error(
-        "agent {0} has no sandbox for the task: it was garbage-collected, or the task never started"
+        "agent {0} has no sandbox for the task: it was garbage-collected or deleted for disk space, or the task never started"
     )]
     Missing(Address),
     #[error("cannot decode the response from agent {agent}")]

@@ -6,7 +6,7 @@
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,11 +15,16 @@ pub const KEY: &str = "quotas";
 /// The topics of an agent's [`Report`]s.
 pub const MEMORY_TOPIC: &str = "memory-usage";
 pub const DISK_TOPIC: &str = "disk-usage";
+/// The file that replaces the content of a job's sandbox that was deleted for disk space. It has the cause.
+pub const TOMBSTONE: &str = "DELETED-BY-AGENT";
 /// The maximum length of [`Usage::excesses`].
 const EXCESSES_MAX: usize = 16;
 
 /// An agent's usage of one resource, by namespace.
 pub type Report = BTreeMap<String, Usage>;
+
+/// The sizes of extracted image layers, by their names.
+pub type Layers = BTreeMap<String, u64>;
 
 /// What a namespace uses on one agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +33,8 @@ pub struct Usage {
     pub used: u64,
     /// How far its users are above their reservations, in descending order. The last is the sum of the remaining users.
     excesses: Vec<u64>,
+    /// The layers from registries that its tasks use. They are not part of `used`, and count once in the cluster.
+    pub layers: Layers,
 }
 
 /// The budgets of the namespaces that have a quota.
@@ -45,8 +52,10 @@ pub struct Budgets {
 #[serde(default)]
 pub struct Budget {
     pub quota: u64,
-    /// What the namespace uses outside the agents' reports.
+    /// The size of one copy of the namespace's images.
     fixed: u64,
+    /// The layers from registries that are part of `fixed`.
+    layers: BTreeSet<String>,
     /// The limits of the agents that have the heaviest users, while the quota is exceeded.
     lowered: BTreeMap<String, u64>,
 }
@@ -59,7 +68,7 @@ impl Usage {
             let rest = excesses.drain(EXCESSES_MAX - 1..).fold(0, u64::saturating_add);
             excesses.push(rest);
         }
-        Self { used, excesses }
+        Self { used, excesses, layers: Layers::new() }
     }
 
     /// Iterates over the excesses. No part of the last sum outweighs a user before it.
@@ -71,9 +80,19 @@ impl Usage {
     }
 }
 
+impl Budgets {
+    /// Returns the prefix of the job, possibly empty, if a task is a job's. Its sandbox then has results.
+    pub fn owner_of_results<'a>(&self, framework: &str, task: &'a str) -> Option<&'a str> {
+        let is_builtin = self.framework.is_empty() || self.framework == framework;
+        (is_builtin && is_job_task(task)).then(|| prefix_of_task(task).unwrap_or_default())
+    }
+}
+
 impl Budget {
-    /// Divides a quota between agents, by their numbers.
-    pub fn divide(quota: u64, fixed: u64, agents: &[(String, &Usage)]) -> Self {
+    /// Divides a quota between agents, by their numbers. `pushed` is the size of the namespace's pushed images.
+    pub fn divide(quota: u64, pushed: u64, agents: &[(String, &Usage)]) -> Self {
+        let layers = distinct_layers(agents.iter().map(|(_, usage)| *usage));
+        let fixed = layers.values().copied().fold(pushed, u64::saturating_add);
         let total = agents.iter().map(|(_, usage)| usage.used).fold(fixed, u64::saturating_add);
         let (mut deficit, mut lowered) = (total.saturating_sub(quota), BTreeMap::new());
         let mut users = Vec::new();
@@ -90,7 +109,14 @@ impl Budget {
                 (*limit, deficit) = (limit.saturating_sub(part), deficit - part);
             }
         }
-        Self { quota, fixed, lowered }
+        Self { quota, fixed, layers: layers.into_keys().collect(), lowered }
+    }
+
+    /// Returns the size of the namespace's images with further layers, if those take it beyond the quota.
+    pub fn exceeded_by(&self, layers: &Layers) -> Option<u64> {
+        let new = layers.iter().filter(|(name, _)| !self.layers.contains(*name));
+        let total = new.map(|(_, size)| *size).fold(self.fixed, u64::saturating_add);
+        (total > self.fixed && total > self.quota).then_some(total)
     }
 
     /// Returns how much of `used` an agent has to free. One that exceeds the whole quota needs no leader to know that.
@@ -98,6 +124,11 @@ impl Budget {
         let whole = self.quota.saturating_sub(self.fixed);
         used.saturating_sub(self.lowered.get(agent).map_or(whole, |limit| whole.min(*limit)))
     }
+}
+
+/// Returns each layer that any agent reports.
+pub fn distinct_layers<'a>(usages: impl Iterator<Item = &'a Usage>) -> Layers {
+    usages.flat_map(|usage| usage.layers.clone()).collect()
 }
 
 /// Returns the fewest users whose excesses over their reservations cover `deficit`, heaviest first. A user without an
@@ -114,6 +145,11 @@ pub fn heaviest<T>(users: impl IntoIterator<Item = (u64, T)>, mut deficit: u64) 
         chosen.push(user);
     }
     chosen
+}
+
+/// Returns whether an id has the form that the built-in scheduler gives the tasks of jobs.
+pub fn is_job_task(id: &str) -> bool {
+    id.starts_with("ct~")
 }
 
 /// Returns the prefix of the service or job that the built-in scheduler's id of a task or executor names.

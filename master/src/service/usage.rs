@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use network::feed::Table;
 use statemachine::Role;
 use statemachine::resources::Name;
-use task_usage::{Budget, Budgets, DISK_TOPIC, KEY, MEMORY_TOPIC, Report};
+use task_usage::{Budget, Budgets, DISK_TOPIC, KEY, MEMORY_TOPIC, Report, distinct_layers};
 
 use super::feed_source::Source;
 use super::master::Master;
@@ -66,6 +66,7 @@ pub(crate) fn image_budget(master: &Master, namespace: &str) -> u64 {
         return u64::MAX;
     };
     let reports = master.feed.reports::<Report>(DISK_TOPIC);
-    let used = reports.iter().filter_map(|(_, report)| Some(report.get(namespace)?.used));
+    let usages = || reports.iter().filter_map(|(_, report)| report.get(namespace));
+    let used = usages().map(|usage| usage.used).chain(distinct_layers(usages()).into_values());
     used.fold(quota, u64::saturating_sub).saturating_mul(1 << 20)
 }

@@ -132,6 +132,40 @@ def check_full_volume(site: Site, name: str, cause: str) -> None:
     project.compose("down", "-v")
 
 
+def check_results(site: Site) -> None:
+    """Short indexes fill the quota. None is evicted, and only a full host deletes their results."""
+
+    def job(*words: str, status: int = 0) -> subprocess.CompletedProcess:
+        return site.ann.run("job", *words, status=status, cwd=site.directory)
+
+    script = "head -c 2000000 /dev/zero > $MESOS_SANDBOX/result; sleep 0.1"
+    job("run", "zebra.sweep", "--image=plain", "--count=100", "--parallelism=1", "--retries=0", "--max-failures=1", "--", script, status=1)
+    attempts = job("attempts", "zebra.sweep", "--json").stdout
+    done = site.ann.workloads("GET", "runs/zebra.sweep/1")["succeeded"]
+    assert 40 < done < 100 and "the results of finished tasks" in attempts and "Evicted" not in attempts, attempts
+    assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
+    ballast = site.host.work_dir / "ballast"
+    cli("fallocate", "-l", str(shutil.disk_usage(site.host.work_dir).free - (4 << 20)), ballast)
+    wait("the last resort", lambda: shutil.disk_usage(site.host.work_dir).free > 8 << 20)
+    ballast.unlink()
+    lost = job("fetch", "zebra.sweep", "result", status=1).stderr.count("the agent deleted this sandbox: the host ran out of disk space")
+    assert 0 < lost < 10, lost
+    job("remove", "zebra.sweep")
+    wait("the removal", lambda: not list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*")))
+
+
+def check_images(site: Site) -> None:
+    set_quota(site, "disk:1")
+
+    def is_rejected() -> bool:
+        number = site.ann.run("job", "run", "zebra.large", "--detach", "--image=plain", "--retries=0", "--", "true").stdout.strip()
+        wait("the run's end", lambda: site.ann.workloads("GET", f"runs/zebra.large/{number}")["endedAt"])
+        return "the images of namespace 'zebra'" in site.ann.run("job", "attempts", "zebra.large", "--json").stdout
+
+    # The agent receives the quota a moment later.
+    wait("the rejection", is_rejected)
+
+
 def check_full_disk(site: Site) -> None:
     """Something other than a task takes every block, and each one that is freed. A container keeps its earlier files."""
     project = Project(site, "doomed", f"head -c 20000000 /dev/zero > /rows; touch $MESOS_SANDBOX/done; {IDLE}")
@@ -180,7 +214,9 @@ def run(mesolith: str, _: random.Random) -> None:
         check_logs(site)
         set_quota(site, "mem:256;disk:100")
         check_full_volume(site, "volume", "exceeded its quota of disk:100")
+        check_results(site)
         check_full_disk(site)
+        check_images(site)
 
 
 def run_long(mesolith: str, rng: random.Random) -> None:

@@ -19,6 +19,8 @@ use tokio::sync::Semaphore;
 use super::store::{Digest, PulledImage};
 use super::{ImageError, Images, PARTIAL, config, failed, flat};
 
+/// Begins the directory names of the layers of pushed images.
+pub(crate) const LAYER_PREFIX: char = 'p';
 /// The number of layers that one pull downloads concurrently.
 const PARALLEL_LAYERS: usize = 4;
 /// How long a blob may be unavailable. After a failover, its agents must first register with the new leader.
@@ -89,8 +91,9 @@ impl Images {
             .map_err(failed("read", &blob.file))?;
         let config = config::parse(&text)?;
         // No digest gives such a name, so no image from elsewhere can claim to have the layer.
-        let name =
-            |digest: &String| format!("p{:.31}", flat::name(&[namespace.clone(), digest.clone()]));
+        let name = |digest: &String| {
+            format!("{LAYER_PREFIX}{:.31}", flat::name(&[namespace.clone(), digest.clone()]))
+        };
         let missing = self.missing_names(config.layers.iter().map(name).collect(), container_id);
         let wanted = config
             .layers

@@ -3,6 +3,7 @@
 mod cgroups;
 mod descriptors;
 mod disk;
+pub mod disk_gate;
 pub(crate) mod docker;
 mod external;
 mod filesystem;

@@ -23,6 +23,7 @@ use super::cgroups::membership::CgroupMembership;
 use super::cgroups::pids::Pids;
 use super::disk::du::Disk;
 use super::disk::xfs::Xfs;
+use super::disk_gate::DiskGate;
 use super::docker::runtime::DockerRuntime;
 use super::docker::volume::DockerVolumes;
 use super::external::ExternalIsolator;
@@ -124,7 +125,9 @@ const ISOLATORS: &[Entry] = &[
     // Reads the mounts of all others.
     Entry::IfNeeded(|it| {
         let is_enabled = it.config.options.eviction.is_enabled();
-        is_enabled.then(|| Box::new(Reservations::new(it.full_volumes.clone())) as _)
+        is_enabled.then(|| {
+            Box::new(Reservations::new(it.full_volumes.clone(), it.disk_gate.clone())) as _
+        })
     }),
 ];
 
@@ -148,6 +151,7 @@ struct BuildContext<'a> {
     limit: Option<Limit>,
     volumes: Arc<VolumeDirectories>,
     full_volumes: FullVolumes,
+    disk_gate: Arc<DiskGate>,
     /// The optional isolators of earlier rows that are enabled.
     enabled: Vec<IsolatorKind>,
 }
@@ -174,6 +178,7 @@ pub struct Isolation {
     /// Attaches containers to the cluster network.
     pub network: Arc<Member>,
     pub(crate) full_volumes: FullVolumes,
+    pub(crate) disk_gate: Arc<DiskGate>,
     /// Present if containers can have mount namespaces.
     pub(crate) docker: Option<DockerSupport>,
     /// Why containers cannot have mount namespaces, although the flags imply them.
@@ -223,6 +228,7 @@ impl Isolation {
             cgroups: cgroups.as_ref().ok(),
             uses_linux_launcher: uses_linux_launcher(config, cgroups)?,
             full_volumes: FullVolumes::default(),
+            disk_gate: Arc::default(),
             limit,
             volumes,
             enabled: Vec::new(),
@@ -279,6 +285,7 @@ impl Isolation {
             hidden,
             network,
             full_volumes: context.full_volumes,
+            disk_gate: context.disk_gate,
             docker,
             mounts_error,
             allows_slots,

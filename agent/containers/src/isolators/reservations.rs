@@ -12,6 +12,7 @@ use agent_sys::kernel_files;
 use agent_sys::rlimit::Limit;
 
 use super::Isolator;
+use super::disk_gate::DiskGate;
 use crate::container::Container;
 
 const DEFAULT_ROTATION: Rotation = Rotation { size_bytes: 10 << 20, kept: 4 };
@@ -22,14 +23,15 @@ pub(crate) type FullVolumes = Arc<Mutex<BTreeMap<PathBuf, String>>>;
 #[derive(Debug)]
 pub(super) struct Reservations {
     full_volumes: FullVolumes,
+    gate: Arc<DiskGate>,
     /// Set if the OOM killer spares the agent, which containers must not inherit.
     oom_score: Option<i32>,
 }
 
 impl Reservations {
-    pub(super) fn new(full_volumes: FullVolumes) -> Self {
+    pub(super) fn new(full_volumes: FullVolumes, gate: Arc<DiskGate>) -> Self {
         let own = kernel_files::read("/proc/self/oom_score_adj").unwrap_or_default();
-        Self { full_volumes, oom_score: own.starts_with('-').then_some(0) }
+        Self { full_volumes, gate, oom_score: own.starts_with('-').then_some(0) }
     }
 
     /// Returns why a volume that the container can write to must not grow.
@@ -46,6 +48,9 @@ impl Isolator for Reservations {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if let Some(cause) = self.gate.rejection(spec) {
+            return Err(IsolateError::Refused(cause));
+        }
         spec.is_metered = true;
         spec.oom_score = spec.oom_score.or(self.oom_score);
         // A job's output is its result, and a framework's task may expect plain files.

@@ -1,22 +1,27 @@
-//! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume is closed to writers instead.
+//! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume is closed to writers instead,
+//! and the results of jobs stop their owner's jobs. Results are deleted only if the host would fail otherwise.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use agent_config::Flags;
+use agent_containers::containerizer::Containerizer;
 use agent_model::exit::LimitedResource;
-use agent_sys::remove::remove_within;
 use nix::sys::statvfs::statvfs;
-use task_usage::{Budgets, DISK_TOPIC, Report, Usage, heaviest};
+use task_slots::{Assignment, Next};
+use task_usage::{Budgets, DISK_TOPIC, Report, Usage, heaviest, is_job_task, prefix_of_task};
 
-use super::disk_scan::{DiskUser, Kind, Scanner, name_of};
+use super::disk_scan::{DiskUser, Kind, Sandboxes, Scanner, name_of};
+use super::results;
 use super::workloads::{Workload, Workloads};
 
 const RESERVE_BYTES: u64 = 2 << 30;
 const RESERVE_DIVISOR: u64 = 10;
 /// A user with a smaller part of the reserve as its excess is not the cause of the host's shortage.
 const EXCESS_MIN_DIVISOR: u64 = 16;
+/// Results are deleted to keep this part of the reserve free.
+const LAST_RESORT_DIVISOR: u64 = 4;
 /// The pauses allow for a writer of a megabyte per millisecond.
 const PAUSE_MS: (u64, u64) = (250, 5000);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,7 +82,11 @@ struct LastScan {
 #[derive(Default)]
 struct Relief<'a> {
     evicted: Vec<&'a Workload>,
+    deleted: Vec<&'a Path>,
+    /// The tasks that must start no further index.
+    slots: Vec<&'a Workload>,
     full_volumes: BTreeMap<PathBuf, String>,
+    full_results: BTreeMap<String, String>,
     is_needed: bool,
 }
 
@@ -103,7 +112,9 @@ impl DiskMonitor {
         let (free_mb, (agent, budgets)) = (self.free_mb(), self.workloads.budgets());
         let spare_mb = free_mb.saturating_sub(2 * self.reserve_mb);
         let pause = Duration::from_millis(spare_mb.clamp(PAUSE_MS.0, PAUSE_MS.1));
+        self.workloads.containerizer.disk_gate().set_budgets(&budgets);
         if spare_mb > 0 && budgets.disk.is_empty() {
+            self.workloads.containerizer.disk_gate().set_full_results(BTreeMap::new());
             (self.last, self.baselines) = (None, BTreeMap::new());
             self.workloads.containerizer.set_full_volumes(BTreeMap::new());
             self.workloads.feed.report(DISK_TOPIC, &Report::new());
@@ -123,7 +134,11 @@ impl DiskMonitor {
                 (began.elapsed(), Instant::now(), Relief::default());
             self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
             self.relieve_host(&users, free_mb, &mut relief);
+            self.delete_results(&users, &mut relief);
+            self.scanner.note_relief(&relief.evicted, &relief.deleted);
             self.workloads.containerizer.set_full_volumes(relief.full_volumes);
+            self.workloads.containerizer.disk_gate().set_full_results(relief.full_results);
+            self.close_slots(&relief.slots);
             self.workloads.await_removal(&relief.evicted, REMOVAL_TIMEOUT);
             self.last = Some(LastScan {
                 ended_at,
@@ -173,13 +188,15 @@ impl DiskMonitor {
                 deficit = deficit.saturating_sub(weight(victim));
                 // Otherwise the leader could choose another agent for the same shortage.
                 remaining.retain(|user| {
-                    matches!(user.kind, Kind::Volume(_)) || !std::ptr::eq(*user, victim)
+                    matches!(user.kind, Kind::Volume(_) | Kind::Results(..))
+                        || !std::ptr::eq(*user, victim)
                 });
             }
             let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
-            if used > 0 {
-                report
-                    .insert(namespace.clone(), Usage::new(used, remaining.into_iter().map(weight)));
+            let mut usage = Usage::new(used, remaining.into_iter().map(weight));
+            usage.layers = self.scanner.layers.remove(namespace).unwrap_or_default();
+            if usage != Usage::default() {
+                report.insert(namespace.clone(), usage);
             }
         }
         self.workloads.feed.report(DISK_TOPIC, &report);
@@ -212,6 +229,37 @@ impl DiskMonitor {
         for (excess, victim) in heaviest(suspects, deficit) {
             self.stop(victim, users.iter(), ("the host ran out of disk space", deficit), relief);
             deficit = deficit.saturating_sub(excess);
+        }
+    }
+
+    /// Deletes the results of the owners that have the most, if the host is almost full and nothing else has given way.
+    fn delete_results<'a>(&self, users: &'a [DiskUser], relief: &mut Relief<'a>) {
+        if !relief.evicted.is_empty() || !relief.deleted.is_empty() {
+            return;
+        }
+        let mut deficit = (self.reserve_mb / LAST_RESORT_DIVISOR).saturating_sub(self.free_mb());
+        let suspects = users.iter().filter_map(|user| {
+            let (Kind::Results(_, sandboxes), used) = (&user.kind, user.excess_mb()) else {
+                return None;
+            };
+            (used >= self.reserve_mb / EXCESS_MIN_DIVISOR).then_some((used, (used, sandboxes)))
+        });
+        for (used, sandboxes) in heaviest(suspects, deficit) {
+            let cause = format!(
+                "the host ran out of disk space, and the results of finished tasks used {used}MB"
+            );
+            delete_largest(sandboxes, (&cause, deficit), relief);
+            deficit = deficit.saturating_sub(used);
+        }
+    }
+
+    /// Returns the queued indexes of slots to the scheduler. Their running indexes continue.
+    fn close_slots(&self, slots: &[&Workload]) {
+        for slot in slots {
+            let (task, indexes) = (slot.name.clone(), Vec::new());
+            let close =
+                Assignment { task, position: 0, indexes, next: Next::Close, recorded: None };
+            self.workloads.containerizer.assign(&slot.id, close);
         }
     }
 
@@ -254,17 +302,44 @@ impl DiskMonitor {
                 relief.full_volumes.insert(path.clone(), cause);
             }
             Kind::Terminated(sandboxes) => {
-                let all = sandboxes.iter().map(|(bytes, path)| (*bytes, path));
-                let largest = heaviest(all, deficit_mb.saturating_mul(1 << 20));
-                tracing::warn!(
-                    count = largest.len(),
-                    "removing the largest sandboxes of terminated tasks: {shortage}"
-                );
-                for path in largest {
-                    if let Err(error) = remove_within(path, REMOVAL_TIMEOUT) {
-                        tracing::warn!(sandbox = %path.display(), %error, "cannot remove sandbox");
+                delete_largest(sandboxes, (shortage, deficit_mb), relief)
+            }
+            Kind::Results(owner, _) => {
+                for neighbor in neighbors {
+                    if let Kind::Running(workload, _) = &neighbor.kind
+                        && is_job_task(&workload.name)
+                        && prefix_of_task(&workload.name).unwrap_or_default() == owner
+                    {
+                        relief.slots.push(workload);
                     }
                 }
+                let used = victim.bytes >> 20;
+                let cause = format!(
+                    "{shortage}, and the results of finished tasks use {used}MB on this host"
+                );
+                relief.full_results.insert(owner.clone(), cause);
+            }
+        }
+    }
+}
+
+fn delete_largest<'a>(
+    sandboxes: &'a Sandboxes,
+    (cause, deficit_mb): (&str, u64),
+    relief: &mut Relief<'a>,
+) {
+    let all = sandboxes.iter().map(|(bytes, path)| (*bytes, path));
+    let largest = heaviest(all, deficit_mb.saturating_mul(1 << 20));
+    tracing::warn!(
+        count = largest.len(),
+        "removing the largest sandboxes of terminated tasks: {cause}"
+    );
+    relief.is_needed = true;
+    for path in largest {
+        match results::delete(path, cause, REMOVAL_TIMEOUT) {
+            Ok(()) => relief.deleted.push(path),
+            Err(error) => {
+                tracing::warn!(sandbox = %path.display(), %error, "cannot remove sandbox")
             }
         }
     }

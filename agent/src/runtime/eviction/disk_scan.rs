@@ -1,6 +1,6 @@
 //! Measures who uses the work directory's disk: workloads, volumes, and the sandboxes of terminated containers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,9 @@ use agent_model::sandbox_layout::{self, LATEST};
 use agent_model::volume::{ROLES, Volume};
 use agent_sys::du;
 use protocol::v1;
-use task_usage::{Budgets, prefix_of_task};
+use task_usage::{Budgets, Layers, prefix_of_task};
 
+use super::results::{is_tombstone, take_newest};
 use super::workloads::{Workload, Workloads};
 use crate::runtime::gc;
 
@@ -30,7 +31,7 @@ pub(super) struct DiskUser {
     pub(super) namespace: Option<String>,
     pub(super) bytes: u64,
     pub(super) reserved_mb: u64,
-    /// The directory of a volume or of a replica's writable layer. Such a user weighs only by its growth.
+    /// The directory of a volume or of a replica's writable layer, or a name for results. Such a user weighs only by its growth.
     pub(super) data: Option<PathBuf>,
 }
 
@@ -39,9 +40,14 @@ pub(super) enum Kind {
     /// The sandboxes and writable layers of a workload, which can also fill these mounts.
     Running(Workload, Vec<PathBuf>),
     Volume(PathBuf),
-    /// The sandboxes of a namespace's terminated containers, with their bytes.
-    Terminated(Vec<(u64, PathBuf)>),
+    /// The other sandboxes of a namespace's terminated containers.
+    Terminated(Sandboxes),
+    /// The sandboxes of the terminated tasks and finished indexes of one [owner](Budgets::owner_of_results)'s jobs.
+    Results(String, Sandboxes),
 }
+
+/// Sandboxes with their bytes.
+pub(super) type Sandboxes = Vec<(u64, PathBuf)>;
 
 impl DiskUser {
     pub(super) fn excess_mb(&self) -> u64 {
@@ -52,14 +58,33 @@ impl DiskUser {
 pub(super) struct Scanner {
     pub(super) work_dir: PathBuf,
     docker_volumes: PathBuf,
-    /// The sandboxes of terminated containers do not change, and are measured once.
-    terminated: BTreeMap<PathBuf, u64>,
+    /// The sandboxes of terminated containers do not change, and are measured once. Each has its bytes, and whether it
+    /// has no results although it may be a job's.
+    terminated: BTreeMap<PathBuf, (u64, bool)>,
+    /// The containers that were evicted for disk space. Their last sandboxes have no results.
+    evicted: BTreeSet<String>,
+    /// The layers from registries that each namespace used during the last scan.
+    pub(super) layers: BTreeMap<String, Layers>,
 }
 
 impl Scanner {
     pub(super) fn new(config: &Flags) -> Self {
         let docker_volumes = config.work_dir.join(&config.docker.docker_volume_dir);
-        Self { work_dir: config.work_dir.clone(), docker_volumes, terminated: BTreeMap::new() }
+        Self {
+            work_dir: config.work_dir.clone(),
+            docker_volumes,
+            terminated: BTreeMap::new(),
+            evicted: BTreeSet::new(),
+            layers: BTreeMap::new(),
+        }
+    }
+
+    /// Notes the workloads that were evicted, and the sandboxes that were deleted, after a scan.
+    pub(super) fn note_relief(&mut self, evicted: &[&Workload], deleted: &[&Path]) {
+        self.evicted.extend(evicted.iter().map(|workload| workload.id.clone()));
+        for sandbox in deleted {
+            self.terminated.remove(*sandbox);
+        }
     }
 
     /// Measures the namespaces that have a budget, or with `is_complete` all users.
@@ -79,43 +104,35 @@ impl Scanner {
             sandboxes.entry(id).or_default().push(path);
         }
         sandboxes.remove(LATEST);
+        self.layers.clear();
+        self.evicted.retain(|id| sandboxes.contains_key(id));
+        let mut finished = Vec::new();
         let (mut users, mut replicas) = (Vec::new(), workloads.containerizer.replicas().files());
         // Listed after the sandboxes, since a container is in the state before it has one.
         for workload in workloads.list(budgets) {
             let own = sandboxes.remove(&workload.id);
-            let own = own
+            let mut own = own
                 .unwrap_or_else(|| vec![sandbox_layout::standalone(&self.work_dir, &workload.id)]);
             let position =
                 replicas.iter().position(|it| it.container_id.as_ref() == Some(&workload.id));
             let replica = position.map(|position| replicas.swap_remove(position));
             if is_wanted(workload.namespace.as_deref()) {
-                users.push(running(workloads, workload, own, replica));
+                let current = take_newest(&mut own, |path| self.terminated.contains_key(path));
+                finished.extend(own.into_iter().map(|path| (path, false)));
+                users.push(running((workloads, &mut self.layers), workload, current, replica));
             }
         }
         // The layer of a stopped container counts, but nothing of it can be stopped.
         let stopped = replicas.into_iter().filter(|it| it.container_id.is_none());
         let stopped = stopped.map(|it| (it.layer, Some(it.role), u64::MAX));
-        let known = std::mem::take(&mut self.terminated);
-        let mut left = BTreeMap::<Option<String>, Vec<(u64, PathBuf)>>::new();
-        for path in sandboxes.into_values().flatten() {
-            let namespace = prefix_of_task(name_of(&path, 2))
-                .filter(|_| name_of(&path, 4) == budgets.framework);
-            if is_wanted(namespace) {
-                let bytes = known.get(&path).copied().unwrap_or_else(|| measure(&path));
-                left.entry(namespace.map(str::to_owned)).or_default().push((bytes, path.clone()));
-                self.terminated.insert(path, bytes);
+        for (id, mut own) in sandboxes {
+            if self.evicted.contains(&id) {
+                finished
+                    .extend(take_newest(&mut own, |_| false).into_iter().map(|path| (path, true)));
             }
+            finished.extend(own.into_iter().map(|path| (path, false)));
         }
-        for (namespace, own) in left {
-            let bytes = own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add);
-            users.push(DiskUser {
-                kind: Kind::Terminated(own),
-                namespace,
-                bytes,
-                reserved_mb: 0,
-                data: None,
-            });
-        }
+        users.extend(self.group_terminated(finished, budgets, is_wanted));
         for (path, namespace, reserved_mb) in stopped.chain(self.volumes(workloads)) {
             if is_wanted(namespace.as_deref()) {
                 users.push(DiskUser {
@@ -128,6 +145,40 @@ impl Scanner {
             }
         }
         users
+    }
+
+    /// Measures sandboxes that no longer change, each with whether its task was evicted, and groups them into users.
+    fn group_terminated(
+        &mut self,
+        sandboxes: Vec<(PathBuf, bool)>,
+        budgets: &Budgets,
+        is_wanted: impl Fn(Option<&str>) -> bool,
+    ) -> Vec<DiskUser> {
+        let known = std::mem::take(&mut self.terminated);
+        let mut groups = BTreeMap::<(Option<String>, Option<String>), Sandboxes>::new();
+        for (path, was_evicted) in sandboxes {
+            let (framework, task) = (name_of(&path, 4), name_of(&path, 2));
+            let namespace = prefix_of_task(task).filter(|_| framework == budgets.framework);
+            if is_wanted(namespace) {
+                let measured = || (measure(&path), was_evicted || is_tombstone(&path));
+                let (bytes, is_void) = known.get(&path).copied().unwrap_or_else(measured);
+                let owner = budgets.owner_of_results(framework, task).filter(|_| !is_void);
+                let key = (namespace.map(str::to_owned), owner.map(str::to_owned));
+                groups.entry(key).or_default().push((bytes, path.clone()));
+                self.terminated.insert(path, (bytes, is_void));
+            }
+        }
+        let users = groups.into_iter().map(|((namespace, owner), own)| DiskUser {
+            namespace,
+            bytes: own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add),
+            reserved_mb: 0,
+            data: owner.as_ref().map(|owner| PathBuf::from(format!("results:{owner}"))),
+            kind: match owner {
+                Some(owner) => Kind::Results(owner, own),
+                None => Kind::Terminated(own),
+            },
+        });
+        users.collect()
     }
 
     /// Lists the directories of the volumes on this disk, with their namespaces and sizes.
@@ -158,7 +209,7 @@ impl Scanner {
 }
 
 fn running(
-    workloads: &Workloads,
+    (workloads, layers): (&Workloads, &mut BTreeMap<String, Layers>),
     workload: Workload,
     mut directories: Vec<PathBuf>,
     replica: Option<ReplicaFiles>,
@@ -170,6 +221,9 @@ fn running(
         directories.extend(footprint.layers);
         mounts.extend(footprint.mounts);
         unlinked_bytes += footprint.unlinked_bytes;
+        if let Some(namespace) = &workload.namespace {
+            layers.entry(namespace.clone()).or_default().extend(footprint.pulled);
+        }
     }
     let data = replica.as_ref().map(|it| it.layer.clone());
     // The spec of a container that became a replica while it ran has the former paths.

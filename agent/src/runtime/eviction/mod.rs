@@ -6,6 +6,7 @@
 mod disk;
 mod disk_scan;
 mod memory;
+mod results;
 mod workloads;
 
 use std::sync::{Arc, mpsc};

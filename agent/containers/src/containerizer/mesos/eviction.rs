@@ -6,8 +6,10 @@ use std::sync::PoisonError;
 
 use agent_model::exit::Limitation;
 use agent_shim::container::filesystem::FileSystem;
+use task_usage::Layers;
 
 use super::MesosContainerizer;
+use crate::isolators::disk_gate::DiskGate;
 use crate::isolators::reservations::NO_WRITES;
 use crate::isolators::unlinked_bytes;
 
@@ -20,6 +22,8 @@ pub struct Footprint {
     pub mounts: Vec<PathBuf>,
     /// The size of the files that it has deleted and holds open.
     pub unlinked_bytes: u64,
+    /// The layers of its images from registries.
+    pub pulled: Layers,
 }
 
 impl MesosContainerizer {
@@ -40,6 +44,10 @@ impl MesosContainerizer {
         *self.parts.isolation.full_volumes.lock().unwrap_or_else(PoisonError::into_inner) = causes;
     }
 
+    pub fn disk_gate(&self) -> &DiskGate {
+        &self.parts.isolation.disk_gate
+    }
+
     /// Inspects a container that has started. Blocks.
     pub fn footprint(&self, container_id: &str) -> Option<Footprint> {
         let directory = self.parts.launcher.directory(container_id);
@@ -52,6 +60,6 @@ impl MesosContainerizer {
         let mounts = sources.map(Path::to_path_buf).collect();
         let own = [layers.clone(), vec![spec.directory.clone()]].concat();
         let unlinked_bytes = unlinked_bytes(&directory, file_system, &own);
-        Some(Footprint { layers, mounts, unlinked_bytes })
+        Some(Footprint { layers, mounts, unlinked_bytes, pulled: self.disk_gate().layers(&spec) })
     }
 }
