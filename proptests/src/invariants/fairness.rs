@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use statemachine::offer::OfferSpec;
 use statemachine::{AgentId, Event, FrameworkId, Role, State, Time};
 
+use super::larger_roles::{LargerRoles, top};
 use super::{Transition, Violation, limits, require};
 
 /// A framework, one of its roles, and an agent.
@@ -27,6 +28,7 @@ pub(super) struct Fairness {
     taken: BTreeMap<AgentId, (usize, Time)>,
     /// The highest number of clients so far.
     clients: usize,
+    larger: LargerRoles,
 }
 
 impl Fairness {
@@ -55,14 +57,11 @@ impl Fairness {
         Ok(())
     }
 
-    /// Starts a new round for the clients from which a hold withholds an agent's resources.
-    pub(super) fn note_holds(&mut self, scheduler: &scheduler_core::State) {
-        for hold in scheduler.holds.values() {
-            let Some(bound) = &hold.bound else { continue };
-            self.skipped.retain(|(_, role, agent), _| {
-                !bound.contains(role) || !hold.agents.contains_key(agent)
-            });
-        }
+    /// Starts a new round for the clients from which a hold may withhold an agent's resources.
+    pub(super) fn note_holds(&mut self, scheduler: &scheduler_core::State, clusters: [&State; 2]) {
+        let withheld = self.larger.entry(scheduler, clusters);
+        self.skipped
+            .retain(|(_, role, agent), _| !withheld.contains(&(*agent, top(role).to_owned())));
     }
 
     /// Starts a new round for each agent whose used or total resources changed.

@@ -11,6 +11,7 @@ mod fairness;
 pub mod filters;
 mod forward;
 mod jobs;
+mod larger_roles;
 pub mod launches;
 mod limits;
 mod lineage;
@@ -253,7 +254,7 @@ impl Oracle {
         if !decoded.scheduler.is_empty() && !self.services.state().platform.is_empty() {
             self.record(platform::consistent(self.services.state()));
         }
-        self.fairness.note_holds(self.services.state());
+        self.fairness.note_holds(self.services.state(), [&initial, &after]);
         let own = self.services.state().framework.and_then(|it| after.frameworks.get(&it));
         self.updates.builtin.extend(own.map(|it| it.wire_id.clone()));
         let level = after.cluster.feature_level;

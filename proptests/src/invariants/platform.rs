@@ -27,6 +27,8 @@ pub enum Fact {
     TokenRevoked(Arc<str>),
     /// This namespace exists.
     Namespace(Arc<str>),
+    /// This principal may run a framework in the role of its own name.
+    Framework(Arc<str>),
     /// This secret has this plaintext.
     Secret(Arc<str>, u64),
 }
@@ -71,6 +73,9 @@ impl Fact {
                 it.revoked.is_some() || own != id && it.parent.as_ref() != Some(id)
             }),
             Self::Namespace(name) => state.namespaces.contains(name),
+            Self::Framework(name) => {
+                state.namespaces.frameworks().get(name).is_some_and(|grant| grant.role == *name)
+            }
             Self::Secret(name, content) => {
                 let secret = state.secrets.secrets.get(name);
                 secret.and_then(|it| it.values.get(&it.current)).map(plaintext) == Some(*content)
@@ -86,6 +91,7 @@ pub(super) fn consistent(state: &State) -> Result<(), Violation> {
         ("subnets and addresses are distinct", platform.network.check()),
         ("a token gives no more than its parent", platform.people.check()),
         ("members belong to existing namespaces", platform.namespaces.check()),
+        ("no framework has a namespace's role", frameworks(&platform.namespaces)),
         ("nodes are distinct", nodes(&platform.nodes)),
         ("a definition in use has its secrets", secrets(state)),
         ("a retained version has its pushed images", images(state)),
@@ -140,6 +146,15 @@ fn images(state: &State) -> Result<(), String> {
     let mut pushed = images.filter(|image| image.name.starts_with(REGISTRY));
     let lost = pushed.find(|image| !stored.contains(&image.name));
     lost.map_or(Ok(()), |image| Err(format!("{} was deleted", image.name)))
+}
+
+fn frameworks(state: &platform_state::namespaces::State) -> Result<(), String> {
+    for (principal, grant) in state.frameworks() {
+        if state.names().any(|name| grant.role.split('/').next() == Some(&**name)) {
+            return Err(format!("{principal} has the role {}", grant.role));
+        }
+    }
+    Ok(())
 }
 
 fn nodes(state: &platform_state::nodes::State) -> Result<(), String> {

@@ -192,7 +192,8 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
     clusters[1].agents.keys().filter_map(both).filter(|(_, it)| *it > 0).collect()
 }
 
-/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs.
+/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. All simulated services
+/// and jobs have one role, so shares exempt none.
 fn backfilled(
     (state, clusters): (&State, Clusters<'_>),
     at: Time,
@@ -202,12 +203,7 @@ fn backfilled(
     let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
     for (holder, hold) in &state.holds {
         let Some(tasks) = hold.agents.get(&agent.id) else { continue };
-        let role = &spec.task.needs.role;
-        let is_unbound = *role != hold.role
-            && !hold.urgency.is_replacement
-            && hold.bound.as_ref().is_some_and(|it| !it.contains(role));
         if *holder == Workload::Job(name.clone())
-            || is_unbound
             || spec.task.priority > hold.urgency.priority
             || ends_in_time(spec, at, hold)
         {

@@ -1,9 +1,9 @@
-//! Chooses commands about nodes, tokens and namespaces.
+//! Chooses commands about nodes, tokens, namespaces and the grants of frameworks.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use platform_state::namespaces::{self, Level};
+use platform_state::namespaces::{self, FrameworkGrant, Level};
 use platform_state::nodes::{self, Authority, Node, Role};
 use platform_state::people::{self, Kind, NewToken, Sso};
 use statemachine::{Principal, Time};
@@ -155,4 +155,19 @@ pub(super) fn namespace(rng: &mut Rng) -> Order {
         }
     };
     (command.into(), fact)
+}
+
+/// Some of these grants conflict with members or namespaces, now or later.
+pub(super) fn framework(rng: &mut Rng) -> Order {
+    let (principal, role, fact): (Arc<str>, Arc<str>, _) = if rng.chance(300) {
+        let name = unique("framework-", rng);
+        (name.clone(), name.clone(), Some(Fact::Framework(name)))
+    } else {
+        let role = one_of(&["analytics", "shop", "blog/etl"], rng);
+        (one_of(&["spark", "dask", "alice"], rng).into(), role.into(), None)
+    };
+    let grant =
+        FrameworkGrant { role, users: vec!["nobody".into()], allows_plaintext: rng.chance(500) };
+    let grant = (fact.is_some() || rng.chance(600)).then_some(grant);
+    (namespaces::Command::SetFrameworkGrant { principal, grant }.into(), fact)
 }

@@ -12,6 +12,7 @@ use platform_state::Sealed;
 use scheduler_api::Api;
 use scheduler_core::services::Command;
 use serde_json::json;
+use statemachine::cluster::FeatureLevel;
 
 pub use self::webhooks::{deliver, set_webhook, undelivered};
 use super::definition::{ROLE, SECRET};
@@ -35,10 +36,14 @@ type Order = (platform_state::Command, Option<Fact>);
 pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
     for _ in 0..env.rng.between(1, COMMANDS_MAX) {
         let scheduler = env.oracle.services.state().clone();
+        let has_grants = env.oracle.state().cluster.feature_level >= FeatureLevel::TYPED_LAUNCH;
         let (state, now, rng) = (&scheduler.platform, env.oracle.state().cluster.now, &mut env.rng);
         let order = match subject {
             Subject::Nodes => identities::node(&state.nodes, now, rng),
             Subject::People => identities::token(&state.people, rng),
+            Subject::Namespaces if has_grants && rng.chance(300) => {
+                Some(identities::framework(rng))
+            }
             Subject::Namespaces => Some(identities::namespace(rng)),
             Subject::Secrets => resources::secret(&scheduler, now, rng),
             Subject::Network => Some(resources::network(&state.network, rng)),
