@@ -20,6 +20,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         check_readiness_and_canaries(user)
         check_automatic_rollback(user)
         check_other_kinds(user)
+        check_crash_output(user)
         check_restart_and_replay(user)
         check_import(user)
 
@@ -73,6 +74,15 @@ def check_other_kinds(user: User) -> None:
     (first,) = user.serving("pod")
     user.run("task", "kill", first["tasks"][0]["id"])
     wait("a new pod", lambda: [it["id"] != first["id"] for it in user.serving("pod")] == [True])
+
+
+def check_crash_output(user: User) -> None:
+    """One host's instance runs, and the others crash."""
+    first = user.directory / "first"
+    command = f"mkdir {first} 2> /dev/null && exec sleep 1000; echo crash $((6 * 7)); exit 1"
+    user.run("service", "run", "shipper", "--detach", "--per-agent", "--cpus=0.1", "--mem=32", "--", command)
+    wait("the output of the crash", lambda: user.serving("shipper") and "crash 42" in user.run("service", "show", "shipper").stdout)
+    user.run("service", "remove", "shipper")
 
 
 def check_restart_and_replay(user: User) -> None:

@@ -46,6 +46,7 @@ def run(mesolith: str, rng: random.Random) -> None:
     with user_of(mesolith, 3, 1) as user, receiver() as first, receiver() as second:
         check_hosts(user, first, second)
         check_failover(user, first)
+        check_success(user, first)
 
 
 def listed(user: User) -> dict:
@@ -78,3 +79,10 @@ def check_failover(user: User, server: Receiver) -> None:
     by_kind = {it["kind"]: it for it in server.accepted}
     assert (by_kind["run-failed"]["job"], by_kind["run-failed"]["failedIndexes"]) == ("backup", "1-2"), by_kind
     assert by_kind["deployment-failed"]["service"] == "/web", by_kind
+
+
+def check_success(user: User, server: Receiver) -> None:
+    user.run("webhook", "set", "ops", f"http://{server.address}/", "--on", "run-succeeded")
+    user.run("job", "run", "report", "--", "true")
+    (body,) = wait("the success", lambda: [it for it in server.accepted if it["kind"] == "run-succeeded"])
+    assert (body["job"], body["run"]) == ("report", 1), body

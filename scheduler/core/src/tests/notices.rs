@@ -1,6 +1,6 @@
 //! Failures and skips are queued for webhooks in the entry that records them.
 
-use platform_state::webhooks::{Command, Subscription};
+use platform_state::webhooks::{Command, Kind, Subscription};
 use statemachine::TaskState;
 
 use super::AGENT;
@@ -10,8 +10,16 @@ use crate::testing::{Harness, job_spec, spec};
 use crate::{jobs, services};
 
 fn with_webhook() -> Harness {
+    with_webhook_for(&[])
+}
+
+fn with_webhook_for(kinds: &[Kind]) -> Harness {
     let mut harness = Harness::new(&[AGENT]);
-    let subscription = Subscription { url: "https://a.test".into(), ..Subscription::default() };
+    let subscription = Subscription {
+        url: "https://a.test".into(),
+        kinds: kinds.iter().copied().collect(),
+        ..Subscription::default()
+    };
     for command in [
         Command::ChangeWebhookHosts { allowed: vec!["a.test".into()], revoked: Vec::new() },
         Command::SetWebhook { webhook: "ops".into(), subscription },
@@ -38,6 +46,17 @@ fn only_a_failed_run_is_reported() {
     harness.run(2, |_| ());
     harness.restart_scheduler();
     assert_eq!(pending(&harness), ["run-failed: Run 2 of job a failed: 2 of 2 indexes failed."]);
+}
+
+#[test]
+fn a_success_is_reported_once_to_a_webhook_that_asks_for_it() {
+    let mut harness = with_webhook_for(&[Kind::RunSucceeded]);
+    for state in [TaskState::Failed, TaskState::Finished] {
+        harness.start_job("a", JobSpec { count: 2, parallelism: 2, ..job_spec() });
+        end_all(&mut harness, "a", state);
+    }
+    harness.restart_scheduler();
+    assert_eq!(pending(&harness), ["run-succeeded: Run 2 of job a succeeded."]);
 }
 
 #[test]
