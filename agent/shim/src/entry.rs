@@ -147,7 +147,7 @@ fn run(
     };
     directory.record_started(&running.process())?;
     channel::report(&Report::Updated);
-    let exit = running.supervise(directory)?;
+    let exit = running.supervise()?;
     // The agent may be stopped. If this fails, it repeats the removal with the runtime directory.
     let _ = memory_directory::remove(&directory.0);
     let is_single = exit.position.is_none_or(|it| it == 0);

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 
 use agent_model::exit::{Exit, KillReason};
@@ -14,26 +13,20 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::Pid;
-use task_slots::{Step, Usage};
+use task_slots::Usage;
 
-use crate::container::log::{Log, Rotation, Rotations};
-use crate::container::log_driver::{ERROR, Forwarder, INFO};
 use crate::container::process_tree;
 use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
-use crate::container::streams::{self, ChildStreams};
 use crate::meter::Meter;
-use crate::progress_file::monotonic_now;
 use crate::runtime_directory::RuntimeDirectory;
-use crate::slot::Slot;
-use crate::switchboard::Switchboard;
+use crate::slot::{Advance, Slot};
+use crate::switchboard::{Switchboard, connect};
 
 /// Maximum length of a command. A longer line is invalid and dropped.
 const COMMAND_BYTES_MAX: usize = 4096;
 /// Poll interval for a parent without a pidfd.
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The default rotation of a container whose owner receives all output, which may be a whole database.
-const OWNED_ROTATION: Rotation = Rotation { size_bytes: 1 << 20, kept: 1 };
 /// How long the owner of a killed container may take to read the last output.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a session's background processes may keep its output open, as in Docker.
@@ -114,7 +107,7 @@ impl Supervisor {
         let parent =
             parent.map(|process| process.open().map(|pidfd| Parent { process, pidfd })).transpose();
         let parent = parent.map_err(|_| io::Error::other("the parent container has terminated"))?;
-        let (ends, switchboard) = self.connect(directory)?;
+        let (ends, switchboard) = connect(&self.spec, directory)?;
         // A nested container's spec is derived from its parent's.
         let slot = (self.spec.is_slot && parent.is_none())
             .then(|| Slot::new(&self.spec, directory))
@@ -147,42 +140,6 @@ impl Supervisor {
     fn completion_deadline(&self) -> Option<Instant> {
         Instant::now().checked_add(Duration::from_millis(self.spec.max_completion_ms?))
     }
-
-    /// Creates the program's standard streams.
-    fn connect(
-        &self,
-        directory: &RuntimeDirectory,
-    ) -> io::Result<(ChildStreams, Option<Switchboard>)> {
-        let Some(streams) = self.spec.streams else {
-            return Ok((ChildStreams::to_files(&self.spec).map_err(io::Error::other)?, None));
-        };
-        let (ends, shim_ends) =
-            streams::open(&self.spec, streams.terminal).map_err(io::Error::other)?;
-        let driver = self.spec.docker.as_ref().and_then(|it| it.log_driver.as_ref());
-        let log = |name, rotation: Option<Rotation>, severity| {
-            let rotation = rotation.or(self.spec.awaits_owner.then_some(OWNED_ROTATION));
-            let forwarder = driver.map(|it| Forwarder::new(it.clone(), severity));
-            let owner = self.spec.user.clone();
-            let log = Log::open(&self.spec.directory, name, owner, rotation);
-            log.map(|it| it.forwarded(forwarder)).map_err(io::Error::other)
-        };
-        let Rotations { stdout, stderr } = self.spec.rotations;
-        let (owner, logs) = if streams.is_session {
-            (Some(io::stdin().as_fd().try_clone_to_owned()?.into()), [None, None])
-        } else {
-            (None, [Some(log("stdout", stdout, INFO)?), Some(log("stderr", stderr, ERROR)?)])
-        };
-        // A relative path, because the absolute one may exceed the limit for sockets.
-        let listener = UnixListener::bind(directory.streams().file_name().unwrap_or_default())?;
-        let mut switchboard = Switchboard::new(shim_ends, listener, owner, logs)?;
-        if streams.has_no_input {
-            switchboard.end_input();
-        }
-        if self.spec.awaits_owner && !streams.is_session {
-            switchboard.await_owner();
-        }
-        Ok((ends, Some(switchboard)))
-    }
 }
 
 impl Running {
@@ -191,7 +148,7 @@ impl Running {
     }
 
     /// Waits for the container's init process to exit, kills the remaining processes and returns the exit.
-    pub(crate) fn supervise(&mut self, directory: &RuntimeDirectory) -> io::Result<Exit> {
+    pub(crate) fn supervise(&mut self) -> io::Result<Exit> {
         loop {
             let reaped = process_tree::reap(Some(self.pid));
             if let Some(meter) = &mut self.meter {
@@ -207,7 +164,7 @@ impl Running {
                 let accounting = self.meter.as_mut().map(|meter| Box::new(meter.finish(status)));
                 let usage =
                     accounting.as_ref().and_then(|numbers| numbers.usage).unwrap_or_default();
-                if status == 0 && killed.is_none() && self.start_next_index(directory, usage)? {
+                if status == 0 && killed.is_none() && self.await_next_index(usage)? {
                     continue;
                 }
                 process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
@@ -221,7 +178,9 @@ impl Running {
                 });
             }
             self.enforce_deadlines();
-            self.settle_closed_slot(directory);
+            if let Some(slot) = &mut self.slot {
+                slot.settle(&self.supervisor.spec, self.pid, &mut self.process);
+            }
             self.wait(self.meter.as_ref().and_then(Meter::next_sample))?;
             self.read_signals()?;
             self.read_commands()?;
@@ -305,63 +264,28 @@ impl Running {
         Ok(exit)
     }
 
-    /// Waits for a slot's next index after a success, and returns whether it has started. One that cannot start goes back
-    /// to the scheduler, and its own task reports the cause.
-    fn start_next_index(&mut self, directory: &RuntimeDirectory, usage: Usage) -> io::Result<bool> {
+    /// Handles commands until a slot has started its next index after a success. Returns false if there is none.
+    fn await_next_index(&mut self, usage: Usage) -> io::Result<bool> {
         let Some(slot) = self.slot.as_mut().filter(|_| process_tree::reap(None).is_empty_tree)
         else {
             return Ok(false);
         };
-        if let Some(switchboard) = self.switchboard.take() {
-            switchboard.finish();
-            let _ = std::fs::remove_file(directory.streams());
-        }
-        slot.succeeded(&self.supervisor.spec, usage);
+        slot.succeeded(&self.supervisor.spec, usage, self.switchboard.take());
         self.completion_deadline = None;
         loop {
             self.read_signals()?;
             self.read_commands()?;
-            let Some(slot) = self.slot.as_mut().filter(|_| self.killing.is_none()) else {
-                return Ok(false);
-            };
-            match slot.step() {
-                Step::Exit => return Ok(false),
-                Step::Wait => slot.publish(),
-                Step::Start(index) => return Ok(self.start_index(directory, index).is_ok()),
+            let slot = self.slot.as_mut().filter(|_| self.killing.is_none());
+            match slot.map_or(Advance::Exit, |slot| slot.advance(&mut self.supervisor.spec)) {
+                Advance::Exit => return Ok(false),
+                Advance::Wait => self.wait(None)?,
+                Advance::Started(Started { pid, status }, switchboard) => {
+                    (self.pid, self.status, self.switchboard) =
+                        (pid, status, switchboard.map(|it| *it));
+                    self.completion_deadline = self.supervisor.completion_deadline();
+                    return Ok(true);
+                }
             }
-            self.wait(None)?;
-        }
-    }
-
-    fn start_index(&mut self, directory: &RuntimeDirectory, index: u32) -> io::Result<()> {
-        let (slot, began) = (self.slot.as_mut().ok_or(io::ErrorKind::NotFound)?, monotonic_now());
-        let [stdout, stderr] = slot.prepare(&mut self.supervisor.spec, index)?;
-        let spec = &self.supervisor.spec;
-        let (ends, switchboard) = if spec.streams.is_some() {
-            self.supervisor.connect(directory)?
-        } else {
-            (ChildStreams::to_open_files(spec, stdout, stderr).map_err(io::Error::other)?, None)
-        };
-        let started = slot.start(spec, ends, began)?;
-        (self.pid, self.status, self.switchboard) = (started.pid, started.status, switchboard);
-        self.completion_deadline = self.supervisor.completion_deadline();
-        Ok(())
-    }
-
-    /// Makes the running index of a slot that has closed the container's own program, which clients can then enter.
-    fn settle_closed_slot(&mut self, directory: &RuntimeDirectory) {
-        let Some(slot) = &mut self.slot else { return };
-        slot.queue.expire(monotonic_now());
-        if slot.queue.is_closed()
-            && self.process.pid != self.pid.as_raw()
-            && let Some(process) = Process::find(self.pid.as_raw())
-        {
-            self.process = process;
-            // Without these records, only nested containers fail.
-            let _ = directory
-                .write_spec(&self.supervisor.spec)
-                .and_then(|()| directory.record_started(&process));
-            slot.publish();
         }
     }
 

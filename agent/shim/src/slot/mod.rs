@@ -12,7 +12,10 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
+use agent_model::launch::Process;
+use agent_sys::process::ProcessExt;
 use nix::sched::{CloneFlags, setns};
+use nix::unistd::Pid;
 use task_slots::{Queue, Step, Usage};
 
 use self::network::Network;
@@ -25,6 +28,7 @@ use crate::inherited::Inherited;
 use crate::meter::cpu_of_children;
 use crate::progress_file::{ProgressFile, Record, monotonic_now};
 use crate::runtime_directory::RuntimeDirectory;
+use crate::switchboard::{Switchboard, connect};
 use crate::values::Values;
 
 /// A container that may run further indexes.
@@ -38,6 +42,14 @@ pub(crate) struct Slot {
     cpu_before: [Duration; 2],
     /// Exists once the container's own index has succeeded.
     open: Option<Open>,
+}
+
+/// What a slot has done after a success.
+pub(crate) enum Advance {
+    Started(Started, Option<Box<Switchboard>>),
+    /// It waits for an assignment.
+    Wait,
+    Exit,
 }
 
 struct Open {
@@ -63,7 +75,16 @@ impl Slot {
 
     /// Records that an index has succeeded and left no process. Closes the slot if it has left anything else that would
     /// affect the next index.
-    pub(crate) fn succeeded(&mut self, spec: &Spec, usage: Usage) {
+    pub(crate) fn succeeded(
+        &mut self,
+        spec: &Spec,
+        usage: Usage,
+        switchboard: Option<Switchboard>,
+    ) {
+        if let Some(switchboard) = switchboard {
+            switchboard.finish();
+            let _ = std::fs::remove_file(self.directory.streams());
+        }
         self.queue.succeeded(monotonic_now());
         if self.open.is_none() && !self.queue.is_closed() {
             self.open = Open::new(spec, &self.directory).ok();
@@ -76,12 +97,47 @@ impl Slot {
         }
     }
 
-    pub(crate) fn step(&mut self) -> Step {
-        self.queue.step(monotonic_now())
+    /// Starts the next index after a success, if there is one. One that cannot start goes back to the scheduler, and its
+    /// own task reports the cause.
+    pub(crate) fn advance(&mut self, spec: &mut Spec) -> Advance {
+        match self.queue.step(monotonic_now()) {
+            Step::Exit => Advance::Exit,
+            Step::Wait => {
+                self.publish();
+                Advance::Wait
+            }
+            Step::Start(index) => self.start_index(spec, index).unwrap_or(Advance::Exit),
+        }
+    }
+
+    fn start_index(&mut self, spec: &mut Spec, index: u32) -> io::Result<Advance> {
+        let began = monotonic_now();
+        let [stdout, stderr] = self.prepare(spec, index)?;
+        let (ends, switchboard) = if spec.streams.is_some() {
+            connect(spec, &self.directory)?
+        } else {
+            (ChildStreams::to_open_files(spec, stdout, stderr).map_err(io::Error::other)?, None)
+        };
+        Ok(Advance::Started(self.start(spec, ends, began)?, switchboard.map(Box::new)))
+    }
+
+    /// Once the slot has closed, makes its `running` index the container's `own` program, which clients can then enter.
+    pub(crate) fn settle(&mut self, spec: &Spec, running: Pid, own: &mut Process) {
+        self.queue.expire(monotonic_now());
+        if self.queue.is_closed()
+            && own.pid != running.as_raw()
+            && let Some(process) = Process::find(running.as_raw())
+        {
+            *own = process;
+            // Without these records, only nested containers fail.
+            let _ =
+                self.directory.write_spec(spec).and_then(|()| self.directory.record_started(own));
+            self.publish();
+        }
     }
 
     /// Changes `spec` to describe an index, and returns its output files.
-    pub(crate) fn prepare(&mut self, spec: &mut Spec, index: u32) -> io::Result<[OwnedFd; 2]> {
+    fn prepare(&mut self, spec: &mut Spec, index: u32) -> io::Result<[OwnedFd; 2]> {
         if let Some(file_system) = &spec.file_system {
             file_system.discard_changes()?;
         }
@@ -93,12 +149,7 @@ impl Slot {
     }
 
     /// Starts the first queued index, whose preparation `began` then. After an error, its program has not run.
-    pub(crate) fn start(
-        &mut self,
-        spec: &Spec,
-        ends: ChildStreams,
-        began: Duration,
-    ) -> io::Result<Started> {
+    fn start(&mut self, spec: &Spec, ends: ChildStreams, began: Duration) -> io::Result<Started> {
         let open = self.open.as_mut().ok_or(io::ErrorKind::NotFound)?;
         open.progress.announce(self.queue.position() + 1, self.queue.recorded())?;
         if spec.has_own_pids {
@@ -115,7 +166,7 @@ impl Slot {
     }
 
     /// Shows the current state to the agent. If that fails, the slot receives no further index.
-    pub(crate) fn publish(&self) {
+    fn publish(&self) {
         let now = monotonic_now();
         if let (Some(open), Some(progress)) = (&self.open, self.queue.progress(now)) {
             let _ = open.progress.write(&Record { progress, earlier_cpu: open.earlier_cpu }, now);

@@ -9,6 +9,7 @@
 //!
 //! The owner is the client that launched a session, or the first that attaches to a container which awaits one.
 
+mod connect;
 pub mod frame;
 mod peer;
 
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+pub(crate) use self::connect::connect;
 use self::frame::Frame;
 use self::peer::{CHUNK_BYTES, Peer};
 use crate::container::log::Log;
