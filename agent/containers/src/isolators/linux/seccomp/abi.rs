@@ -11,6 +11,8 @@ const AUDIT_ARCH_I386: u32 = 0x4000_0003;
 const X32_BIT: u32 = 0x4000_0000;
 /// The instructions with which `seccompiler` kills processes of other architectures.
 const ARCH_CHECK_LENGTH: usize = 3;
+/// The number of ranges that one comparison skips. It is about the square root of the number in Docker's profile.
+const GROUP_LENGTH: usize = 6;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Abi {
@@ -43,19 +45,33 @@ impl Abi {
     }
 }
 
-/// Makes a program return `action` for these ascending call numbers. It compares whole ranges, because the kernel runs a
-/// new filter once for every call, which takes 2 ms with a comparison for each of Docker's.
+/// Makes a program return `action` for these ascending call numbers. It compares whole ranges, and groups of them first,
+/// because the kernel runs a new filter once for every call, which takes 2 ms with a comparison for each of Docker's.
 pub(super) fn with_ranges(mut program: BpfProgram, numbers: &[u32], action: u32) -> BpfProgram {
     use libc::{BPF_ABS, BPF_JGE, BPF_JGT, BPF_JMP, BPF_LD, BPF_RET};
     let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let rest = program.split_off(ARCH_CHECK_LENGTH);
     program.push(instruction(BPF_LD | BPF_ABS, 0, 0, 0));
-    for range in numbers.chunk_by(|lower, higher| lower + 1 == *higher) {
-        program.extend([
-            instruction(BPF_JMP | BPF_JGE, range[0], 0, 2),
-            instruction(BPF_JMP | BPF_JGT, range[range.len() - 1], 1, 0),
-            instruction(BPF_RET, action, 0, 0),
-        ]);
+    let skip_outside = |first: u32, last: u32, length: u8| {
+        [
+            instruction(BPF_JMP | BPF_JGE, first, 0, length + 1),
+            instruction(BPF_JMP | BPF_JGT, last, length, 0),
+        ]
+    };
+    let ranges = numbers.chunk_by(|lower, higher| lower + 1 == *higher);
+    let ranges: Vec<(u32, u32)> = ranges.map(|range| (range[0], range[range.len() - 1])).collect();
+    for group in ranges.chunks(GROUP_LENGTH) {
+        if group.len() > 1 {
+            program.extend(skip_outside(
+                group[0].0,
+                group[group.len() - 1].1,
+                3 * group.len() as u8,
+            ));
+        }
+        for (first, last) in group {
+            program.extend(skip_outside(*first, *last, 1));
+            program.push(instruction(BPF_RET, action, 0, 0));
+        }
     }
     program.extend(rest);
     program
@@ -88,10 +104,18 @@ mod tests {
 
     #[test]
     fn ranges_match_exactly_their_calls() {
-        let (numbers, miss) =
-            ([0, 1, 2, 4, 7, 8], sock_filter { code: libc::BPF_RET as u16, jt: 0, jf: 0, k: 0 });
-        let program = with_ranges(vec![miss; ARCH_CHECK_LENGTH + 1], &numbers, 1);
-        for number in 0..10_u32 {
+        for end in 0..100 {
+            check(
+                &(0..end).filter(|number| number % 3 != 0 && number % 7 != 0).collect::<Vec<_>>(),
+            );
+        }
+        check(&[0, 1, 2, 4, 7, 8]);
+    }
+
+    fn check(numbers: &[u32]) {
+        let miss = sock_filter { code: libc::BPF_RET as u16, jt: 0, jf: 0, k: 0 };
+        let program = with_ranges(vec![miss; ARCH_CHECK_LENGTH + 1], numbers, 1);
+        for number in 0..110_u32 {
             let mut position = ARCH_CHECK_LENGTH + 1;
             while u32::from(program[position].code) != libc::BPF_RET {
                 let jump = &program[position];
