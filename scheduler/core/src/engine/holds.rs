@@ -233,8 +233,7 @@ impl Step<'_> {
         }
         // A gang collects what is freed anywhere. A bound role would otherwise get it, and might be slow to return it.
         let bound = hold.bound.as_deref();
-        let is_collecting =
-            hold.tasks > 1 && hold.start.is_none() && bound.is_some_and(|roles| !roles.is_empty());
+        let is_collecting = hold.tasks > 1 && bound.is_some_and(|roles| !roles.is_empty());
         let mut concerned =
             changed.iter().filter(|it| is_collecting || hold.agents.contains_key(it));
         if !is_periodic && concerned.next().is_none() {
@@ -252,8 +251,12 @@ impl Step<'_> {
         let freed: Vec<&Agent> =
             freed.filter(|it| !self.scheduler.contacts.is_silent(it)).collect();
         if !freed.is_empty() {
-            current =
-                propose_with(&freed).filter(|it| it.missing < current.missing).unwrap_or(current);
+            current = propose_with(&freed)
+                .filter(|it| {
+                    it.missing < current.missing
+                        && (hold.start.is_none() || it.wait <= current.wait)
+                })
+                .unwrap_or(current);
         }
         if hold.start.is_some_and(|it| current.wait > Wait::Until(it.max(now))) {
             return None;
