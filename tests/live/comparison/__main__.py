@@ -22,19 +22,19 @@ def main(mesolith: str, directory: Path, seeds: list[int]) -> None:
         image.save_all(hosts.registry)
         server, sequences = Server(), {seed: sequence(seed) for seed in seeds}
         reference = Reference(hosts, server, Path(os.environ.get("COMPARISON_CACHE", directory)))
-        if missing := {seed: steps for seed, steps in sequences.items() if not reference.path(steps).exists()}:
+        if not all(reference.path(steps).exists() for steps in sequences.values()):
             reference.start(directory)
-            recordings = {seed: pool.submit(reference.record, steps) for seed, steps in missing.items()}
-            errors = [f"seed {seed}: {it.exception()!r}" for seed, it in recordings.items() if it.exception()]
-            assert not errors, "\n".join(errors)
         side = candidate.start_cluster(hosts, server)
-        results = pool.map(lambda steps: candidate.compare(side, steps, reference.load(steps)), sequences.values())
+        # Docker waits where the cluster computes, so their sequences overlap. An interrupted run has reported what it has done.
+        results = pool.map(lambda steps: candidate.compare(side, steps, reference.observations(steps)), sequences.values())
         failed, allowed = [], Counter()
         for seed, (report, subjects) in zip(sequences, results, strict=True):
             allowed.update(subjects)
             if report:
                 failed.append(seed)
                 print(f"seed {seed}", *report, sep="\n  ", flush=True)
+            else:
+                print(f"  seed {seed} matches", flush=True)
         print(f"  {len(sequences) - len(failed)} of {len(sequences)} sequences match; with intended differences: {dict(allowed)}")
         assert not failed, f"unlisted differences: COMPARISON_SEEDS={','.join(map(str, failed))}"
 

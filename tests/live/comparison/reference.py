@@ -75,5 +75,7 @@ class Reference:
         partial.write_text(json.dumps(observations))
         partial.rename(self.path(steps))
 
-    def load(self, steps: list[Step]) -> list[Observation]:
+    def observations(self, steps: list[Step]) -> list[Observation]:
+        if not self.path(steps).exists():
+            self.record(steps)
         return json.loads(self.path(steps).read_text())
