@@ -82,6 +82,9 @@ pub enum LaunchFailure {
     /// The error and its causes, as text.
     #[error("{0}")]
     Failed(String),
+    /// Its kept writable layer must not grow during a shortage of disk space.
+    #[error("{0}")]
+    LayerFull(String),
     /// The agent cannot run any task at present, for this reason.
     #[error("The agent cannot run tasks: {0}")]
     Unhealthy(String),

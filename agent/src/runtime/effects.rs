@@ -1,5 +1,6 @@
 //! Executes the state machine's effects.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::confirmations::Confirmations;
 use super::health::Health;
-use super::replicas::ReplicaReporter;
+use super::replicas::{ReplicaReporter, report_unclaimed};
 use super::slots::Slots;
 
 /// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
@@ -55,6 +56,7 @@ pub(crate) struct Effects {
     confirmations: Confirmations,
     health: Arc<Health>,
     slots: Slots,
+    unclaimed_reports: Option<tokio::task::JoinHandle<()>>,
     /// The stream to the leader.
     outbound: Option<Arc<dyn Outlet<FromAgent>>>,
     /// Set once the agent must stop.
@@ -81,6 +83,7 @@ impl Effects {
             confirmations: Confirmations::default(),
             health,
             slots: Slots::default(),
+            unclaimed_reports: None,
             outbound: None,
             stopped: None,
         }
@@ -131,7 +134,7 @@ impl Effects {
                     Input::Prepared { preparation, error: error.map(|error| error_chain(&error)) }
                 }));
             }
-            Effect::RetainReplicas(ids) => self.containerizer.replicas().retain(&ids),
+            Effect::RetainReplicas { framework, ids } => self.retain_replicas(framework, &ids),
             Effect::AdoptReplica(executor, container_id, replica) => {
                 let directory = self.containerizer.directory(&container_id);
                 tokio::spawn(self.reporter(executor, container_id).adopt(directory, *replica));
@@ -239,6 +242,15 @@ impl Effects {
         }
     }
 
+    fn retain_replicas(&mut self, framework: String, ids: &BTreeSet<String>) {
+        self.containerizer.replicas().retain(ids);
+        let (replicas, volumes) = (self.containerizer.replicas(), Arc::clone(&self.volumes));
+        let reports = report_unclaimed(replicas, volumes, framework, self.inputs.clone());
+        if let Some(earlier) = self.unclaimed_reports.replace(tokio::spawn(reports)) {
+            earlier.abort();
+        }
+    }
+
     fn set_volumes(&mut self, volumes: VolumeGenerations) {
         self.confirmations.volumes_changed();
         self.volumes.want(volumes);
@@ -257,7 +269,15 @@ impl Effects {
                 Ok(process) => {
                     let networks = containerizer.networks(&container_id);
                     let image_digest = containerizer.image_digest(&container_id);
-                    Input::Started { executor, container_id, process, networks, image_digest }
+                    let skipped_edits = containerizer.skipped_edits(&container_id);
+                    Input::Started {
+                        executor,
+                        container_id,
+                        process,
+                        networks,
+                        image_digest,
+                        skipped_edits,
+                    }
                 }
                 Err(error) => {
                     let error = attribute(error.into(), &health).await;

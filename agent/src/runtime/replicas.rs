@@ -1,11 +1,12 @@
-//! Reports to the state machine when the replica of a container gets data.
+//! Reports to the state machine when a replica gets data, and when a deleted one has left some.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_containers::replicas::Replicas;
+use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_core::decide::Input;
-use agent_model::exit::{Exit, LimitedResource};
+use agent_model::exit::Exit;
 use agent_model::keys::ExecutorKey;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use futures::future::BoxFuture;
@@ -19,6 +20,28 @@ const LAST_PAUSE: Duration = Duration::from_secs(4);
 /// Large volumes pause for this many times as long as their scan takes, up to the maximum.
 const PAUSE_FACTOR: u32 = 200;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Reports the data of deleted replicas until all are deleted, and the scheduler has created their volumes.
+pub(super) async fn report_unclaimed(
+    replicas: Arc<Replicas>,
+    volumes: Arc<VolumeDirectories>,
+    framework: String,
+    inputs: mpsc::Sender<Input>,
+) {
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let (replicas, volumes) = (Arc::clone(&replicas), Arc::clone(&volumes));
+        let scan = spawn_blocking(move || (replicas.has_released(), replicas.unclaimed(&volumes)));
+        let Ok((has_released, data)) = scan.await else { return };
+        if !data.volumes.is_empty() {
+            drop(inputs.send(Input::Unclaimed(framework.clone(), data)).await);
+        } else if !has_released {
+            return;
+        }
+        tokio::time::sleep(pause).await;
+        pause = LAST_PAUSE.min(pause * 2);
+    }
+}
 
 /// Follows one container.
 #[derive(Clone)]
@@ -36,13 +59,6 @@ impl ReplicaReporter {
             tokio::spawn(self.clone().watch());
         }
         let exit = ended.await;
-        if exit
-            .limitation
-            .as_ref()
-            .is_some_and(|it| matches!(it.resource, LimitedResource::Disk { .. }))
-        {
-            self.replicas.discard_layer(&self.container_id);
-        }
         if let Some(status) = self.scan().await.filter(|status| status.has_data) {
             self.report(status, false).await;
         }

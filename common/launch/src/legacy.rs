@@ -134,6 +134,7 @@ pub(crate) fn read_report(labels: Option<&Labels>) -> TaskReport {
     TaskReport {
         checks: value_of(labels, CHECKS).and_then(|text| serde_json::from_str(text).ok()),
         image_digest: value_of(labels, DIGEST).map(str::to_owned),
+        skipped_edits: None,
         slot_position: value_of(labels, POSITION).and_then(|text| text.parse().ok()),
         replica: None,
         accounting: None,

@@ -25,6 +25,10 @@ pub struct LaunchMessage {
     /// Set if its container and anonymous volumes outlast the task.
     #[serde(skip_serializing_if = "is_default")]
     pub replica: Option<Box<ReplicaLaunch>>,
+    /// Whether its container starts only after the acknowledgement of `TASK_STARTING`. If the masters have no update of
+    /// such a task, it has not run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_gated: bool,
     /// Whether a job's task may run further indexes of its array.
     #[serde(skip_serializing_if = "is_default")]
     pub may_be_slot: bool,
@@ -108,6 +112,9 @@ pub struct TaskReport {
     /// The digest that the tag of the task's image resolved to.
     #[serde(skip_serializing_if = "is_default")]
     pub image_digest: Option<String>,
+    /// Describes the uploaded edits that its volumes have not received. Not in the legacy form.
+    #[serde(skip_serializing_if = "is_default")]
+    pub skipped_edits: Option<String>,
     /// The position of the index that a task slot's terminal update is about.
     #[serde(skip_serializing_if = "is_default")]
     pub slot_position: Option<u32>,

@@ -46,7 +46,8 @@ mod tests {
         let verdict = Verdict { task: "t".into(), version: 7, error: Some("no".into()) };
         assert_eq!(verdict.encode(), br#"{"task":"t","version":7,"error":"no"}"#);
         assert_eq!(Verdict::decode(b"{"), None);
-        assert_eq!(replica::Order::Retain(["a".into()].into()).encode(), br#"{"retain":["a"]}"#);
+        let order = replica::Order::Retain { framework: "f".into(), ids: ["a".into()].into() };
+        assert_eq!(order.encode(), br#"{"retain":{"framework":"f","ids":["a"]}}"#);
         let denied = [Permission::Images, Permission::SecretResolver, Permission::Capability(40)];
         let policy = Policy::denying(denied.into_iter().chain([Permission::Capability(41)]));
         assert_eq!(policy.numbers().collect::<Vec<_>>(), [1010, 1011, 1017, 1060]);

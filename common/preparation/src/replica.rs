@@ -1,7 +1,7 @@
 //! What the scheduler and an agent exchange about a *replica*: the container and the anonymous volumes that a
 //! service's instance leaves to its successor.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +36,11 @@ pub struct ReplicaLaunch {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
-    /// Deletes all other replicas once they have stopped, except for their data.
-    Retain(BTreeSet<String>),
+    /// Deletes all other replicas once they have stopped, except for their data. The agent reports that as [`Unclaimed`].
+    Retain {
+        framework: String,
+        ids: BTreeSet<String>,
+    },
     /// Makes a running task's container a replica, unless it is one. A status update reports the result.
     Adopt {
         framework: String,
@@ -53,6 +56,25 @@ pub enum Order {
 
 impl Order {
     /// Encodes the body of a framework message.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Decodes the output of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// An agent's report of the data of deleted replicas that is no volume yet. It is repeated until the volumes exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unclaimed {
+    /// The role of each, by its persistence id.
+    pub volumes: BTreeMap<String, String>,
+}
+
+impl Unclaimed {
+    /// Encodes the body of an executor's message.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }

@@ -58,6 +58,9 @@ pub struct Layout {
     /// The part of a group volume that is mounted.
     #[prost(string, optional, tag = "2")]
     pub subpath: Option<String>,
+    /// Identifies the client's directory that a group volume's files come from.
+    #[prost(string, tag = "3")]
+    pub checkout: String,
 }
 
 /// A secret or a file.

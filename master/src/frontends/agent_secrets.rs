@@ -138,15 +138,16 @@ fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Result<Fetched,
         let content = file.map(|it| it.content.clone()).or(digest.is_empty().then(Bytes::new));
         Entry { path: path.into(), mode, digest: digest.into(), content, ..Entry::default() }
     };
-    let subpath =
-        if let MountSource::Group(it) = &mount.source { it.subpath.clone() } else { None };
+    let volume = if let MountSource::Group(it) = &mount.source { Some(it) } else { None };
+    let subpath = volume.and_then(|it| it.subpath.clone());
     let mut all = mount.entries().into_iter().flatten();
     if request.reads_trees && (mount.has_metadata() || subpath.is_some()) {
         let entries = all.filter_map(|(path, file)| {
             let FileMetadata { uid, gid, mtime, link } = file.metadata.clone()?;
             Some(Entry { uid, gid, mtime, link, ..entry(path, &file.digest, file.mode) })
         });
-        let layout = Some(Layout { is_writable: !mount.read_only, subpath });
+        let checkout = volume.and_then(|it| it.checkout.clone()).unwrap_or_default();
+        let layout = Some(Layout { is_writable: !mount.read_only, subpath, checkout });
         return Ok(Fetched { is_directory: true, entries: entries.collect(), layout });
     } else if subpath.is_some() || all.any(|(_, file)| file.link().is_some()) {
         return Err(Status::failed_precondition(

@@ -183,6 +183,7 @@ export type FileMetadata = { gid: number; link?: string | null; mtime: number; u
 export type FrameworkGrant = { allowPlaintext: boolean; role: string; users: Array<string>; };
 export type FrameworkGrants = { principals: Record<string, FrameworkGrant>; };
 export type GroupVolume = {
+  checkout?: string | null;
   exclusive?: boolean;
   group: string;
   host?: string | null;
@@ -385,6 +386,7 @@ export type JoinToken = { expires_ms: number; id: string; role: Role; token?: st
 export type Key = { active: boolean; id: string; missingOn: Array<string>; values: number; };
 export type Keys = { keys: Array<Key>; };
 export type Lifecycle = {
+  homes?: Array<string> | null;
   keepsContainers?: boolean;
   restart?: Restart;
   retries?: number | null;
@@ -679,6 +681,7 @@ export type Service = {
   role: string;
   running: number;
   serving: number;
+  skippedEdits: Array<string>;
   spec: ServiceDefinition;
   staged: number;
   state: ServiceState;

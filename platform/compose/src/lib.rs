@@ -22,6 +22,6 @@ pub use docker_options::AWAITS_CLIENT;
 pub use load::{Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
 pub use translate::{
-    ANCHOR_PREFIX, ANONYMOUS_SUFFIX, Application, BIND_SUFFIX, Build, Definition, Existing, Kind,
-    Names, OneOff, Secret, Source, Target, Upload, Workload, volume_name,
+    ANCHOR_PREFIX, ANONYMOUS_SUFFIX, Application, BIND_SUFFIX, Build, Definition, Existing, Home,
+    Kind, Names, OneOff, Secret, Source, Target, Upload, Workload, volume_name,
 };

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use scheduler_core::model::{Instance, Scale, Service, StopCause, Uuid};
-use scheduler_core::services::is_in_contact;
 use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
 
@@ -119,7 +118,8 @@ impl Services {
         });
         let web = find(WEB).filter(|it| is_used && it.is_removed);
         let running = web.into_iter().flat_map(|it| it.instances.values()).find(|instance| {
-            clusters.iter().all(|it| is_in_contact(it, instance))
+            let agents = clusters.map(|it| it.agents.get(&instance.agent));
+            agents.iter().all(|it| it.is_some_and(|it| it.connection.is_connected()))
                 && self.is_always(instance, clusters, |it| it == TaskState::Running)
         });
         require(running.is_none(), "a service stops after its dependants", || {

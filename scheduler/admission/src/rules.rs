@@ -187,14 +187,21 @@ pub(crate) fn check_lifecycle(
         rollback: _,
         keeps_containers,
         scratch,
+        homes,
         stopped,
         stop_timeout,
     } = lifecycle;
     if *keeps_containers && template.pod.is_some() {
         error("lifecycle/keepsContainers", "is not supported in a pod");
     }
-    if !keeps_containers && (*stopped || !scratch.is_empty()) {
-        error("lifecycle/keepsContainers", "is required by scratch and stopped");
+    if !keeps_containers && (*stopped || !scratch.is_empty() || homes.is_some()) {
+        error("lifecycle/keepsContainers", "is required by scratch, homes and stopped");
+    }
+    if homes
+        .as_ref()
+        .is_some_and(|all| all.len() > ITEMS_MAX || all.iter().any(|it| it.len() > PATH_BYTES_MAX))
+    {
+        error("lifecycle/homes", &format!("must be at most {ITEMS_MAX} hostnames"));
     }
     if stop_timeout.is_some() && !stopped {
         error("lifecycle/stopTimeout", "requires stopped");
@@ -404,8 +411,14 @@ fn check_files(container: &Container, error: Errors<'_>) {
             if volume.subpath.is_some() && !volume.seed.is_empty() && !mount.has_metadata() {
                 error("with a subpath, its seed must have metadata");
             }
-            if volume.origin.iter().chain(&volume.host).any(|it| it.len() > PATH_BYTES_MAX) {
-                error(&format!("its origin and its host must have at most {PATH_BYTES_MAX} bytes"));
+            if [&volume.origin, &volume.host, &volume.checkout]
+                .into_iter()
+                .flatten()
+                .any(|it| it.len() > PATH_BYTES_MAX)
+            {
+                error(&format!(
+                    "its origin, host and checkout must have at most {PATH_BYTES_MAX} bytes"
+                ));
             }
         }
         let Some(files) = mount.entries() else { continue };

@@ -65,6 +65,7 @@ pub fn instance(
         let owner = instance.network_of.as_deref().unwrap_or_default();
         message.network_of = template.network.joined().map(|_| owner.to_owned());
         message.checks = check_plan::plan(&shared, container, host);
+        message.is_gated = instance.is_gated;
         message.replica = instance.replica.map(|replica| {
             Box::new(replica_launch(
                 cluster,

@@ -27,5 +27,6 @@ pub use message::is_confined;
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
 pub use status::{
-    accounting, agent_status, check_report, image_digest, is_ready, replica_status, slot_position,
+    accounting, agent_status, check_report, image_digest, is_ready, replica_status, skipped_edits,
+    slot_position,
 };

@@ -40,6 +40,13 @@ pub fn image_digest(status: &statemachine::Status) -> Option<std::sync::Arc<str>
     TaskReport::of(&status).image_digest.map(Into::into)
 }
 
+/// Describes the uploaded edits that a task's volumes have not received.
+pub fn skipped_edits(task: &Task) -> Option<String> {
+    let mut statuses =
+        task.statuses.iter().filter_map(|it| v1::TaskStatus::decode(&*it.payload).ok());
+    statuses.find_map(|status| TaskReport::of(&status).skipped_edits)
+}
+
 /// Returns the position of the index that a task slot's terminal update is about.
 pub fn slot_position(status: &statemachine::Status) -> Option<u32> {
     TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).slot_position

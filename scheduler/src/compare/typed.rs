@@ -24,6 +24,7 @@ pub(super) fn without_files(mut fields: Value) -> Value {
             if let Some(volume) = source.get_mut("group") {
                 volume.extract("seed");
                 volume.extract("origin");
+                volume.extract("checkout");
             }
             source["file"].is_null() && source["directory"].entries().next().is_none()
         });

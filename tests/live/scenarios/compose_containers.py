@@ -8,7 +8,7 @@ from pathlib import Path
 from cluster import descendants, is_running, kill
 from daemons import require, wait
 from docker_run.images import build_layer, save
-from managed import Hosts
+from managed import Hosts, ip
 
 from scenarios.compose import TOOLS, Project
 
@@ -137,14 +137,46 @@ def check_adoption(project: Project) -> None:
     assert files(project, "cache")[1:] == ["x", "old", "young"]
 
 
+def check_partition(project: Project) -> None:
+    """The first write happens while the host is cut off. The replica fails over, and then returns to its data."""
+    first, second = project.hosts
+    project.run("compose", "down", "-v")
+    agent = next(it["agent_id"] for it in json.loads(project.run("agent", "list", "--json").stdout) if it["hostname"] == first.name)
+    project.run("agent", "deactivate", agent)
+    project.run("compose", "up", "-d", "cache")
+    project.run("agent", "reactivate", agent)
+    [volume] = second.work_dir.glob("agent/volumes/roles/*/*/data")
+    ip(f"link set {second.name} down")
+    (volume / "post").touch()
+    wait("the failover", lambda: project.ps("hosts") == {"cache": [first.name]} and project.ps() == {"cache": "healthy"})
+    ip(f"link set {second.name} up")
+    wait("the return", lambda: project.ps("hosts") == {"cache": [second.name]} and project.ps() == {"cache": "healthy"})
+    assert files(project, "cache")[2:] == ["post"] and owners(project) == ["cache-1"]
+
+
+def check_shutdown(project: Project) -> None:
+    hook = {"command": ["sh", "-c", "sleep 1; echo -n $$A >>/signals"], "environment": ["A=hook"]}
+    project.write({"hook.yaml": json.dumps({"services": {"web": {"pre_stop": [hook]}}})})
+    project.run("compose", "-f", "compose.yaml", "-f", "hook.yaml", "up", "-d", "web")
+    before = project.instances("web")
+    # Without the master, nothing fails over.
+    for host in project.hosts:
+        host.stop()
+        project.run("agent", "stop-containers", "--under", str(host.work_dir / "run"))
+    for host in project.hosts:
+        host.start()
+    wait_for_restart(project, "web", before)
+    assert project.read("web", "/signals") == "hookterm"
+
+
 def run(mesolith: str, _: random.Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 2) as hosts:
         hosts.registry.mkdir()
         save(hosts.registry, "stateful", IMAGE, build_layer())
         first, second = hosts
-        second.join(first.init()[0])
+        second.join(first.init("--master-flag=--agent-ping-timeout=3secs", "--master-flag=--max-agent-ping-timeouts=3")[0])
         project = Project(hosts, hosts.directory / "shop")
         project.write({"compose.yaml": FILE})
-        for check in (check_restarts, check_power_loss, check_updates, check_removal, check_adoption):
+        for check in (check_restarts, check_power_loss, check_updates, check_removal, check_adoption, check_partition, check_shutdown):
             check(project)

@@ -106,11 +106,12 @@ def check_edits(hosts: Hosts) -> None:
     (project.directory / "app/old").unlink()
     shutil.rmtree(project.directory / "app/media")
     project.write({"app/__pycache__/code": "\0b", "app/logo": "\0b"})
-    project.up(*mounts, f"./dashboards:{target}:ro")
+    skipped = "may be data: /app/media/photo, /app/passwords, /app/db.sqlite3"
+    assert skipped in (output := project.up(*mounts, f"./dashboards:{target}:ro")), output
     project.expect(f"cd /app; cat code new/file {target}/a /etc/app.conf schedule passwords db.sqlite3", "2 2 2 2 own own own")
     project.expect(f"[ ! -e /app/old ]; stat -c %U /app/code; ! touch {target}/b 2>/dev/null", "app")
     project.expect("[ -e /app/media/photo ]; tail -c 1 /app/logo", "b")
-    assert "may be data: /app/media/photo, /app/passwords, /app/db.sqlite3" in project.compose("logs")
+    assert skipped in project.compose("logs")
     copy = Checkout(hosts, "edits", "copy")
     shutil.copytree(project.directory, copy.directory)
     os.utime(copy.directory / "app/code", (1, 1))
@@ -118,6 +119,38 @@ def check_edits(hosts: Hosts) -> None:
     project.compose("rollback")
     project.expect(f"cd /app; cat code old {target}/a schedule passwords", "1 1 1 own own")
     project.compose("down")
+
+
+def check_deletions(hosts: Hosts) -> None:
+    """A clone lacks the files that Git ignores, even at the same path."""
+    project = Checkout(hosts, "clones")
+    project.write({"app/code": "1 ", "app/old": "1 ", "app/notes": "1 "})
+    project.up("./app:/app", "./missing:/missing", user="app")
+    project.expect("stat -c %u:%g:%a /missing", "0:0:755")
+    project.directory.rename(hosts.directory / "first-clone")
+    project.write({"app/code": "2 ", "app/old": "1 "})
+    assert "may be data: /app/notes" in project.up("./app:/app")
+    (project.directory / "app/old").unlink()
+    project.up()
+    project.expect("ls /app; cat /app/code", "code notes 2")
+    project.compose("down")
+
+
+def check_writable_uploads(hosts: Hosts) -> None:
+    project = Checkout(hosts, "uploads")
+    project.write({"conf/a": "1 ", "conf/b": "1 ", "state": "1 "})
+    mounts = [{"type": "bind", "source": f"./{it}", "target": f"/{it}", "x-mesolith": {"upload": True}} for it in ("conf", "state")]
+    project.up(*mounts)
+    assert not project.volumes()
+    project.expect("echo own | tee /conf/b /conf/new >/state")
+    project.compose("restart")
+    project.write({"conf/a": "2 ", "conf/b": "2 "})
+    assert "may be data: /conf/b" in project.up(*(it | {"read_only": True} for it in mounts))
+    project.expect("cat /conf/a /conf/b /conf/new /state; ! touch /conf/a 2>/dev/null", "2 own own own")
+    project.compose("down")
+    assert "has left data" in project.up()
+    assert "conf/new" in hosts.cli("service", "export-volume", project.name, "-")
+    project.compose("down", "-v")
 
 
 def check_metadata(hosts: Hosts) -> None:
@@ -169,6 +202,21 @@ def check_host_paths(hosts: Hosts) -> None:
     assert sorted(project.tasks().values()) == homes
     project.compose("down")
 
+    # No volume records the host that a constraint names. Without its files, the scheduler would prefer the other hosts.
+    project, mount = Checkout(hosts, "named"), f"{hosts.directory}/named-srv:/data"
+    home = min(hosts.nodes())
+    named, two = {"placement": {"constraints": [f"node.hostname == {home}"]}}, {"placement": {"max_replicas_per_node": 2}, "replicas": 2}
+    project.up(mount, deploy=named | {"replicas": 2})
+    project.up(mount, deploy=two)
+    assert "no changes" in project.up()
+    check_stays([home] * 2)
+    for deploy, count in ((two, 2), ({}, 1)):
+        project.compose("down", "-v")
+        project.up(mount, deploy=deploy)
+        assert list(project.tasks().values()) == [home] * count
+    assert "host_paths" not in hosts.cli("job", "list")
+    project.compose("down")
+
 
 def check_driver_options(hosts: Hosts) -> None:
     project, device = Checkout(hosts, "drivers"), hosts.directory / "device"
@@ -199,5 +247,6 @@ def run(mesolith: str, _: random.Random) -> None:
         token = first.init()[0]
         for it in others:
             it.join(token)
-        for check in (check_names, check_checkouts, check_edits, check_metadata, check_host_paths, check_driver_options):
+        for check in (check_names, check_checkouts, check_edits, check_deletions, check_writable_uploads, check_metadata,
+                      check_host_paths, check_driver_options):
             check(hosts)

@@ -166,6 +166,19 @@ def check_images(site: Site) -> None:
     wait("the rejection", is_rejected)
 
 
+def check_full_layer(site: Site) -> None:
+    """The container stays stopped with its files, and starts again once there is space."""
+    ballast = site.host.work_dir / "ballast"
+    ballast.write_bytes(bytes(100 << 20))
+    project = Project(site, "layer", f"echo precious > /rows; {fill('/big')}")
+    project.await_failure("--force-recreate")
+    assert "the host ran out of disk space" in project.evictions()[0], project.evictions()
+    ballast.unlink()
+    site.healthy("zebra/layer/app")
+    assert project.compose("exec", "-T", "app", "cat", "/rows").stdout == "precious\n"
+    project.compose("down")
+
+
 def check_full_disk(site: Site) -> None:
     """Something other than a task takes every block, and each one that is freed. A container keeps its earlier files."""
     project = Project(site, "doomed", f"head -c 20000000 /dev/zero > /rows; touch $MESOS_SANDBOX/done; {IDLE}")
@@ -210,7 +223,7 @@ def check_releases(site: Site, rng: random.Random) -> None:
 def run(mesolith: str, _: random.Random) -> None:
     with small_site(mesolith, 1) as site:
         Project(site, "memory", f"for i in $(seq 18); do {hold(25)} sleep 0.1; done; {IDLE}").check_evicted("the host ran out of memory")
-        Project(site, "layer", fill("/big")).check_evicted("the host ran out of disk space")
+        check_full_layer(site)
         check_logs(site)
         set_quota(site, "mem:256;disk:100")
         check_full_volume(site, "volume", "exceeded its quota of disk:100")

@@ -72,6 +72,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
             .max_completion
             .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
         grace_ms: u64::try_from(container.grace.as_millis()).unwrap_or(u64::MAX),
+        pre_stop: container.message.pre_stop.clone(),
         ..Spec::default()
     };
     match &container.running_parent {

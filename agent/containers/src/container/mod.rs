@@ -52,7 +52,9 @@ pub struct Container {
     pub image_volumes: Vec<ImageVolume>,
     /// Its Docker volumes, with their directories on the host.
     pub docker_volumes: Vec<(v1::Volume, PathBuf)>,
-    /// The paths in its group volumes whose uploaded edits conflict with what containers have written.
+    /// The uploads that its replica keeps, by the index of their volume.
+    pub kept_uploads: BTreeMap<usize, PathBuf>,
+    /// The paths in its volumes whose uploaded edits conflict with what containers have written.
     pub skipped_edits: Vec<String>,
     pub docker: docker::DockerOptions,
     /// Overrides the default location of the sandbox in an image.
@@ -202,6 +204,11 @@ pub enum LaunchError {
     /// The container exceeded a limit while its URIs were being fetched.
     #[error("{0}")]
     LimitExceeded(String),
+    /// Its kept writable layer must not grow, for this cause.
+    #[error(
+        "{0}; provide more space, or delete the container's files with `compose up --force-recreate`"
+    )]
+    LayerFull(String),
     #[error("a post-start hook failed: {0}")]
     Hook(String),
     #[error(transparent)]
@@ -235,6 +242,7 @@ impl From<LaunchError> for LaunchFailure {
         match error {
             LaunchError::Cancelled => Self::Cancelled,
             LaunchError::SandboxExists => Self::SandboxExists,
+            LaunchError::LayerFull(_) => Self::LayerFull(error.to_string()),
             error => Self::Failed(error_chain(&error)),
         }
     }

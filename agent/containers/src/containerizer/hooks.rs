@@ -1,18 +1,23 @@
 //! Runs a task's lifecycle hooks after the start of its container, and before its stop signal.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_model::launch::Process;
+use agent_shim::executable::Executable;
+use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::process::ProcessExt;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use task_checks::Hook;
+use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
 use super::Containerizer;
 use crate::checks::run_hook;
-use crate::container::{Container, LaunchError};
+use crate::container::{CheckContext, Container, LaunchError};
+use crate::storage::secret_resolver::resolver;
 
 /// The exit of a container kills its hooks, and becomes visible within this time.
 const EXIT_DELAY: Duration = Duration::from_millis(500);
@@ -41,7 +46,8 @@ async fn finish_start(
     started: Start,
 ) -> Result<Process, LaunchError> {
     let process = started.await?;
-    let Err(cause) = run_all(&*containerizer, &container, &container.message.post_start).await
+    let Err(cause) =
+        run_all(containerizer.context(&container), &container.message.post_start).await
     else {
         return Ok(process);
     };
@@ -57,20 +63,53 @@ async fn finish_start(
 
 /// Runs the pre-stop hooks for at most the grace period, and kills the container whatever their result is.
 pub async fn kill(containerizer: Arc<dyn Containerizer>, container: Container, grace: Duration) {
-    let result =
-        timeout(grace, run_all(&*containerizer, &container, &container.message.pre_stop)).await;
-    if let Err(error) = result.unwrap_or_else(|_| Err("it exceeded the grace period".to_owned())) {
-        tracing::warn!(container_id = container.id.as_str(), error, "a pre-stop hook failed");
-    }
+    let context = containerizer.context(&container);
+    run_pre_stop(&container.id, context, &container.message.pre_stop, grace).await;
     containerizer.kill(&container.id, grace);
 }
 
-async fn run_all(
-    containerizer: &dyn Containerizer,
-    container: &Container,
+/// Runs the pre-stop hooks of a container without its agent, for at most its grace period and `limit`. Blocks.
+pub fn run_at_shutdown(directory: &Path, limit: Duration) {
+    let Ok(spec) = RuntimeDirectory(directory.to_owned()).read_spec() else { return };
+    if spec.pre_stop.is_empty() {
+        return;
+    }
+    let context = resolver(None).and_then(|secrets| {
+        let executable = Executable::new(std::env::current_exe()?);
+        let context = CheckContext {
+            directory: directory.to_owned(),
+            environment: spec.environment,
+            beside: vec![executable.path().into(), "shim".into(), directory.into()],
+            network: spec.network,
+            secrets: secrets.into(),
+            image_check: None,
+        };
+        Ok((context, executable, Builder::new_current_thread().enable_all().build()?))
+    });
+    let id = directory.file_name().unwrap_or_default().to_string_lossy();
+    let limit = limit.min(Duration::from_millis(spec.grace_ms));
+    match context {
+        Ok((context, _executable, runtime)) => {
+            runtime.block_on(run_pre_stop(&id, Some(context), &spec.pre_stop, limit));
+        }
+        Err(error) => tracing::warn!(container_id = &*id, %error, "cannot run pre-stop hooks"),
+    }
+}
+
+async fn run_pre_stop(
+    container_id: &str,
+    context: Option<CheckContext>,
     hooks: &[Hook],
-) -> Result<(), String> {
-    let context = containerizer.context(container).ok_or("the container has terminated")?;
+    limit: Duration,
+) {
+    let result = timeout(limit, run_all(context, hooks)).await;
+    if let Err(error) = result.unwrap_or_else(|_| Err("it exceeded the grace period".to_owned())) {
+        tracing::warn!(container_id, error, "a pre-stop hook failed");
+    }
+}
+
+async fn run_all(context: Option<CheckContext>, hooks: &[Hook]) -> Result<(), String> {
+    let context = context.ok_or("the container has terminated")?;
     for hook in hooks {
         Box::pin(run_hook(hook, &context)).await?;
     }

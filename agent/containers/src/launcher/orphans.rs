@@ -84,15 +84,28 @@ pub fn end(address: &str, runtime_dir: &Path, known: &BTreeSet<String>) {
     }
 }
 
-/// Terminates the containers whose runtime directory is below `under`, each with its grace period. Returns the ids of
-/// those that outlast the timeout.
-pub fn terminate_below(under: &Path, timeout: Duration) -> Vec<String> {
+/// Terminates the containers whose runtime directory is below `under`, each with its grace period, after `prepare` has
+/// returned for its directory. Returns the ids of those that outlast the timeout.
+pub fn terminate_below(
+    under: &Path,
+    timeout: Duration,
+    prepare: impl Fn(&Path) + Sync,
+) -> Vec<String> {
     let mut remaining: Vec<_> = shims().filter(|it| it.runtime_dir.starts_with(under)).collect();
-    for shim in &remaining {
-        // The shim may have exited meanwhile.
-        let _ = kill(Pid::from_raw(shim.process.pid), Signal::SIGTERM);
-    }
     let started = Instant::now();
+    let terminate = &|shim: &Shim| {
+        prepare(&shim.runtime_dir.join(&shim.container_id));
+        if shim.process.is_alive() {
+            let _ = kill(Pid::from_raw(shim.process.pid), Signal::SIGTERM);
+        }
+    };
+    std::thread::scope(|scope| {
+        for shim in &remaining {
+            if std::thread::Builder::new().spawn_scoped(scope, move || terminate(shim)).is_err() {
+                terminate(shim);
+            }
+        }
+    });
     while !remaining.is_empty() && started.elapsed() < timeout {
         std::thread::sleep(Duration::from_millis(20));
         remaining.retain(|shim| shim.process.is_alive());

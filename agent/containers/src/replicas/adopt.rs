@@ -39,7 +39,7 @@ impl Replicas {
                 else {
                     continue;
                 };
-                record.note_mount_points(file_system, path);
+                record.note_mount_points(file_system.targets(), path);
                 if source == root.changes {
                     self.check_unwritten(&record, root, path)?;
                 } else if source.parent().and_then(Path::parent) == Some(root.changes.as_path()) {

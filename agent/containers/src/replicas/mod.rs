@@ -5,6 +5,8 @@
 
 mod adopt;
 mod record;
+mod unclaimed;
+mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, Permissions};
@@ -27,6 +29,8 @@ use crate::storage::volume_paths::VolumePath;
 
 const RECORD: &str = "record";
 const LAYER: &str = "layer";
+/// The directory with the records of the uploads that its volumes have received.
+const MERGES: &str = "merges";
 /// The user of a replica while its files are deleted. No container has this id.
 const COLLECTOR: &str = "";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -138,6 +142,7 @@ impl Replicas {
             remove(&layer)?;
         }
         if !is_same && !record.has_data(&volumes) {
+            remove(&self.directory.join(&launch.status.id).join(MERGES))?;
             remove(&volumes)?;
             record.baselines.clear();
         }
@@ -156,7 +161,7 @@ impl Replicas {
         };
         let name = directory_name(path);
         let directory = self.create_volumes_directory(&record)?.join(&name);
-        record.note_mount_points(file_system, path);
+        record.note_mount_points(file_system.targets(), path);
         let is_new = self.images.create_volume(image, path, &directory)?;
         let baseline = if is_new {
             record.checksum(&directory)?
@@ -202,21 +207,11 @@ impl Replicas {
         })
     }
 
-    /// Deletes a container's writable layer when the container is removed. Does not block.
-    pub fn discard_layer(&self, container_id: &str) {
-        self.change(container_id, |record| record.is_oversized = true);
-    }
-
     /// Frees the replica of a terminated container.
     pub(crate) fn release(&self, container_id: &str) {
-        let Some(record) = self.used_by(container_id) else { return };
-        if record.is_oversized
-            && let Err(error) = remove(&layer(&self.work_dir, &record.launch))
-        {
-            tracing::warn!(container_id, %error, "cannot remove writable image layer");
+        if self.change(container_id, |record| record.user = None).is_some() {
+            self.collect();
         }
-        self.change(container_id, |record| (record.user, record.is_oversized) = (None, false));
-        self.collect();
     }
 
     /// Deletes all other replicas in the background, or when their containers are removed.

@@ -6,7 +6,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use agent_model::volume::{DiskSource, Volume};
-use agent_shim::container::filesystem::FileSystem;
 use agent_sys::walk::walk;
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use ring::digest::{SHA256, digest};
@@ -31,9 +30,6 @@ pub(super) struct Record {
     /// Whether the scheduler no longer has it.
     #[serde(skip)]
     pub(super) is_released: bool,
-    /// Whether its writable layer has exceeded a disk limit.
-    #[serde(skip)]
-    pub(super) is_oversized: bool,
 }
 
 /// Returns the name under which the volume at this path is stored, such as `var%2Fwww`.
@@ -54,9 +50,12 @@ impl Record {
     }
 
     /// Notes the mount points that a container creates in the volume at `path`.
-    pub(super) fn note_mount_points(&mut self, file_system: &FileSystem, path: &Path) {
-        let inner =
-            file_system.targets().filter_map(|target| target.strip_prefix(path).ok()?.file_name());
+    pub(super) fn note_mount_points<'a>(
+        &mut self,
+        targets: impl Iterator<Item = &'a Path>,
+        path: &Path,
+    ) {
+        let inner = targets.filter_map(|target| target.strip_prefix(path).ok()?.file_name());
         self.mount_points.extend(inner.map(|name| name.to_string_lossy().into_owned()));
     }
 

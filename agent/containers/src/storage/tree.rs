@@ -11,7 +11,7 @@ use nix::unistd::{getegid, geteuid};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use task_secrets::rpc::Entry;
 
-pub(super) fn is_directory(entry: &Entry) -> bool {
+pub(crate) fn is_directory(entry: &Entry) -> bool {
     entry.digest.is_empty() && entry.link.is_none()
 }
 

@@ -41,6 +41,9 @@ impl Transition<'_> {
             if let Some(live) = self.live.executors.get_mut(key) {
                 live.volumes = LiveVolumes::of(&container.share.resources);
             }
+            if container.message.is_gated {
+                return self.hold_launch(key, container_id);
+            }
             let waits = container.needs_provisioning();
             self.effect(Effect::Launch(key.clone(), Box::new(container)));
             if let Some(task) = self.state.task_in(key, container_id).filter(|_| !waits) {
@@ -196,13 +199,14 @@ impl Transition<'_> {
         container_id: &str,
         process: Process,
         networks: Vec<v1::NetworkInfo>,
-        image_digest: Option<String>,
+        (image_digest, skipped_edits): (Option<String>, Option<String>),
     ) {
         let Some(executor) = self.current(key, container_id) else { return };
         let is_shut_down = executor.is_shut_down;
         let live = self.live.containers.entry(container_id.to_owned()).or_default();
         live.process = Some(process);
-        (live.networks, live.image_digest) = (networks, image_digest);
+        (live.networks, live.image_digest, live.skipped_edits) =
+            (networks, image_digest, skipped_edits);
         let kill = live.kill_at_start.take();
         if let Some(task) = self.state.task_in(key, container_id) {
             self.begin_checks(key, &task, container_id);
@@ -231,7 +235,7 @@ impl Transition<'_> {
     }
 
     /// Sends `TASK_STARTING` or `TASK_RUNNING` if it is the task's next state.
-    fn advance(&mut self, task: &TaskKey, next: v1::TaskState) {
+    pub(super) fn advance(&mut self, task: &TaskKey, next: v1::TaskState) {
         let before = match next {
             v1::TaskState::TaskStarting => v1::TaskState::TaskStaging,
             _ => v1::TaskState::TaskStarting,

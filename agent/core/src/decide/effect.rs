@@ -48,7 +48,10 @@ pub enum Effect {
     /// Run a container's pre-stop hooks, and then kill it. Each of the two gets this grace period.
     KillAfterHooks(Box<ContainerLaunch>, Duration),
     /// Delete all other replicas once they have stopped.
-    RetainReplicas(std::collections::BTreeSet<String>),
+    RetainReplicas {
+        framework: String,
+        ids: std::collections::BTreeSet<String>,
+    },
     /// Make a running container a replica.
     AdoptReplica(ExecutorKey, String, Box<task_preparation::replica::ReplicaLaunch>),
     /// Run these checks for a container's task.

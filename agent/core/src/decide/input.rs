@@ -43,9 +43,13 @@ pub enum Input {
         networks: Vec<v1::NetworkInfo>,
         /// The digest that the tag of its image resolved to.
         image_digest: Option<String>,
+        /// Describes the uploaded edits that its volumes have not received.
+        skipped_edits: Option<String>,
     },
     /// A container has become a replica, or has data. The flag is whether it still runs.
     Replica(ExecutorKey, String, task_launch::ReplicaStatus, bool),
+    /// Deleted replicas of this framework have left data.
+    Unclaimed(String, task_preparation::replica::Unclaimed),
     /// The containers of a launch are validated and have their images, unless there is an error.
     Prepared {
         preparation: super::Preparation,

@@ -47,6 +47,8 @@ pub struct LiveState {
     pub(super) relaunches: BTreeMap<String, Vec<Relaunch>>,
     /// Killed client containers whose termination a default executor is waiting for.
     pub(super) awaited_children: BTreeMap<String, ExecutorKey>,
+    /// The containers that are launched once their task's first update is acknowledged.
+    pub(super) gated: BTreeMap<String, ExecutorKey>,
     /// The launches that are being prepared.
     pub(super) preparations: BTreeSet<super::Preparation>,
     /// Executors whose resources changed in this transition.
@@ -96,6 +98,8 @@ pub struct LiveContainer {
     pub networks: Vec<v1::NetworkInfo>,
     /// The digest that the tag of its image resolved to. It is not known after a restart.
     pub image_digest: Option<String>,
+    /// The uploaded edits that its volumes have not received. They are not known after a restart either.
+    pub skipped_edits: Option<String>,
     /// Its replica, if that has changed since the launch.
     pub replica: Option<task_launch::ReplicaStatus>,
     /// Grace period of a kill that arrived before the start.

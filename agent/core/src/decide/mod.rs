@@ -11,6 +11,7 @@ mod container;
 mod discard;
 mod effect;
 mod executor_children;
+mod gate;
 mod grace;
 mod group;
 mod group_call;
@@ -143,8 +144,21 @@ impl<'a> Transition<'a> {
             Input::Welcomed { welcome, outbound, reply } => self.welcome(welcome, outbound, reply),
             Input::Disconnected => self.disconnect(),
             Input::Directive(message) => self.direct(*message),
-            Input::Started { executor, container_id, process, networks, image_digest } => {
-                self.container_started(&executor, &container_id, process, networks, image_digest);
+            Input::Started {
+                executor,
+                container_id,
+                process,
+                networks,
+                image_digest,
+                skipped_edits,
+            } => {
+                self.container_started(
+                    &executor,
+                    &container_id,
+                    process,
+                    networks,
+                    (image_digest, skipped_edits),
+                );
             }
             Input::NotLaunched { executor, container_id, error } => {
                 self.container_not_launched(&executor, &container_id, &error);
@@ -170,6 +184,7 @@ impl<'a> Transition<'a> {
             }
             Input::Prepared { preparation, error } => self.prepared(preparation, error),
             Input::Replica(key, id, status, runs) => self.replica_changed(&key, &id, status, runs),
+            Input::Unclaimed(framework, data) => self.report_unclaimed(framework, &data),
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
@@ -178,6 +193,7 @@ impl<'a> Transition<'a> {
             Input::Unregister => self.unregister(),
             Input::Due(timer) => self.due(timer),
         }
+        self.review_gates();
     }
 
     fn direct(&mut self, message: to_agent::Message) {

@@ -67,6 +67,7 @@ impl Transition<'_> {
                 self.adopt(key, container_id, process, networks);
             }
         }
+        self.review_gates();
     }
 
     /// Returns whether a task is known to have run in this container.

@@ -2,8 +2,10 @@
 //! containerizer holds their state, so nothing is checkpointed.
 
 use agent_model::keys::ExecutorKey;
+use protocol::agents::{ExecutorMessage, from_agent};
 use protocol::v1::TaskState;
-use task_preparation::replica::{Order, ReplicaStatus};
+use task_preparation::EXECUTOR;
+use task_preparation::replica::{Order, ReplicaStatus, Unclaimed};
 
 use super::status::StatusReport;
 use super::{Effect, Transition};
@@ -11,7 +13,7 @@ use super::{Effect, Transition};
 impl Transition<'_> {
     pub(super) fn execute_order(&mut self, order: Order) {
         let effect = match order {
-            Order::Retain(ids) => Some(Effect::RetainReplicas(ids)),
+            Order::Retain { framework, ids } => Some(Effect::RetainReplicas { framework, ids }),
             Order::Adopt { framework, task, replica } => self
                 .started_command(framework, task)
                 .map(|(key, id)| Effect::AdoptReplica(key, id, Box::new(replica))),
@@ -22,6 +24,12 @@ impl Transition<'_> {
         if let Some(effect) = effect {
             self.effect(effect);
         }
+    }
+
+    pub(super) fn report_unclaimed(&mut self, framework_id: String, data: &Unclaimed) {
+        let (executor_id, data) = (EXECUTOR.to_owned(), data.encode().into());
+        let message = ExecutorMessage { framework_id, executor_id, data };
+        self.send(from_agent::Message::ExecutorMessage(message));
     }
 
     /// Returns the executor and the container of a command task whose program has started.

@@ -96,6 +96,7 @@ impl Transition<'_> {
                 let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
                 report.checks = planned.and_then(|planned| planned.to_report());
                 report.image_digest.clone_from(&live.image_digest);
+                report.skipped_edits.clone_from(&live.skipped_edits);
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {
                 // The task terminated while the agent was down.

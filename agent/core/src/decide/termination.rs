@@ -19,9 +19,15 @@ pub(super) fn not_launched(error: &LaunchFailure) -> Termination {
             limitation: None,
         };
     }
+    // The scheduler tries another agent after a failed launch, which would abandon the layer.
+    let is_full = matches!(error, LaunchFailure::LayerFull(_));
     Termination {
         state: v1::TaskState::TaskFailed,
-        reason: Reason::ContainerLaunchFailed,
+        reason: if is_full {
+            Reason::ContainerLimitationDisk
+        } else {
+            Reason::ContainerLaunchFailed
+        },
         message: format!("Failed to launch container: {}", error_chain(error)),
         limitation: None,
     }

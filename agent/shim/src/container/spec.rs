@@ -128,6 +128,9 @@ pub struct Spec {
     pub stop_signal: Option<i32>,
     /// Grace period of a kill that the shim initiates.
     pub grace_ms: u64,
+    /// The commands that precede the stop signal when the host shuts down. The shim does not run them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pre_stop: Vec<task_checks::Hook>,
     /// Present for DOCKER containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker: Option<DockerSpec>,

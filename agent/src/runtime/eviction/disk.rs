@@ -1,4 +1,4 @@
-//! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume is closed to writers instead,
+//! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume or a kept layer is closed to writers instead,
 //! and the results of jobs stop their owner's jobs. Results are deleted only if the host would fail otherwise.
 
 use std::collections::BTreeMap;
@@ -187,10 +187,7 @@ impl DiskMonitor {
                 self.stop(victim, own(), (&shortage, deficit), relief);
                 deficit = deficit.saturating_sub(weight(victim));
                 // Otherwise the leader could choose another agent for the same shortage.
-                remaining.retain(|user| {
-                    matches!(user.kind, Kind::Volume(_) | Kind::Results(..))
-                        || !std::ptr::eq(*user, victim)
-                });
+                remaining.retain(|user| user.data.is_some() || !std::ptr::eq(*user, victim));
             }
             let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
             let mut usage = Usage::new(used, remaining.into_iter().map(weight));
@@ -279,6 +276,11 @@ impl DiskMonitor {
                 let cause = format!("{shortage}, and this task {amounts}");
                 self.workloads.evict(workload, LimitedResource::Disk { limit_mb }, &cause);
                 relief.evicted.push(workload);
+                relief.full_volumes.extend(victim.data.clone().map(|layer| (layer, cause)));
+            }
+            Kind::Layer(path) => {
+                let cause = format!("{shortage}, and its container used {}MB", victim.bytes >> 20);
+                relief.full_volumes.insert(path.clone(), cause);
             }
             Kind::Volume(path) => {
                 // The scheduler's ids have the volume's name in the middle.

@@ -40,6 +40,8 @@ pub(super) enum Kind {
     /// The sandboxes and writable layers of a workload, which can also fill these mounts.
     Running(Workload, Vec<PathBuf>),
     Volume(PathBuf),
+    /// The writable layer of a replica that does not run.
+    Layer(PathBuf),
     /// The other sandboxes of a namespace's terminated containers.
     Terminated(Sandboxes),
     /// The sandboxes of the terminated tasks and finished indexes of one [owner](Budgets::owner_of_results)'s jobs.
@@ -122,9 +124,17 @@ impl Scanner {
                 users.push(running((workloads, &mut self.layers), workload, current, replica));
             }
         }
-        // The layer of a stopped container counts, but nothing of it can be stopped.
-        let stopped = replicas.into_iter().filter(|it| it.container_id.is_none());
-        let stopped = stopped.map(|it| (it.layer, Some(it.role), u64::MAX));
+        for ReplicaFiles { layer, role, .. } in replicas {
+            if is_wanted(Some(&role)) {
+                users.push(DiskUser {
+                    bytes: measure(&layer),
+                    data: Some(layer.clone()),
+                    kind: Kind::Layer(layer),
+                    namespace: Some(role),
+                    reserved_mb: 0,
+                });
+            }
+        }
         for (id, mut own) in sandboxes {
             if self.evicted.contains(&id) {
                 finished
@@ -133,7 +143,7 @@ impl Scanner {
             finished.extend(own.into_iter().map(|path| (path, false)));
         }
         users.extend(self.group_terminated(finished, budgets, is_wanted));
-        for (path, namespace, reserved_mb) in stopped.chain(self.volumes(workloads)) {
+        for (path, namespace, reserved_mb) in self.volumes(workloads) {
             if is_wanted(namespace.as_deref()) {
                 users.push(DiskUser {
                     bytes: measure(&path),

@@ -12,6 +12,7 @@ use scheduler_api::types::{
 
 use super::control::{GracePeriod, control};
 use super::inspect::details;
+use super::leftovers::owner;
 use super::project::{Deployed, ProjectFlags};
 use super::seeds::volumes_of;
 use super::stack::delete_job;
@@ -74,6 +75,7 @@ impl Down {
         if self.rmi.is_some() {
             super::pulled::Pulled::read(leader, names).await?.remove(None).await?;
         }
+        super::homes::record(leader, names, &remove).await?;
         let destroys = self.volumes && !has_anchors(leader, &remove).await?;
         let mut code = ExitCode::SUCCESS;
         if let timeout @ Some(_) = self.grace.seconds {
@@ -164,11 +166,4 @@ async fn has_anchors(leader: &Leader, services: &[String]) -> anyhow::Result<boo
         .volumes
         .iter()
         .any(|it| it.name == compose::ANCHOR_PREFIX && services.contains(&it.service)))
-}
-
-/// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
-fn owner(volume: &Volume) -> Option<String> {
-    let end = format!("-{:.8}{}", volume.instance, compose::ANONYMOUS_SUFFIX);
-    let (service, _number) = volume.name.strip_suffix(&end)?.rsplit_once('-')?;
-    Some(format!("{}/{service}", volume.service))
 }

@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::earlier_logs::EarlierLogs;
+use super::leftovers::warn_of_unused_data;
 use super::list::{ListFlags, print_names};
 use super::project::{Deployed, ProjectFlags};
 use crate::client::{Leader, ServiceError};
@@ -131,6 +132,8 @@ impl Ps {
                     .map(|(id, _)| id.as_str()),
             );
         }
+        let ids: Vec<&str> = services.iter().map(|it| it.summary.id.as_str()).collect();
+        warn_of_unused_data(leader, &ids).await?;
         let services =
             services.into_iter().map(|Service { summary, template, instances, .. }| Line {
                 reason: reason(&summary),

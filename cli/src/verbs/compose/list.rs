@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::project::ProjectFlags;
-use super::pulled::RECORDS;
+use super::{homes, pulled};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::table::{self, JsonFlag, Row, or_dash};
@@ -91,7 +91,9 @@ impl Ls {
         for (segments, state) in of_services.chain(of_jobs) {
             let (namespace, name) = match segments.collect::<Vec<_>>()[..] {
                 [name, _] => (None, name),
-                [namespace, name, _] if name != RECORDS => (Some(namespace), name),
+                [namespace, name, _] if ![pulled::RECORDS, homes::RECORDS].contains(&name) => {
+                    (Some(namespace), name)
+                }
                 _ => continue,
             };
             if flags.namespace.as_deref().is_none_or(|it| it == namespace.unwrap_or(name)) {

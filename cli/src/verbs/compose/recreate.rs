@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use clap::Args;
+use compose::Definition;
 
 use super::stack::Stack;
 
@@ -32,6 +33,13 @@ impl RecreateFlags {
                 .into_iter()
                 .filter(|it| named.is_empty() || named.contains(&it.name));
             stack.parameters = selected.map(|it| (key, it.id.clone())).collect();
+            for workload in &mut stack.workloads {
+                if let Definition::Service(service) = &mut workload.definition
+                    && stack.parameters.contains(&("renew", workload.id.clone()))
+                {
+                    service.lifecycle.homes.iter_mut().for_each(Vec::clear);
+                }
+            }
         }
         ensure!(
             stack.parameters.is_empty() || !stack.has_older_masters,

@@ -1,12 +1,15 @@
 //! Reads the storage that a project has, and adds the local files of uploads and volumes to a definition.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use compose::{Existing, Names, Source, Workload};
 use scheduler_api::template::{File, FileMetadata, Mount, MountSource};
 use scheduler_api::types::{ServiceState, VolumeState, Volumes};
 
+use super::homes;
 use super::inspect::details;
 use super::project::{Deployed, warn};
 use crate::client::Leader;
@@ -23,10 +26,11 @@ pub(super) fn volumes_of(all: &Volumes, group: &str) -> Existing {
         .volumes
         .iter()
         .filter(|it| it.shared && it.service == group && it.state != VolumeState::Destroying);
-    Existing::new(
-        own.map(|it| (it.name.clone(), it.origin.clone())).collect(),
-        all.accepts_metadata,
-    )
+    let origins = own.clone().map(|it| (it.name.clone(), it.origin.clone()));
+    let mut existing = Existing::new(origins.collect(), all.accepts_metadata);
+    let located = own.filter(|it| !it.host.is_empty());
+    existing.hosts = located.map(|it| (it.name.clone(), it.host.clone())).collect();
+    existing
 }
 
 /// Reads the volumes and the deployed mounts of a project.
@@ -36,6 +40,8 @@ pub(super) async fn read_existing(leader: &Leader, names: Names) -> anyhow::Resu
     let mut deployed = Deployed::read(leader, names, None).await?;
     deployed.services.retain(|it| it.state != ServiceState::Removing);
     let (services, jobs) = details(leader, &deployed).await?;
+    existing.homes = services.iter().filter_map(homes::of_service).collect();
+    existing.homes.extend(homes::read(leader, &deployed.names, &volumes).await?);
     for it in services {
         existing.add(&it.summary.id, &it.template, it.instances.first().map(|it| it.host.as_str()));
     }
@@ -112,7 +118,11 @@ fn add_seeds(
                     let file = tree.insert(String::new(), plain_directory());
                     tree.extend(file.map(|it| (name.clone(), it)));
                 }
-                volume.seed = unless_same(tree, Some(&volume.seed));
+                let tree = unless_same(tree, Some(&volume.seed));
+                if tree != volume.seed {
+                    let is_merged = !existing.has_older_masters && volume.subpath.is_none();
+                    (volume.seed, volume.checkout) = (tree, checkout(path).filter(|_| is_merged));
+                }
                 files.append(own);
             }
             Err(error) if exists => {
@@ -126,6 +136,17 @@ fn add_seeds(
         }
     }
     Ok(())
+}
+
+/// Identifies a directory by its inode and its creation time. It keeps them when it is moved, and a clone has others.
+fn checkout(directory: &Path) -> Option<String> {
+    let found = directory.metadata().ok()?;
+    let time = found.created().or_else(|_| found.modified()).ok()?;
+    Some(format!(
+        "{:x}-{:x}",
+        found.ino(),
+        time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos()
+    ))
 }
 
 fn plain_directory() -> File {

@@ -9,8 +9,10 @@ use clap::Args;
 use compose::{Names, Target, Workload};
 use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
 
+use super::homes;
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
+use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
@@ -130,6 +132,7 @@ impl Up {
         }
         let changes_jobs = changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
         if !plan.services.is_empty() {
+            homes::record(leader, &deployed.names, &old_services).await?;
             let code = stack.deploy(leader, &old_services, self.timeout.flags()).await?;
             if code != ExitCode::SUCCESS {
                 return Ok(code);
@@ -153,6 +156,10 @@ impl Up {
         if self.wait {
             wait_until_healthy(leader, &services, self.timeout.duration()).await?;
         }
+        let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
+        homes::forget(leader, &deployed.names, &ids).await?;
+        warn_of_skipped_edits(leader, &services).await?;
+        warn_of_unused_data(leader, &ids).await?;
         for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
             announce(leader, &it.id).await;
         }

@@ -85,7 +85,14 @@ fn existing(context: Context<'_>, names: &Names) -> Existing {
             && context.may_view_service(it)
         {
             let host = it.instances.values().next().map(|it| context.hostname(it.agent));
-            existing.add(it.id.as_str(), &it.current.spec.template, host);
+            let spec = &it.current.spec;
+            existing.add(it.id.as_str(), &spec.template, host);
+            let hosts = it.instances.values().map(|it| context.hostname(it.agent));
+            existing.homes.extend(compose::Home::of(
+                it.id.as_str(),
+                (&spec.template, &spec.lifecycle),
+                hosts,
+            ));
         }
     }
     for it in context.state.jobs.values() {

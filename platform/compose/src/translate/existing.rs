@@ -12,8 +12,25 @@ pub struct Existing {
     pub volumes: BTreeMap<String, Option<String>>,
     /// Whether the masters accept only the mounts of release 0.3.0.
     pub has_older_masters: bool,
+    /// Where services have, or had, the files of their host paths.
+    pub homes: Vec<Home>,
+    /// The hostname of each group volume's agent, as far as it is known.
+    pub hosts: BTreeMap<String, String>,
     /// By the id of the service, or the name of the job.
     pub(super) workloads: BTreeMap<String, Deployed>,
+}
+
+/// The hosts on which a service has written to host paths.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Home {
+    /// The service's id.
+    pub service: String,
+    /// Empty if they are unknown.
+    pub paths: Vec<String>,
+    /// A hostname for each instance.
+    pub hosts: Vec<String>,
+    /// The `homes` in the lifecycle of a deployed service.
+    pub declared: Option<Vec<String>>,
 }
 
 /// The current definition of a service or job.
@@ -39,7 +56,7 @@ pub(super) enum Backing {
 impl Existing {
     /// Starts with the volumes, and with whether the masters accept the metadata of files and volumes.
     pub fn new(volumes: BTreeMap<String, Option<String>>, accepts_metadata: bool) -> Self {
-        Self { volumes, has_older_masters: !accepts_metadata, workloads: BTreeMap::new() }
+        Self { volumes, has_older_masters: !accepts_metadata, ..Self::default() }
     }
 
     /// Adds a service or job, with the hostname of one of its instances.

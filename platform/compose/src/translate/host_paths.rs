@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
-use scheduler_core::template::{Disk, GroupVolume, Mount, MountSource, Rule, Volume};
+use scheduler_core::template::{
+    Disk, GroupVolume, Lifecycle, Mount, MountSource, Rule, Template, Volume,
+};
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION};
-use super::existing::Backing;
+use super::existing::{Backing, Home};
 use super::identity::{ANCHOR_PREFIX, anchors, describe, group_name};
 use super::names::{BIND_SUFFIX, label};
 use crate::node::Node;
@@ -44,6 +46,45 @@ pub(super) fn bound_device(volume: &Node) -> Option<&str> {
 
 fn is_system(path: &str) -> bool {
     SYSTEM_PATHS.iter().any(|it| Path::new(path).starts_with(it))
+}
+
+impl Home {
+    /// Describes a deployed service from the hostnames of its instances, unless it writes to no path of the agent.
+    pub fn of<'a>(
+        service: &str,
+        (template, lifecycle): (&Template, &Lifecycle),
+        running: impl Iterator<Item = &'a str>,
+    ) -> Option<Self> {
+        let mounts = template.containers.iter().flat_map(|it| &it.mounts);
+        let paths = mounts.filter(|it| !it.read_only).filter_map(|it| match &it.source {
+            MountSource::Host(path) if path.starts_with('/') && !is_system(path) => {
+                Some(path.clone())
+            }
+            _ => None,
+        });
+        let (paths, declared): (Vec<_>, _) = (paths.collect(), lifecycle.homes.clone());
+        let mut hosts: Vec<String> =
+            running.filter(|it| !it.is_empty()).map(str::to_owned).collect();
+        let idle: Vec<_> =
+            declared.iter().flatten().filter(|it| !hosts.contains(it)).cloned().collect();
+        hosts.extend(idle);
+        (!paths.is_empty() || declared.is_some()).then(|| Self {
+            service: service.into(),
+            paths,
+            hosts,
+            declared,
+        })
+    }
+}
+
+/// Returns where a service has the files of its host paths: under its own name, or one that the files no longer have.
+fn home<'a>(context: &Context<'a>, draft: &Draft<'_>, service: &str) -> Option<&'a Home> {
+    let (homes, id) = (&context.target.existing.homes, context.names.service(service));
+    let is_former = |home: &&Home| {
+        context.project.service_names.iter().all(|it| context.names.service(it) != home.service)
+            && draft.host_paths.iter().any(|(path, _)| home.paths.contains(path))
+    };
+    homes.iter().find(|home| home.service == id).or_else(|| homes.iter().find(is_former))
 }
 
 /// Translates the bind mount of a path on the agent.
@@ -91,12 +132,17 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let name = run.map_or(draft.name, |it| it.service.as_str());
     let (deployed, rules) =
         (context.deployed_at(name, ANCHOR_PATH), &draft.service.placement.constraints);
+    let names_agent = rules.iter().any(|it| it.field == "hostname" && it.operator == "IS");
+    let is_placed = draft.host_paths.is_empty() || names_agent || draft.is_global();
+    let home = home(context, draft, name);
+    let declared = home.and_then(|it| it.declared.clone());
+    let can_stay = draft.kind == Kind::Service && !context.target.existing.has_older_masters;
+    let stays = can_stay && !is_placed && declared.is_some();
+    draft.service.lifecycle.homes = declared.filter(|_| stays);
     // A service with instances cannot lose its last volume.
     if draft.kind == Kind::Service && matches!(deployed, Some(MountSource::Volume(_))) {
         return anchor_each(draft);
-    }
-    let names_agent = rules.iter().any(|it| it.field == "hostname" && it.operator == "IS");
-    if draft.host_paths.is_empty() || names_agent || draft.is_global() {
+    } else if is_placed || stays && context.deployed(name).is_some() {
         return;
     }
     let writes = draft.host_paths.iter().any(|(_, it)| !it.is_set("read_only"));
@@ -110,13 +156,21 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     } else if !has_data {
         "must be on every agent; use a relative path, or a placement constraint"
     } else if !is_spread || deployed.is_some() {
-        anchor_all(context, draft, name, writes);
+        anchor_all(context, draft, (name, home), writes);
         "is on one agent, which the service stays on; to choose it, add a constraint on node.hostname"
-    } else if draft.kind == Kind::Service && context.deployed(name).is_none() {
-        anchor_each(draft);
+    } else if draft.kind == Kind::Service && (can_stay || context.deployed(name).is_none()) {
+        let anchor = || anchored_host(context, draft, name).map(|host| vec![host]);
+        let hosts = home.map(|it| it.hosts.clone()).or_else(anchor).filter(|_| can_stay);
+        if context.deployed(name).is_none() {
+            anchor_each(draft);
+            draft.service.lifecycle.homes = hosts;
+        } else {
+            // It cannot get its first volume while it has instances.
+            draft.service.lifecycle.homes = Some(hosts.unwrap_or_default());
+        }
         "is separate on each agent, and each instance stays on its own"
     } else {
-        "is separate on each agent, and an instance can move; those of a service stay after `down` and `up`"
+        "is separate on each agent, and an instance can move"
     };
     for (path, mount) in &draft.host_paths {
         context.warn(mount, format!("{path} {effect}"));
@@ -148,20 +202,55 @@ fn is_taken(context: &Context<'_>, anchor: &str) -> bool {
     })
 }
 
-/// Keeps all instances on one agent: that of the other services with host paths, unless it selects or already has its own.
-fn anchor_all(context: &Context<'_>, draft: &mut Draft<'_>, service: &str, writes: bool) {
+/// Returns the host of the anchor that a service had while all its instances were on one agent.
+fn anchored_host(context: &Context<'_>, draft: &Draft<'_>, service: &str) -> Option<String> {
     let existing = &context.target.existing;
+    let has_path = |name: &str| draft.host_paths.iter().any(|(it, _)| anchors(existing, name, it));
+    let other = || existing.hosts.iter().find(|(name, _)| has_path(name)).map(|(_, host)| host);
+    existing.hosts.get(&own_anchor(service)).or_else(other).cloned()
+}
+
+/// Keeps all instances on one agent: that of the other services with host paths, unless it selects or already has its own.
+fn anchor_all(
+    context: &mut Context<'_>,
+    draft: &mut Draft<'_>,
+    (service, home): (&str, Option<&Home>),
+    writes: bool,
+) {
+    let target = context.target;
+    let existing = &target.existing;
     let paths: Vec<&str> = draft.host_paths.iter().map(|(path, _)| path.as_str()).collect();
     let has_path = |it: &Mount| matches!(&it.source, MountSource::Host(path) if paths.contains(&path.as_str()));
     let running = context.deployed(service).filter(|it| writes && it.mounts.iter().any(has_path));
-    let host = running.and_then(|it| it.host.clone()).filter(|_| !existing.has_older_masters);
+    // A renamed service finds its anchor by its paths.
+    let is_anchored = |it: &&Home| {
+        context.deployed(service).is_some()
+            || existing
+                .mount(&it.service, ANCHOR_PATH)
+                .and_then(|it| group_name(&it.source))
+                .is_some()
+    };
+    let former =
+        home.filter(|it| writes && !is_anchored(it)).and_then(|it| it.hosts.first().cloned());
+    let host =
+        running.and_then(|it| it.host.clone()).or(former).filter(|_| !existing.has_older_masters);
     let own = own_anchor(service);
     let (name, host) = match context.deployed_at(service, ANCHOR_PATH) {
         Some(MountSource::Group(it)) if context.has_volume(&it.name) => {
             (it.name.clone(), it.host.clone())
         }
         Some(MountSource::Group(it)) => (it.name.clone(), host),
-        _ if host.is_some() || context.has_volume(&own) => (own, host),
+        _ if host.is_some() || context.has_volume(&own) => {
+            if let Some((host, other)) =
+                host.as_ref().zip(existing.hosts.get(&own)).filter(|(one, other)| one != other)
+            {
+                context.error(draft.node, format!(
+                    "its files are on {host}, but the volume '{own}' would move it to {other}; run `mesolith service wipe {} {own}`",
+                    context.names.group()
+                ));
+            }
+            (own, host)
+        }
         _ => {
             let selects = !draft.service.placement.constraints.iter().all(spreads);
             let known = existing.volumes.keys().find(|name| {

@@ -146,9 +146,19 @@ impl<'a> Bind<'a, '_> {
         let mounts = || existing.workloads.values().flat_map(|it| &it.mounts);
         let is_unused = |name: &&String| mounts().all(|it| group_name(&it.source) != Some(*name));
         match existing.volumes.keys().filter(is_moved).find(is_unused) {
+            Some(name) if self.has_moved_from(name, &new) => Backing::Local(name.clone()),
             Some(name) => Backing::Ambiguous { existing: name.clone(), new },
             None => Backing::Local(new),
         }
+    }
+
+    /// Returns whether only the Compose file is at another depth than when a volume was created, and the volume's path
+    /// no longer exists.
+    fn has_moved_from(&self, name: &str, own: &str) -> bool {
+        let origin = self.context.target.existing.origin(name);
+        name.trim_start_matches("up.") == own.trim_start_matches("up.")
+            && !self.context.project.is_self_contained
+            && origin.is_some_and(|it| !Path::new(it).exists())
     }
 
     fn deployed(&self) -> Vec<&'a MountSource> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use scheduler_core::template::{GroupVolume, MountSource};
+use scheduler_core::template::{File, FileMetadata, GroupVolume, MountSource};
 
 use super::application::{Source, Upload};
 use super::context::{Context, Draft, EXTENSION, number};
@@ -56,7 +56,7 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         place: mount.place.clone(),
     };
     if !is_pasted && is_upload(context, draft, mount, &name) {
-        explain_upload(context, mount, &shown, upload.is_writable);
+        explain_upload(context, (draft, mount), &shown, upload.is_writable);
         return draft.uploads.push(upload);
     } else if draft.is_global() {
         return per_agent(context, draft, mount, &name);
@@ -84,8 +84,24 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         && context.has_volume(&name)
     {
         volume.seed.clone_from(&deployed.seed);
+        volume.checkout.clone_from(&deployed.checkout);
+    } else if is_new_and_missing(context, source, &name) {
+        volume.seed.insert(String::new(), missing_directory());
     }
     group_volume(context, draft, (mount, source), own, volume);
+}
+
+fn is_new_and_missing(context: &Context<'_>, source: &str, name: &str) -> bool {
+    !(context.project.is_self_contained
+        || context.target.existing.has_older_masters
+        || context.has_volume(name)
+        || Path::new(source).exists())
+}
+
+/// Describes the directory that Docker creates for a missing path.
+fn missing_directory() -> File {
+    let metadata = Some(FileMetadata { uid: 0, gid: 0, mtime: 0, link: None });
+    File { digest: String::new(), mode: 0o755, metadata }
 }
 
 /// Returns a setting of any mount with the same source.
@@ -136,10 +152,18 @@ fn needs_several_agents(users: &[(&Node, &Node)]) -> bool {
     hosts.len() > 1
 }
 
-fn explain_upload(context: &mut Context<'_>, mount: &Node, shown: &str, is_writable: bool) {
+fn explain_upload(
+    context: &mut Context<'_>,
+    (draft, mount): (&Draft<'_>, &Node),
+    shown: &str,
+    is_writable: bool,
+) {
     reject_secrets(context, mount);
     if !Path::new(mount.str_of("source")).exists() {
         context.error(mount, format!("{shown} does not exist; create it"));
+    } else if is_writable && draft.kind.is_service() {
+        let effect = "each instance has its own copy, which is kept like an anonymous volume";
+        context.warn(mount, format!("{shown} is uploaded, and {effect}"));
     } else if is_writable {
         context.warn(
             mount,

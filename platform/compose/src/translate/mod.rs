@@ -28,7 +28,7 @@ use scheduler_core::template::Container;
 
 pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload};
 use self::context::{Context, Draft};
-pub use self::existing::Existing;
+pub use self::existing::{Existing, Home};
 pub use self::identity::ANCHOR_PREFIX;
 pub use self::image::Build;
 pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};

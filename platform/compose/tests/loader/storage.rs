@@ -1,6 +1,7 @@
 //! Which existing volume a mount gets, and which ones `down -v` destroys.
 
-use compose::{Existing, Project, Target};
+use compose::{Definition, Existing, Home, Project, Target};
+use scheduler_core::template::Template;
 
 use crate::translation::translate;
 
@@ -100,5 +101,35 @@ fn a_host_path_keeps_its_agent_after_a_rename_or_a_new_constraint() {
         ("host-paths.bind", "/srv/a", "host-paths.web.bind"),
     ] {
         assert_eq!(volume(text, &having(existing, Some(origin))), Ok(expected.to_owned()));
+    }
+}
+
+#[test]
+fn a_moved_project_keeps_its_volume_when_the_file_moves_too() {
+    let text = file("../state", "");
+    assert_eq!(
+        volume(&text, &having("state.bind", Some("/absent/state"))),
+        Ok("state.bind".into())
+    );
+    assert!(volume(&text, &having("state.bind", Some("/"))).is_err());
+}
+
+#[test]
+fn several_instances_return_to_the_hosts_of_their_paths() {
+    let text = "services: {web: {image: a, volumes: ['/srv/db:/a'], deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}}}";
+    let hosts = vec!["one".to_owned(), "two".to_owned()];
+    for (service, is_deployed) in
+        [("/shop/web", false), ("/shop/former", false), ("/shop/web", true)]
+    {
+        let mut target = having("other", None);
+        let (service, paths) = (service.to_owned(), vec!["/srv/db".to_owned()]);
+        target.existing.homes.push(Home { service, paths, hosts: hosts.clone(), declared: None });
+        if is_deployed {
+            target.existing.add("/shop/web", &Template::default(), Some("one"));
+        }
+        let workload = translate(text, &target).expect("valid").workloads.remove(0);
+        let Definition::Service(web) = workload.definition else { panic!("it is a job") };
+        assert_eq!(web.lifecycle.homes.as_ref(), Some(&hosts));
+        assert_eq!(web.template.volumes.is_empty(), is_deployed);
     }
 }

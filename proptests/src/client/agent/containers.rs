@@ -154,6 +154,7 @@ impl Agent {
                     process: PROCESS,
                     networks: Vec::new(),
                     image_digest: container.image_digest.clone(),
+                    skipped_edits: None,
                 }
             }
             (Some(Awaited::Exit), ProcessState::Ended(exit)) => {

@@ -78,8 +78,9 @@ impl Agent {
                 self.wait_for(&id, Awaited::Exit);
             }
             Effect::AdoptReplica(executor, id, replica) => {
-                self.report_replica(executor, &id, Some(replica.status), env);
+                self.report_replica(executor, &id, Some(*replica), env);
             }
+            Effect::RetainReplicas { framework, ids } => self.report_unclaimed(framework, &ids),
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
             Effect::AssignSlot { container_id, assignment } => {
                 self.assign(&container_id, &assignment, env);
@@ -99,6 +100,7 @@ impl Agent {
             Effect::Volumes(volumes) => {
                 for (volume, generation) in std::mem::replace(&mut self.volumes, volumes) {
                     if self.volumes.get(&volume) != Some(&generation) {
+                        self.written_replicas.retain(|_, replica| replica.volume != volume.id);
                         env.oracle.deleted(self.number, &volume.role, &volume.id);
                     }
                 }

@@ -52,6 +52,8 @@ pub struct Agent {
     /// The encoded events from which a restart rebuilds the state.
     checkpoint: Vec<Vec<u8>>,
     volumes: VolumeGenerations,
+    /// The replicas whose anonymous volumes have data, by id.
+    written_replicas: std::collections::BTreeMap<String, task_preparation::replica::ReplicaLaunch>,
     state: State,
     live: LiveState,
     settings: Settings,
@@ -73,6 +75,7 @@ impl Agent {
         Self {
             number,
             generation: 0,
+            written_replicas: std::collections::BTreeMap::new(),
             up: false,
             containers: Containers::default(),
             full_until: 0,
@@ -168,6 +171,7 @@ impl Agent {
         self.state = State::default();
         self.checkpoint.clear();
         self.volumes.clear();
+        self.written_replicas.clear();
         env.oracle.workloads.data.disk_lost(self.number);
     }
 

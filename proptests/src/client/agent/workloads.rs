@@ -1,5 +1,7 @@
 //! The processes of services and jobs on a simulated host: their volumes and their health.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use agent_core::decide::Input;
 use agent_model::check::{CheckDetails, CheckKind, CheckResult};
 use agent_model::keys::ExecutorKey;
@@ -7,7 +9,8 @@ use agent_model::volume::Volume;
 use futures::channel::oneshot;
 use prost::Message;
 use protocol::v1;
-use task_launch::{LaunchMessage, Mount, ReplicaStatus};
+use task_launch::{LaunchMessage, Mount};
+use task_preparation::replica::{ReplicaLaunch, Unclaimed};
 
 use super::Agent;
 use crate::client::{ContainerEvent, Program};
@@ -86,18 +89,39 @@ impl Agent {
         &mut self,
         executor: ExecutorKey,
         id: &str,
-        adoption: Option<ReplicaStatus>,
+        adoption: Option<ReplicaLaunch>,
         env: &mut Environment,
     ) {
         let task = self.containers.all.get(id).and_then(|it| it.command.as_ref());
-        let own =
-            task.and_then(|task| LaunchMessage::of(task, None).ok()?.replica).map(|it| it.status);
+        let own = task.and_then(|task| LaunchMessage::of(task, None).ok()?.replica).map(|it| *it);
         let is_asked = adoption.is_some();
-        let Some(mut status) = own.or(adoption) else { return };
-        status.has_data |= env.rng.chance(WRITE_PERMILLE);
+        let Some(launch) = own.or(adoption) else { return };
+        let mut status = launch.status.clone();
+        if env.rng.chance(WRITE_PERMILLE) {
+            env.oracle.workloads.data.wrote_to_replica(&status.id);
+            self.written_replicas.insert(status.id.clone(), launch);
+        }
+        status.has_data |= self.written_replicas.contains_key(&status.id);
         if status.has_data || is_asked {
             let is_early = is_asked || env.rng.chance(700);
             self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, is_early));
+        }
+    }
+
+    /// Reports the data of the replicas other than `kept` that neither a container nor a volume has.
+    pub(super) fn report_unclaimed(&mut self, framework: String, kept: &BTreeSet<String>) {
+        let tasks = self.containers.all.values().filter_map(|it| it.command.as_ref());
+        let used: BTreeSet<String> = tasks
+            .filter_map(|task| Some(LaunchMessage::of(task, None).ok()?.replica?.status.id))
+            .collect();
+        let unclaimed = self
+            .written_replicas
+            .iter()
+            .filter(|(id, _)| !kept.contains(*id) && !used.contains(*id) && !self.has_volume(id));
+        let volumes: BTreeMap<_, _> =
+            unclaimed.map(|(_, it)| (it.volume.clone(), it.role.clone())).collect();
+        if !volumes.is_empty() {
+            self.inputs.push_back(Input::Unclaimed(framework, Unclaimed { volumes }));
         }
     }
 

@@ -12,7 +12,7 @@ use crate::invariants::{Violation, require};
 pub(super) fn cover(all: &mut Workloads, states: States<'_>, events: &[Event]) {
     let open = all.processes.values().filter(|it| it.is_condemned && !it.is_covered);
     let spare = open.filter(|it| {
-        is_excused(it, states) || is_requested(it, events) || is_spare(all, it, states)
+        is_excused(all, it, states) || is_requested(it, events) || is_spare(all, it, states)
     });
     for task in spare.map(|it| it.task.clone()).collect::<Vec<_>>() {
         all.processes.entry(task).and_modify(|it| it.is_covered = true);
@@ -44,7 +44,7 @@ fn service<'a>(process: &Process, states: States<'a>) -> Option<&'a Service> {
 }
 
 /// Returns whether a user's request stops it. An instance with a volume cannot move, and is not interchangeable.
-fn is_excused(process: &Process, states: States<'_>) -> bool {
+fn is_excused(all: &Workloads, process: &Process, states: States<'_>) -> bool {
     let Some((service, instance)) = states.scheduler.instance_of(&process.task.as_str().into())
     else {
         return false;
@@ -53,7 +53,8 @@ fn is_excused(process: &Process, states: States<'_>) -> bool {
         Some(StopCause::Requested | StopCause::Wiped) => true,
         Some(StopCause::Evacuated) if process.start.shared.is_some() => true,
         Some(StopCause::Evacuated | StopCause::Surplus) => {
-            has_volume(&service.current) || service.has_anonymous_data()
+            let mut replicas = service.replicas().map(|(_, replica)| replica.id.to_string());
+            has_volume(&service.current) || replicas.any(|id| all.data.is_replica_written(&id))
         }
         _ => false,
     }

@@ -21,8 +21,6 @@ struct Contents {
     id: String,
     /// Whether it is newer than a restored backup, and its host has not registered since.
     is_unknown: bool,
-    /// Whether the masters must assume that a process has used it.
-    is_reported: bool,
 }
 
 /// All data that services have written, and the requests that give it up.
@@ -35,6 +33,7 @@ pub struct Data {
     gone: BTreeSet<String>,
     /// The agents whose machines an operator has declared down.
     down: BTreeSet<String>,
+    written_replicas: BTreeSet<String>,
 }
 
 impl Data {
@@ -73,13 +72,13 @@ impl Data {
         }
     }
 
-    /// Records that the masters know that a process has started on its volumes. Until then, they
-    /// cannot tell a lost disk from a launch that never arrived.
-    pub(super) fn reported(&mut self, process: &Process) {
-        for contents in self.contents.iter_mut().filter(|it| process.start.volumes.contains(&it.id))
-        {
-            contents.is_reported = true;
-        }
+    /// Records that a process has written to the anonymous volumes of a replica.
+    pub fn wrote_to_replica(&mut self, id: &str) {
+        self.written_replicas.insert(id.to_owned());
+    }
+
+    pub(super) fn is_replica_written(&self, id: &str) -> bool {
+        self.written_replicas.contains(id)
     }
 
     /// Records that a host has lost all its volumes.
@@ -132,10 +131,7 @@ impl Data {
         // All users of a group volume have the same one, whatever their names.
         let service = shared.unwrap_or(&start.program.workload).to_owned();
         let largest = if shared.is_some() { 1 } else { largest };
-        let traceable = self
-            .contents
-            .iter()
-            .filter(|it| it.place.is_some() || !it.is_unknown && it.is_reported);
+        let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,
@@ -144,7 +140,6 @@ impl Data {
             agent: start.agent.clone(),
             id: id.clone(),
             is_unknown: false,
-            is_reported: shared.is_some(),
         });
         require(wanted < largest, "no empty volume replaces one with data", || {
             format!("{} starts empty, although {wanted} volumes have data", process.task)

@@ -101,12 +101,6 @@ impl Oracle {
         for process in all.processes.values_mut() {
             let had_served = process.has_served;
             process.observe(states, now);
-            if process
-                .record(states.cluster)
-                .is_some_and(|it| it.state == statemachine::TaskState::Running)
-            {
-                all.data.reported(process);
-            }
             process.note_wipe(states.cluster, &self.scheduled.1);
             if process.has_served && !had_served {
                 exact = exact.and(all.images.served(process, states, all.restores));

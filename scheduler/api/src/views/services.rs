@@ -1,5 +1,6 @@
 //! Renders services with their progress and the reasons for waiting.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use routes::types::{self, InstanceState, ReasonCode, ServiceKind, ServiceState, ServiceSummary};
@@ -144,9 +145,23 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         has_document: !current.spec.definition.is_empty(),
         may_change: context.may_change_service(service),
         instances: service.instances.values().map(|it| instance(context, service, it)).collect(),
+        skipped_edits: skipped_edits(context, service),
         versions: versions.collect(),
         deployments: own.take(VERSIONS_MAX).map(|it| deployments::outcome(it)).collect(),
     }
+}
+
+fn skipped_edits(context: Context<'_>, service: &Service) -> Vec<String> {
+    let current = service.instances.values().filter(|it| it.stopping.is_none());
+    let running = current
+        .flat_map(|it| &it.tasks)
+        .filter_map(|it| context.state.task(context.view.cluster, &it.id));
+    let exited =
+        service.exits.as_ref().filter(|_| service.instances.is_empty()).and_then(|exits| {
+            context.framework()?.completed.iter().rev().find(|it| it.key.task == exits.task)
+        });
+    let all = running.chain(exited).filter_map(|task| scheduler_render::skipped_edits(task));
+    all.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> types::Instance {

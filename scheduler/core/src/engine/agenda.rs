@@ -36,6 +36,8 @@ pub(super) struct Agenda {
     pub(super) agents: BTreeSet<AgentId>,
     /// The agents that may have replicas to delete.
     pub(super) sweeps: BTreeSet<AgentId>,
+    /// The latest report of each agent whose deleted replicas have left data.
+    pub(super) unclaimed: BTreeMap<AgentId, task_preparation::replica::Unclaimed>,
     pub(super) waiting: Queue,
     /// Whether `waiting` is still in the order in which a new leader has planned the workloads.
     pub(super) is_unordered: bool,
@@ -105,6 +107,7 @@ impl Agenda {
             || !self.workloads.is_empty()
             || !self.agents.is_empty()
             || !self.sweeps.is_empty()
+            || !self.unclaimed.is_empty()
             || self.waiting.has_searches()
             || self.has_free_offers
             || self.next_timer().is_some_and(|at| at <= now)

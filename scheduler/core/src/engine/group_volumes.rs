@@ -50,7 +50,7 @@ impl Step<'_> {
         let Some(agent) = self.choose_agent(&group, spec, demand) else { return };
         let owner = volume_owner(&self.scheduler.state, &group).or(author.cloned());
         for (name, size) in missing(&self.scheduler.state, &group, &spec.template) {
-            let needs = self.volume_needs(spec, name, size);
+            let needs = self.volume_needs(&spec.needs, name, size);
             let (seed, now) = (self.host.random(), self.now());
             let place = Instance::new(Uuid::new(seed, now), agent, Time(0), now);
             let mut record =
@@ -106,7 +106,7 @@ impl Step<'_> {
     }
 
     /// Describes one group volume in the role of a definition.
-    pub(super) fn volume_needs(&self, spec: &Spec, name: &str, size: Scalar) -> Needs {
+    pub(super) fn volume_needs(&self, needs: &Needs, name: &str, size: Scalar) -> Needs {
         let volume = Volume {
             name: name.into(),
             size,
@@ -116,12 +116,7 @@ impl Step<'_> {
             roots: Vec::new(),
         };
         let (volumes, accepts_unreserved) = (vec![volume], true);
-        Needs {
-            accepts_unreserved,
-            volumes,
-            role: spec.needs.volume_role(),
-            ..Needs::clone(&spec.needs)
-        }
+        Needs { accepts_unreserved, volumes, role: needs.volume_role(), ..needs.clone() }
     }
 
     /// Creates the only volume of a record.

@@ -13,7 +13,7 @@ use crate::model::{
     Instance, InstanceTask, Path, Uuid, Version, VolumeOwner, VolumeRecord, Workload,
 };
 use crate::placement::Allocation;
-use crate::services::{network_owner, replicas};
+use crate::services::{keeps_containers, network_owner, replicas};
 use crate::volumes::free_index;
 
 /// An instance, or a job's task, that was matched with an offer.
@@ -131,6 +131,7 @@ impl Step<'_> {
             network_of: network_owner(&self.scheduler.state, view, service, spec)
                 .and_then(|owner| Some(owner.tasks.first()?.id.clone())),
             ports: allocation.ports,
+            is_gated: !conversions.is_empty() && keeps_containers(view, offer.agent),
             reservation,
             index,
             ..Instance::new(id, offer.agent, version.at, view.now)

@@ -29,6 +29,7 @@ mod supervise;
 mod survey;
 mod takeover;
 mod task_slots;
+mod unclaimed;
 mod unsurveyed;
 mod updates;
 mod vacancies;
@@ -303,6 +304,8 @@ impl Step<'_> {
                     Workload::Job(name) => self.supervise_job(name),
                 }
                 self.note_usage(&workload);
+            } else if let Some((agent, data)) = agenda.unclaimed.pop_first() {
+                self.claim_data(agent, &data);
             } else if let Some((agent, reports)) = self.scheduler.reports.pop_first() {
                 self.answer_slots(agent, reports);
             } else {

@@ -23,7 +23,7 @@ use crate::volumes::replica_launch;
 /// The interval at which an order or the creation of a volume is repeated.
 const RETRY_MS: u64 = 2000;
 /// The disk space that the volume of a replica reserves: 1 MB. Its data already exists, so it must fit.
-const VOLUME_SIZE: Scalar = Scalar(1000);
+pub(super) const VOLUME_SIZE: Scalar = Scalar(1000);
 
 impl Step<'_> {
     /// Records what an update reports about the replica of its task.
@@ -112,8 +112,11 @@ impl Step<'_> {
             }
             let version = service.version_of(instance);
             let owner = volume_owner(state, &group).or(version.author.clone());
-            let needs =
-                self.volume_needs(&version.spec, &replica.volume_name(&service.id), VOLUME_SIZE);
+            let needs = self.volume_needs(
+                &version.spec.needs,
+                &replica.volume_name(&service.id),
+                VOLUME_SIZE,
+            );
             let place = Instance::new(replica.id, instance.agent, Time(0), replica.created_at);
             let record =
                 VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
@@ -186,9 +189,7 @@ impl Step<'_> {
         let agents = std::mem::take(&mut self.scheduler.agenda.sweeps).into_iter();
         let mut kept: BTreeMap<AgentId, BTreeSet<String>> =
             agents.map(|id| (id, BTreeSet::new())).collect();
-        if kept.is_empty() {
-            return;
-        }
+        let Some(own) = self.framework().filter(|_| !kept.is_empty()) else { return };
         let state = &self.scheduler.state;
         for (instance, replica) in state.services.values().flat_map(|service| service.replicas()) {
             let agent =
@@ -198,7 +199,7 @@ impl Step<'_> {
             }
         }
         for (agent, ids) in kept {
-            self.order(agent, &Order::Retain(ids));
+            self.order(agent, &Order::Retain { framework: own.wire_id.to_string(), ids });
         }
     }
 

@@ -68,7 +68,7 @@ impl Latest<'_> {
 }
 
 impl Scheduler {
-    /// Notes a message from an agent, if it has reports of this scheduler's slots, or a verdict.
+    /// Notes a message from an agent, if it has reports of this scheduler's slots, a verdict or unclaimed data.
     pub fn receive(&mut self, cluster: &statemachine::State, message: &MessageFramework) {
         let is_own = self.framework(cluster).is_some_and(|it| it.wire_id == message.framework);
         if is_own && *message.executor == *EXECUTOR {
@@ -77,6 +77,7 @@ impl Scheduler {
             known.extend(reports.map(|it| (it.task.clone(), it)));
         } else if is_own && *message.executor == *task_preparation::EXECUTOR {
             self.receive_verdict(message);
+            self.receive_unclaimed(message);
         }
     }
 }

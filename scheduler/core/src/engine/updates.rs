@@ -143,7 +143,7 @@ impl Step<'_> {
         }
         let (service, key) = (owner.id.clone(), instance.id);
         if is_last {
-            let event = if self.has_never_arrived(&instance, status) {
+            let event = if self.has_never_run(&instance, status) {
                 // If the volumes exist after all, they are found and retained.
                 Event::InstanceDetached { service, instance: key }
             } else if self.has_volumes(&instance) && !crate::planted("StoppedInstanceRemoved") {
@@ -168,9 +168,9 @@ impl Step<'_> {
         }
     }
 
-    /// Returns whether the first launch of a stateful instance went to an agent that never reported it, and whose host has
-    /// registered again without the volumes.
-    fn has_never_arrived(&self, instance: &Instance, end: &Status) -> bool {
+    /// Returns whether no task can have run on the volumes of a stateful instance, and its host has registered again
+    /// without them.
+    fn has_never_run(&self, instance: &Instance, end: &Status) -> bool {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let is_unreported = |id: &TaskId| {
             let completed =
@@ -178,11 +178,8 @@ impl Step<'_> {
             let task = state.task(view.cluster, id).cloned().or_else(completed);
             task.is_some_and(|task| task.statuses.iter().all(|it| it.source == Source::Master))
         };
-        instance.reservation.is_some()
-            && instance.incarnation == 1
+        instance.is_gated
             && end.state.is_terminal()
-            && instance.ready_at.is_none()
-            && view.has_workloads_level()
             && !instance.is_adopted
             && state.restored_at.is_none_or(|at| at < instance.launched_at)
             && !view.cluster.agents.contains_key(&instance.agent)

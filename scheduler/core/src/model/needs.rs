@@ -36,6 +36,20 @@ pub struct Needs {
 }
 
 impl Needs {
+    /// Creates empty needs that may use all resources of a role.
+    pub(crate) fn of_role(role: Role) -> Self {
+        Self {
+            role,
+            accepts_unreserved: true,
+            accepts_reserved: true,
+            tasks: vec![Amounts::default()],
+            executor: None,
+            ports: Vec::new(),
+            volumes: Vec::new(),
+            constraints: Vec::new(),
+        }
+    }
+
     /// Returns whether instances reserve their resources and stay on one agent.
     pub fn is_stateful(&self) -> bool {
         !self.volumes.is_empty()

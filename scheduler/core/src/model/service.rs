@@ -121,6 +121,9 @@ pub struct Instance {
     /// Set if its agent keeps its container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<Replica>,
+    /// Whether its volumes are new, and its agent starts no task before the journal has an update of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_gated: bool,
 }
 
 /// The treatment of an instance whose agent is out of contact, and which may or may not be alive.
@@ -348,6 +351,7 @@ impl Instance {
             is_adopted: false,
             network_of: None,
             replica: None,
+            is_gated: false,
         }
     }
 

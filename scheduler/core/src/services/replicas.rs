@@ -113,11 +113,15 @@ pub(super) fn send_home(
     demand.avoidance.excluded.extend(lost.map(|it| it.instance.agent));
     let failure = service.last_failure.as_ref().filter(|it| it.reason == Some(LAUNCH_FAILED));
     let (mut trial, mut hold) = (demand.clone(), None);
+    let homes = version.spec.lifecycle.homes.as_ref();
+    let mut occupied: Vec<AgentId> = members.iter().map(|it| it.instance.agent).collect();
     for (instance, replica) in returning(service, version, members).into_iter().take(trial.count) {
+        occupied.push(instance.agent);
         let agent = home(state, view.cluster, instance).and_then(|id| view.cluster.agents.get(&id));
         let agent = agent.filter(|it| it.is_active() && keeps_containers(view, it.id));
         let suitable = agent.filter(|agent| {
             replica.has_data
+                || homes.is_some()
                 || !state.faults.contains_key(&agent.id)
                     && failure.is_none_or(|it| it.agent != agent.id || it.at < instance.launched_at)
                     && trial.fit(view, agent, &available(agent), 0).is_ok()
@@ -128,6 +132,35 @@ pub(super) fn send_home(
         } else if replica.has_data && !crate::planted("ReplicaDataLeftBehind") {
             demand.count -= 1;
             hold = Some(DataHold::Replica { number: replica.number, agent: instance.agent });
+        } else if homes.is_some() {
+            demand.count -= 1;
+            hold = Some(DataHold::Home(Some(instance.agent)));
+        }
+    }
+    hold.or(fill_homes(view, homes.map_or(&[][..], Vec::as_slice), occupied, demand))
+}
+
+/// Sends the other new instances to the `homes` that no instance or replica has occupied, or lets them wait for those.
+fn fill_homes(
+    view: View<'_>,
+    homes: &[String],
+    mut occupied: Vec<AgentId>,
+    demand: &mut Demand,
+) -> Option<DataHold> {
+    let (agents, mut hold) = (&view.cluster.agents, None);
+    for home in homes {
+        let is_it =
+            |id: &AgentId| agents.get(id).is_some_and(|it| *it.description.hostname == **home);
+        if let Some(position) = occupied.iter().position(is_it) {
+            occupied.swap_remove(position);
+        } else if demand.count > demand.homes.len() {
+            let agent = agents.values().filter(|it| is_it(&it.id)).max_by_key(|it| it.is_active());
+            if let Some(agent) = agent.filter(|it| it.is_active()) {
+                demand.homes.push(agent.id);
+            } else {
+                demand.count -= 1;
+                hold = Some(DataHold::Home(agent.map(|it| it.id)));
+            }
         }
     }
     hold
@@ -200,7 +233,8 @@ pub(crate) fn review(
         it.instance.stopping.is_none()
             && it.instance.reservation.is_none()
             && (has_moved
-                || it.standing == Standing::Current && is_usurper(service, version, it.instance))
+                || it.standing == Standing::Current
+                    && is_usurper(view, service, version, it.instance))
     });
     let stops: Vec<_> = in_the_way
         .map(|it| withdrawal(service, it.instance, StopCause::Requested, view.now))
@@ -237,15 +271,18 @@ pub(crate) fn review(
         .collect()
 }
 
-/// Returns whether an instance started beside a predecessor that turned out to have data, such as one that saves when it
-/// is stopped.
-fn is_usurper(service: &Service, version: &Version, instance: &Instance) -> bool {
+/// Returns whether an instance started beside a predecessor that turned out to have data: one that saves when it is
+/// stopped, or one whose host has returned. In that case, an instance that has data itself stays.
+fn is_usurper(view: View<'_>, service: &Service, version: &Version, instance: &Instance) -> bool {
     let Some(own) = instance.replica else { return false };
     service.dormant_replicas().any(|(last, replica)| {
+        let is_updated = last.silence.is_none()
+            && last.stopping.is_none_or(|it| it.cause == StopCause::Outdated);
+        let has_returned = !last.is_stopped_for(StopCause::Evacuated)
+            && view.cluster.agents.get(&last.agent).is_some_and(|it| it.is_active());
         replica.number == own.number
             && replica.created_at < own.created_at
             && last.passes_data_to(version)
-            && last.silence.is_none()
-            && last.stopping.is_none_or(|it| it.cause == StopCause::Outdated)
+            && (is_updated || has_returned && !own.has_data)
     })
 }

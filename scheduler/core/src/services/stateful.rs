@@ -34,6 +34,8 @@ pub enum DataHold {
     Writer { instance: Option<Uuid>, agent: AgentId },
     /// The agent with the anonymous volumes of this replica is unavailable.
     Replica { number: u32, agent: AgentId },
+    /// This agent, or with `None` one that is not registered, has files of the service and is unavailable.
+    Home(Option<AgentId>),
     /// This agent has not confirmed that it keeps the anonymous volumes of a running instance.
     Unkept(AgentId),
 }
@@ -76,6 +78,11 @@ impl DataHold {
                 "replica {number} has data in its anonymous volumes on {}, which is unavailable; bring \
                  that agent back, or start empty with `mesolith compose up -V SERVICE`",
                 name(agent)
+            ),
+            Self::Home(agent) => format!(
+                "it has files on {}, which is unavailable; bring that agent back, or start elsewhere \
+                 with `mesolith compose up -V SERVICE`",
+                agent.map_or_else(|| "a host in `lifecycle.homes`".into(), name)
             ),
             Self::Unkept(agent) => format!(
                 "waiting for {} to keep the anonymous volumes of an older instance; if its log says \

@@ -31,6 +31,10 @@ pub struct Lifecycle {
     /// The paths at or below which anonymous volumes are deleted with their container, and never count as data.
     #[serde(skip_serializing_if = "is_default")]
     pub scratch: Vec<String>,
+    /// Set if instances keep data on their hosts, and therefore never move. Those without a container start on these
+    /// hostnames first, one per entry.
+    #[serde(skip_serializing_if = "is_default")]
+    pub homes: Option<Vec<String>>,
     /// Stops all instances, and keeps their containers.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped: bool,

@@ -120,6 +120,10 @@ pub struct GroupVolume {
     /// to them are merged into the volume.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seed: BTreeMap<String, File>,
+    /// Identifies the client's directory that `seed` was read from. A merge deletes only files that an earlier seed with
+    /// the same value had.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub checkout: Option<String>,
     /// The file or directory in the volume that is mounted, instead of all of it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subpath: Option<String>,

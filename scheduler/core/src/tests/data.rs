@@ -4,6 +4,7 @@ use statemachine::agent::{MarkGone, Register};
 use statemachine::operation::{Operate, Request};
 use statemachine::resources::{Name, Resources, Scalar};
 use statemachine::{AgentId, TaskState};
+use task_preparation::replica::CAPABILITY;
 
 use super::stateful::{database, reserved, running};
 use super::{AGENT, fingerprints, outcome, reason, with_needs};
@@ -251,15 +252,29 @@ fn a_lost_volume_is_reported_and_replaced_only_on_request() {
 }
 
 #[test]
-fn a_volume_that_never_reached_its_agent_is_placed_again() {
-    let mut harness = Harness::new(&[AGENT]);
-    harness.deploy("db", database(1, 100), Scale::Count(1));
-    let mut hello = harness.host.world.hello(None, AGENT);
-    hello.description.address = harness.cluster().agents[&AgentId(0)].description.address.clone();
-    disconnect(&mut harness, AgentId(0));
-    harness.call(hello);
-    harness.run(5, |_| ());
-    assert_eq!((harness.serving("db"), states(&harness)), (1, vec![VolumeState::InUse]));
+fn a_volume_is_placed_again_only_if_no_task_can_have_run_on_it() {
+    for (has_gate, is_reported) in [(true, false), (true, true), (false, false)] {
+        let mut harness = Harness::new(&[]);
+        let mut hello = harness.host.world.hello(None, AGENT);
+        if has_gate {
+            hello.description.capabilities = hello.description.capabilities.with(CAPABILITY);
+        }
+        let address = hello.description.address.clone();
+        harness.call(hello);
+        harness.deploy("db", database(1, 100), Scale::Count(1));
+        if is_reported {
+            let task = harness.instances("db")[0].tasks[0].id.clone();
+            harness.report(&task, TaskState::Starting, None);
+        }
+        let mut hello = harness.host.world.hello(None, AGENT);
+        hello.description.address = address;
+        disconnect(&mut harness, AgentId(0));
+        harness.call(hello);
+        harness.run(5, |_| ());
+        let expected =
+            if has_gate && !is_reported { VolumeState::InUse } else { VolumeState::Lost };
+        assert_eq!(states(&harness), [expected], "{has_gate} {is_reported}");
+    }
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! An instance returns to its container, and anonymous volumes with data stay with their service.
 
 use statemachine::agent::Cause;
+use statemachine::task::MessageFramework;
 use statemachine::{AgentId, TaskState};
-use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus};
+use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus, Unclaimed};
 
 use super::contact::{disconnect, reconnect};
 use super::{AGENT, fingerprints, reason, with_needs};
@@ -110,7 +111,7 @@ fn a_service_without_data_updates_without_downtime_and_fails_over() {
     harness.run(12, |it| assert!(it.serving(ID) >= 1));
     let last = harness.host.messages.iter().rfind(|it| it.agent == Some(home)).expect("an order");
     assert!(
-        matches!(Order::decode(&last.data), Some(Order::Retain(ids)) if !ids.contains(&old.id.to_string()))
+        matches!(Order::decode(&last.data), Some(Order::Retain { ids, .. }) if !ids.contains(&old.id.to_string()))
     );
     let (agent, _) = settle(&mut harness)[0];
     disconnect(&mut harness, agent, Cause::Silent);
@@ -145,6 +146,57 @@ fn data_that_is_saved_at_the_stop_displaces_the_successor() {
     report_data(&mut harness, &old, TaskState::Killed);
     let ids: Vec<_> = settle(&mut harness).iter().map(|(_, it)| Some(it.id)).collect();
     assert_eq!((ids, fingerprints(&harness, ID)), (vec![old.replica.map(|it| it.id)], vec![2]));
+}
+
+#[test]
+fn data_that_a_returning_host_reports_is_listed_and_displaces_an_empty_successor() {
+    for has_own_data in [false, true] {
+        let mut harness = running(kept(1), ONE);
+        let (home, old) = settle(&mut harness)[0];
+        let launch =
+            crate::volumes::replica_launch(harness.cluster(), (&path(ID), &kept(1)), home, &old);
+        disconnect(&mut harness, home, Cause::Silent);
+        let (_, successor) = settle(&mut harness)[0];
+        if has_own_data {
+            let instance = harness.instances(ID).remove(0);
+            report_data(&mut harness, &instance, TaskState::Running);
+        }
+        reconnect(&mut harness, home);
+        settle(&mut harness);
+        let (cluster, own) = (harness.cluster(), harness.state().framework.expect("a framework"));
+        let volumes = [(launch.volume, launch.role), ("other#group".into(), "a".into())].into();
+        let message = MessageFramework {
+            agent: home,
+            session: cluster.agents[&home].session().expect("it is connected"),
+            framework: cluster.frameworks[&own].wire_id.clone(),
+            executor: task_preparation::EXECUTOR.into(),
+            data: Unclaimed { volumes }.encode().into(),
+        };
+        for _ in 0..2 {
+            harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
+            let ids: Vec<_> = settle(&mut harness).iter().map(|(_, it)| it.id).collect();
+            assert_eq!(ids, [if has_own_data { successor.id } else { old.id }]);
+            assert_eq!(harness.state().retained.len(), 1 + usize::from(has_own_data));
+            assert_eq!(harness.state().retained[&old.id].instance.agent, home);
+        }
+    }
+}
+
+#[test]
+fn instances_start_on_their_homes_and_wait_for_them() {
+    let mut homebound = kept(1);
+    homebound.lifecycle.homes = Some(vec!["node-2".into(), "node-2".into()]);
+    let mut harness = running(homebound.clone(), Scale::Count(2));
+    let first = containers(&mut harness);
+    assert_eq!([first[0].0, first[1].0], [AgentId(2); 2]);
+    disconnect(&mut harness, AgentId(2), Cause::Silent);
+    assert_eq!(containers(&mut harness), first);
+    harness.deploy("shop/other", homebound, ONE);
+    harness.run(12, |it| assert!(it.instances("shop/other").is_empty()));
+    assert!(reason(&harness, "shop/other").is_some_and(|it| it.contains("files on agent")));
+    reconnect(&mut harness, AgentId(2));
+    harness.run(12, |_| ());
+    assert_eq!(harness.instances("shop/other")[0].agent, AgentId(2));
 }
 
 #[test]

@@ -178,6 +178,8 @@ body! {
         /// Whether the principal may change it.
         pub may_change: bool,
         pub instances: Vec<Instance>,
+        /// Describes the uploaded edits that the volumes of its current tasks have not received.
+        pub skipped_edits: Vec<String>,
         /// Newest first.
         pub versions: Vec<Version>,
         /// Newest first.

@@ -1,16 +1,20 @@
 //! Provisions a container's replica, and the anonymous volumes that its image and its parameters declare.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::sync::PoisonError;
 
 use agent_shim::container::image_root::{self, Backend};
 use agent_shim::container::spec::Spec;
+use task_secrets::Content;
 use tokio::task::block_in_place;
 
 use super::Components;
 use super::docker::rejected;
 use crate::container::{Container, LaunchError};
+use crate::replicas::layer;
+use crate::storage::tree;
 
 impl Components {
     /// Waits until the container is the only user of its replica, if it has one.
@@ -21,7 +25,44 @@ impl Components {
         let acquired = self.replicas.acquire(&container.id, replica).await;
         acquired
             .and_then(|()| block_in_place(|| self.replicas.open(&container.id, replica, image)))
-            .map_err(|error| rejected(format!("cannot open the container's files: {error}")))
+            .map_err(|error| rejected(format!("cannot open the container's files: {error}")))?;
+        let layer = layer(self.images.work_dir(), replica);
+        let full = self.isolation.full_volumes.lock().unwrap_or_else(PoisonError::into_inner);
+        let cause = full.get(&layer).filter(|_| image_root::is_kept(&layer));
+        cause.map_or(Ok(()), |cause| Err(LaunchError::LayerFull(cause.clone())))
+    }
+
+    /// Backs the writable uploads of a replica with anonymous volumes, so that they keep what it writes.
+    pub(super) fn keep_uploads(&self, container: &mut Container) -> Result<(), LaunchError> {
+        let (mut kept, mut skipped) = (BTreeMap::new(), Vec::new());
+        let mounts: Vec<&Path> =
+            container.volumes().map(|mount| Path::new(&mount.container_path)).collect();
+        for (index, mount) in container.volumes().enumerate() {
+            let Some(Content::Tree(entries, layout)) = container.contents.get(&index) else {
+                continue;
+            };
+            let path = &mount.container_path;
+            let keep = || {
+                let has_root = container.docker.has_root_authority;
+                let entries = tree::restrict(entries, has_root, self.owner(container)?.as_ref())?;
+                self.replicas.upload(
+                    &container.id,
+                    (Path::new(path), &mounts),
+                    entries,
+                    layout.is_writable,
+                )
+            };
+            if container.message.replica.is_some()
+                && let Some((source, edits)) = block_in_place(keep)
+                    .map_err(|error| rejected(format!("cannot create volume {path}: {error}")))?
+            {
+                kept.insert(index, source);
+                skipped.extend(edits);
+            }
+        }
+        container.kept_uploads = kept;
+        container.skipped_edits.extend(skipped);
+        Ok(())
     }
 
     /// Backs anonymous volumes with host directories, as Docker does. An overlay cannot be the upper directory of

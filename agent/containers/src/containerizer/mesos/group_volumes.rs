@@ -8,24 +8,35 @@ use agent_model::container_id::is_name;
 use agent_model::volume::{DiskSource, Volume};
 use agent_shim::container::log;
 use agent_shim::container::spec::Spec;
+use agent_sys::impersonate::Credentials;
 use agent_sys::resolve;
 use nix::fcntl::{OFlag, ResolveFlag};
 use protocol::v1;
 use task_launch::{GroupVolume, Reference};
 use task_secrets::Content;
+use task_secrets::rpc::Layout;
 use tokio::task::block_in_place;
 
 use super::Components;
 use crate::container::Container;
 use crate::isolators::registry::DockerSupport;
-use crate::storage::merge::merge;
+use crate::storage::merge::{Upload, merge};
 use crate::storage::seed::seed;
 use crate::storage::tree;
 
-/// The maximum number of paths in a warning.
+/// The maximum number of paths in a warning, and their maximum length. Every status update repeats it.
 const PATHS_SHOWN_MAX: usize = 20;
+const CHARS_SHOWN_MAX: usize = 1000;
 
 impl Components {
+    /// Returns the user of a container's program.
+    pub(super) fn owner(&self, container: &Container) -> io::Result<Option<Credentials>> {
+        match &container.image_user {
+            Some(user) => Ok(Some(user.clone())),
+            None => self.users.of(container).map_err(io::Error::other),
+        }
+    }
+
     /// Gives a group volume its uploaded files. Returns the path to mount, and the paths in the container whose edits
     /// were not applied.
     pub(super) async fn acquire_group_volume(
@@ -44,33 +55,33 @@ impl Components {
         }
         let reference = Reference::Mount(path);
         let fetched = self.store.fetch((&task.framework_id, &task.task_id), reference).await;
-        let (files, entries, subpath) = match fetched.map_err(io::Error::other)? {
-            Content::Directory(files) => (files, Vec::new(), None),
-            Content::Tree(entries, layout) => (BTreeMap::new(), entries, layout.subpath),
-            Content::File(_) => (BTreeMap::new(), Vec::new(), None),
-        };
+        let (files, entries, Layout { subpath, checkout, .. }) =
+            match fetched.map_err(io::Error::other)? {
+                Content::Directory(files) => (files, Vec::new(), Layout::default()),
+                Content::Tree(entries, layout) => (BTreeMap::new(), entries, layout),
+                Content::File(_) => (BTreeMap::new(), Vec::new(), Layout::default()),
+            };
         let disk = DiskSource::Shared(PathBuf::new());
         let volume = Volume { role: role.into(), id: id.into(), disk };
         block_in_place(|| {
             let (directory, opened) = support.directories.find(&volume)?;
             let has_root = container.docker.has_root_authority;
-            let owner = || match &container.image_user {
-                Some(user) => Ok(Some(user.clone())),
-                None => self.users.of(container).map_err(io::Error::other),
-            };
+            let record = support.directories.merge_record(&volume);
             let mut skipped = Vec::new();
             if !entries.is_empty() {
-                let entries = tree::restrict(&entries, has_root, owner()?.as_ref())?;
-                let (message, record) =
-                    (&container.message, support.directories.merge_record(&volume));
-                let workload = (message.workload.as_deref().unwrap_or_default(), message.is_job);
-                skipped = merge((&directory, &opened), &record, &entries, workload)?;
+                let upload = Upload {
+                    entries: &tree::restrict(&entries, has_root, self.owner(container)?.as_ref())?,
+                    workload: container.message.workload.as_deref().unwrap_or_default(),
+                    is_job: container.message.is_job,
+                    checkout: &checkout,
+                };
+                skipped = merge((&directory, &opened), &record, upload)?;
             } else if let Some(image) =
                 container.image.as_ref().filter(|_| has_root && !no_copy && subpath.is_none())
             {
                 self.images.seed_volume(image, Path::new(path), &directory)?;
-            } else {
-                seed((&directory, &opened), &files, owner()?.as_ref())?;
+            } else if !files.is_empty() || !record.exists() {
+                seed((&directory, &opened), &files, self.owner(container)?.as_ref())?;
             }
             let shown = |it: &String| {
                 let rest =
@@ -89,25 +100,26 @@ impl Components {
     }
 }
 
-/// Starts the container's stderr with the edits that its volumes have not received.
+/// Describes the edits that a container's volumes have not received, if there are any.
+pub(super) fn summarize_skipped_edits(paths: &[String]) -> Option<String> {
+    let count = paths.len();
+    let shown = paths[..count.min(PATHS_SHOWN_MAX)].join(", ");
+    (count > 0).then(|| {
+        format!("{count} of the local edits cannot be deployed over files that may be data: {shown:.CHARS_SHOWN_MAX$}")
+    })
+}
+
+/// Starts the container's stderr with those edits.
 pub(super) fn report_skipped_edits(container: &Container, spec: &Spec) {
-    let (count, paths) = (container.skipped_edits.len(), &container.skipped_edits);
-    if count == 0 {
-        return;
-    }
-    let paths = paths[..count.min(PATHS_SHOWN_MAX)].join(", ");
+    let Some(summary) = summarize_skipped_edits(&container.skipped_edits) else { return };
     tracing::warn!(
         container_id = container.id.as_str(),
-        count,
-        ?paths,
+        summary,
         "edits conflict with a volume's files"
     );
     block_in_place(|| {
         if let Ok([_, mut stderr]) = log::open_both(&spec.directory, spec.user.as_ref()) {
-            let _ = writeln!(
-                stderr,
-                "mesolith: {count} of the local edits cannot be deployed over files that may be data: {paths}"
-            );
+            let _ = writeln!(stderr, "mesolith: {summary}");
         }
     });
 }

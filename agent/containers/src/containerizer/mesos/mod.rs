@@ -97,6 +97,7 @@ struct TrackedContainer {
     cancelled: CancellationToken,
     share: Allocation,
     image_digest: Option<String>,
+    skipped_edits: Option<String>,
     /// Locked while a container that uses this container's networks is prepared.
     network_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -302,6 +303,10 @@ impl Containerizer for MesosContainerizer {
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo> {
         let isolators = self.parts.isolation.isolators.iter();
         isolators.flat_map(|isolator| isolator.networks(container_id)).collect()
+    }
+
+    fn skipped_edits(&self, container_id: &str) -> Option<String> {
+        self.parts.containers().get(container_id)?.skipped_edits.clone()
     }
 
     fn image_digest(&self, container_id: &str) -> Option<String> {

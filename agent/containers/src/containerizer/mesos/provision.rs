@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Components;
 use super::docker_config::is_named_like_config;
+use super::group_volumes::summarize_skipped_edits;
 use crate::container::{Container, ImageVolume, LaunchError, base_spec, secrets};
 use crate::images::pushed::{Requester, is_pushed};
 use crate::images::{Image, ImageError, ImageRequest};
@@ -26,7 +27,11 @@ impl Components {
     pub(super) async fn complete(&self, container: Container) -> Result<Container, LaunchError> {
         let mut container = Box::pin(self.resolve(container)).await?;
         self.acquire_replica(&container).await?;
+        self.keep_uploads(&mut container)?;
         self.acquire_docker_volumes(&mut container).await?;
+        if let Some(tracked) = self.containers().get_mut(&container.id) {
+            tracked.skipped_edits = summarize_skipped_edits(&container.skipped_edits);
+        }
         Ok(container)
     }
 

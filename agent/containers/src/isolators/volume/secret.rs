@@ -94,7 +94,10 @@ impl Isolator for SecretVolumes {
             let Some(secret) = held_by(volume) else { continue };
             let (inside, is_stored) =
                 (volume.container_path.as_str(), container.contents.contains_key(&number));
-            let source = self.write(container, number, secret, spec).map_err(failed(inside))?;
+            let source = match container.kept_uploads.get(&number) {
+                Some(kept) => kept.clone(),
+                None => self.write(container, number, secret, spec).map_err(failed(inside))?,
+            };
             let is_writable = matches!(container.contents.get(&number), Some(Content::Tree(_, it)) if it.is_writable);
             if container.message.value.is_some_and(|(volume, _)| volume == number) {
                 spec.values = Some(source.clone());

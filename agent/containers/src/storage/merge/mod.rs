@@ -38,13 +38,23 @@ struct Volume<'a> {
     staging: PathBuf,
 }
 
-/// Merges the result of [`tree::restrict`] for a workload, given by its name and whether it is a job. Returns the paths
-/// whose edits were not applied.
+/// The files that a starting container brings.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Upload<'a> {
+    /// The result of [`tree::restrict`].
+    pub(crate) entries: &'a [Entry],
+    /// The name of its service or job.
+    pub(crate) workload: &'a str,
+    pub(crate) is_job: bool,
+    /// Identifies the client's directory.
+    pub(crate) checkout: &'a str,
+}
+
+/// Merges an upload, and returns the paths whose edits were not applied.
 pub(crate) fn merge(
     (directory, root): (&Path, &File),
     record_path: &Path,
-    entries: &[Entry],
-    workload: (&str, bool),
+    Upload { entries, workload, is_job, checkout }: Upload<'_>,
 ) -> io::Result<Vec<String>> {
     let parent = directory.parent().unwrap_or(directory);
     let lock = File::open(parent)?;
@@ -52,7 +62,7 @@ pub(crate) fn merge(
     let stored = Record::read(record_path)?;
     let mut record = stored.clone();
     let new: BTreeMap<_, _> = entries.iter().map(|it| (it.path.clone(), Version::of(it))).collect();
-    if !record.admit(workload, hash(&serde_json::to_vec(&new)?)) {
+    if !record.admit((workload, is_job), hash(&serde_json::to_vec(&new)?)) {
         return Ok(Vec::new());
     }
     let is_new = record.files.is_empty() && fs::read_dir(directory)?.next().is_none();
@@ -60,19 +70,25 @@ pub(crate) fn merge(
     top.map_or(Ok(()), |it| tree::set_metadata(directory, it))?;
     let volume = Volume { root, staging: parent.join(".seeding") };
     let edits = volume.compare(&record.files, &new)?;
-    let (edits, mut skipped) = select(edits, &new);
+    let (edits, mut skipped) = select(edits, &new, |path| record.was_in(checkout, path));
     if !edits.is_empty() {
         skipped.extend(volume.apply(&edits, entries, &mut record)?);
     }
     top.map_or(Ok(()), |it| tree::set_time(directory, it))?;
+    record.note_checkout(checkout, &new);
     if record != stored {
         record.write(record_path, parent)?;
     }
     Ok(skipped)
 }
 
-/// Separates the edits that are safe to apply from the paths of the others.
-fn select(edits: Vec<Edit>, new: &BTreeMap<String, Version>) -> (Vec<Edit>, Vec<String>) {
+/// Separates the edits that are safe to apply from the paths of the others. `was_uploaded` returns whether an earlier
+/// upload of the same checkout had a path.
+fn select(
+    edits: Vec<Edit>,
+    new: &BTreeMap<String, Version>,
+    was_uploaded: impl Fn(&str) -> bool,
+) -> (Vec<Edit>, Vec<String>) {
     // The binary files of a database are valid only together.
     let conflicts = edits.iter().filter(|it| it.is_conflict() && it.is_binary());
     let databases: BTreeSet<String> = conflicts.map(|it| it.database().to_owned()).collect();
@@ -89,7 +105,10 @@ fn select(edits: Vec<Edit>, new: &BTreeMap<String, Version>) -> (Vec<Edit>, Vec<
         if edit.new.is_some() {
             return is_mixed && edit.is_binary();
         }
-        is_mixed || edit.is_binary() || Path::new(&edit.path).ancestors().any(is_placeholder)
+        !was_uploaded(&edit.path)
+            || is_mixed
+            || edit.is_binary()
+            || Path::new(&edit.path).ancestors().any(is_placeholder)
     };
     let (held, safe): (Vec<Edit>, Vec<Edit>) =
         edits.into_iter().partition(|it| it.is_conflict() || !it.is_present() && is_unsafe(it));

@@ -1,6 +1,6 @@
 //! The record of the uploaded files that a volume has received.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -16,6 +16,7 @@ use crate::storage::tree::is_directory;
 /// As in Git, a file is binary if it has a NUL among this many first bytes.
 pub(super) const SAMPLE_BYTES: usize = 8000;
 const WORKLOADS_MAX: usize = 256;
+const CHECKOUTS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Content {
@@ -50,6 +51,8 @@ pub(super) struct Record {
     is_from_job: bool,
     /// The hash of the upload that each service and job last started with, oldest first.
     workloads: Vec<(String, String)>,
+    /// The paths of `files` that each checkout has uploaded, least recent first.
+    checkouts: Vec<(String, BTreeSet<String>)>,
 }
 
 pub(super) fn hash(bytes: &[u8]) -> String {
@@ -108,6 +111,25 @@ impl Record {
         let draft = records.join(".draft");
         write_file(&draft, &serde_json::to_vec(self)?, Durability::Durable)?;
         fs::rename(draft, path)
+    }
+
+    /// Returns whether a checkout has uploaded a path. If it lacks another, that may be data that Git ignores.
+    pub(super) fn was_in(&self, checkout: &str, path: &str) -> bool {
+        self.checkouts.iter().any(|(id, paths)| id == checkout && paths.contains(path))
+    }
+
+    /// Records the paths of a merged upload.
+    pub(super) fn note_checkout(&mut self, checkout: &str, upload: &BTreeMap<String, Version>) {
+        let known = self.checkouts.iter().position(|(id, _)| id == checkout);
+        let mut paths = known.map(|index| self.checkouts.remove(index).1).unwrap_or_default();
+        paths.extend(upload.keys().cloned());
+        self.checkouts.push((checkout.to_owned(), paths));
+        if self.checkouts.len() > CHECKOUTS_MAX {
+            self.checkouts.remove(0);
+        }
+        for (_, paths) in &mut self.checkouts {
+            paths.retain(|path| self.files.contains_key(path));
+        }
     }
 
     /// Records a start, and returns whether its upload applies. A mere restart does not undo what another service has

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use task_secrets::rpc::Entry;
 
-use super::merge;
+use super::{Upload, merge};
 use crate::storage::tree::restrict;
 
 struct Fixture(tempfile::TempDir);
@@ -39,14 +39,17 @@ impl Fixture {
         self.0.path().join("volume").join(name)
     }
 
-    /// Returns the paths whose edits were not applied.
     fn start(&self, workload: &str, upload: &str) -> String {
+        self.start_from("first", workload, upload)
+    }
+
+    /// Returns the paths whose edits were not applied.
+    fn start_from(&self, checkout: &str, workload: &str, upload: &str) -> String {
         let (directory, record) = (self.path(""), self.0.path().join("records/volume"));
         let entries = restrict(&entries(upload), false, None).expect("valid");
         let opened = File::open(&directory).expect("opened");
-        merge((&directory, &opened), &record, &entries, (workload, workload == "job"))
-            .expect("merged")
-            .join(" ")
+        let upload = Upload { entries: &entries, workload, is_job: workload == "job", checkout };
+        merge((&directory, &opened), &record, upload).expect("merged").join(" ")
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -145,4 +148,18 @@ fn bytecode_and_sqlite_hold_back_no_other_edit() {
     let upload = "__pycache__ __pycache__/a=\0b db=SQLite~format~3\0b db-wal=\0b logo=\0b";
     assert_eq!(volume.start("web", upload), "db db-wal");
     assert_eq!(volume.read("db db-wal logo old"), "\0own - \0b -");
+}
+
+#[test]
+fn a_checkout_deletes_only_the_files_that_it_had() {
+    let volume = Fixture::new("a=1 b=1 notes=1 z=1");
+    for (checkout, upload, skipped, expected) in [
+        ("second", "a=2 b=1 z=1", "notes", "2 1 1 -"),
+        ("second", "a=2 b=1 z=1", "notes", "2 1 1 -"),
+        ("second", "a=2 new=1 z=1", "notes", "2 - 1 1"),
+        ("first", "a=2 z=1", "new", "2 - - 1"),
+    ] {
+        assert_eq!(volume.start_from(checkout, "web", upload), skipped, "{upload}");
+        assert_eq!(volume.read("a b notes new"), expected, "{upload}");
+    }
 }

@@ -130,6 +130,12 @@ impl VolumeDirectories {
         self.work_dir.join("meta/merges").join(volume.role.replace('/', " ")).join(&*volume.id)
     }
 
+    /// Returns whether a volume is desired, or destroyed and not deleted yet.
+    pub(crate) fn is_tracked(&self, volume: &Volume) -> bool {
+        let is_desired = lock(&self.desired).as_ref().is_none_or(|all| all.contains_key(volume));
+        is_desired || lock(&self.volume_list).existing.contains_key(volume)
+    }
+
     /// Returns the oldest volume whose directory has not been created yet, with the directive that created it.
     pub fn first_missing(&self) -> Option<(u64, Volume)> {
         let desired = lock(&self.desired).clone()?;

@@ -91,6 +91,7 @@ impl Agent {
             process: process(),
             networks: Vec::new(),
             image_digest: None,
+            skipped_edits: None,
         });
     }
 

@@ -145,6 +145,7 @@ impl World {
                         process: process(),
                         networks: Vec::new(),
                         image_digest: None,
+                        skipped_edits: None,
                     });
                 }
             }

@@ -1,0 +1,50 @@
+//! Names what a successful `up` has left out: edits that would overwrite data, and data that no instance has.
+
+use compose::{ANONYMOUS_SUFFIX, Workload};
+use scheduler_api::types::{Volume, VolumeState, Volumes};
+
+use crate::client::{Leader, ServiceError};
+use crate::plain::plain;
+use crate::say::say;
+
+/// Warns of the local edits that the volumes of these services have not received.
+pub(super) async fn warn_of_skipped_edits(
+    leader: &Leader,
+    services: &[&Workload],
+) -> anyhow::Result<()> {
+    for it in services.iter().filter(|it| !it.seeds.is_empty() || !it.uploads.is_empty()) {
+        let service = match leader.call(routes::SERVICE.at(&it.id)).await {
+            Err(error) if ServiceError::is_not_found(&error) => continue,
+            found => found?,
+        };
+        for summary in &service.skipped_edits {
+            let (name, summary) = (&it.name, plain(summary));
+            say(&format!(
+                "warning: {name}: {summary}; to deploy one, delete its file in the container and restart"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Warns of the anonymous volumes with data that these services no longer mount.
+pub(super) async fn warn_of_unused_data(leader: &Leader, ids: &[&str]) -> anyhow::Result<()> {
+    let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
+    for volume in volumes.iter().filter(|it| it.state == VolumeState::Retained) {
+        if let Some(id) = owner(volume).filter(|id| ids.contains(&id.as_str())) {
+            let (group, name) = (&volume.service, &volume.name);
+            say(&format!(
+                "warning: an earlier container of {id} has left data; `mesolith service export-volume {group} FILE \
+                 --volume {name}` saves it, and `mesolith service wipe {group} {name}` destroys it"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
+pub(super) fn owner(volume: &Volume) -> Option<String> {
+    let end = format!("-{:.8}{ANONYMOUS_SUFFIX}", volume.instance);
+    let (service, _number) = volume.name.strip_suffix(&end)?.rsplit_once('-')?;
+    Some(format!("{}/{service}", volume.service))
+}

@@ -1,0 +1,49 @@
+//! Creates the volumes for data that an agent reports after the scheduler has given up its replica.
+
+use statemachine::task::MessageFramework;
+use statemachine::{AgentId, Time};
+use task_preparation::replica::Unclaimed;
+
+use super::replicas::VOLUME_SIZE;
+use super::{Scheduler, Step};
+use crate::model::{Instance, Needs, VolumeOwner, VolumeRecord, Workload};
+use crate::services::volume_owner;
+use crate::volumes::anonymous::parse_id;
+
+impl Scheduler {
+    pub(super) fn receive_unclaimed(&mut self, message: &MessageFramework) {
+        let data = Unclaimed::decode(&message.data);
+        self.agenda.unclaimed.extend(data.map(|data| (message.agent, data)));
+    }
+}
+
+impl Step<'_> {
+    /// Creates the volumes of a report. The agent repeats it if that fails.
+    pub(super) fn claim_data(&mut self, agent: AgentId, data: &Unclaimed) {
+        for (id, role) in &data.volumes {
+            if !self.host.is_full() && self.framework().is_some() {
+                self.claim_volume(agent, id, role);
+            }
+        }
+    }
+
+    fn claim_volume(&mut self, agent: AgentId, id: &str, role: &str) -> Option<()> {
+        let (state, (service, replica, name)) = (&self.scheduler.state, parse_id(id)?);
+        if state.is_known_reservation(replica) || role == "*" {
+            return None;
+        }
+        let (group, defined) = (service.parent()?, state.service(&service));
+        let author = defined.and_then(|it| it.current.author.clone());
+        let owner = volume_owner(state, &group).or(author);
+        let needs = self.volume_needs(&Needs::of_role(role.into()), name, VOLUME_SIZE);
+        let place = Instance::new(replica, agent, Time(0), Time(0));
+        // As after a restore, the service takes it up unless the successor has data too.
+        let record = VolumeRecord {
+            is_found: defined.is_some(),
+            ..VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place)
+        };
+        self.create_volume(record, &needs)?;
+        self.scheduler.agenda.workloads.insert(Workload::Service(service));
+        Some(())
+    }
+}
