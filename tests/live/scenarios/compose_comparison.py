@@ -11,7 +11,7 @@ from unittest import SkipTest
 from contained import run_package
 from daemons import require
 
-DEFAULT_SEEDS = "1,2,4,5,49"
+DEFAULT_SEEDS = "1,2,3,4,5,36,49,67"
 
 
 def run(mesolith: str, _: random.Random) -> None:

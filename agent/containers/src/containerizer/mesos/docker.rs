@@ -68,7 +68,10 @@ impl Components {
                 .map_err(|why| if options.user.is_some() { invalid("user", why) } else { why })?;
             for group in &options.groups {
                 let found = passwd::look_up(&format!(":{group}"), root);
-                user.groups.push(found.map_err(|why| invalid("group-add", why))?.group);
+                let added = found.map_err(|why| invalid("group-add", why))?.group;
+                if !user.groups.contains(&added) {
+                    user.groups.push(added);
+                }
             }
             Ok(user)
         };
