@@ -1,6 +1,6 @@
 //! The configuration of a proxy: entries under arbitrary keys, which change independently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,6 +8,10 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::password::Password;
+
+/// The names of the timeouts in [`Settings`].
+pub const TIMEOUTS: [&str; 6] = ["head", "body", "idle", "send", "connect", "response"];
 /// The start of the keys of all entries in the agents' feed.
 pub const KEY_PREFIX: &str = "ingress/";
 /// The key in the feed that maps the number of each agent to whether it runs a proxy.
@@ -45,6 +49,15 @@ pub struct Settings {
     pub https_port: u16,
     /// The clients whose `X-Forwarded-*` headers are passed on.
     pub trusted_proxies: Vec<IpNet>,
+    /// The load balancers whose connections start with a header of the PROXY protocol.
+    #[serde(default)]
+    pub proxy_protocol: Vec<IpNet>,
+    /// The path that the proxy responds to itself, for every host.
+    #[serde(default)]
+    pub health_path: Option<String>,
+    /// The seconds of those [`TIMEOUTS`] that are not the default.
+    #[serde(default)]
+    pub timeouts: BTreeMap<String, u32>,
 }
 
 /// The routes of one service.
@@ -54,9 +67,22 @@ pub struct Service {
     pub routes: Vec<Route>,
 }
 
+impl Service {
+    /// Describes a service so that a proxy of release 0.3.0, which ignores guards, serves no host that has one.
+    pub fn new(id: String, mut routes: Vec<Route>) -> Self {
+        let guarded = routes.iter().filter(|it| it.guard.is_set());
+        let hosts: BTreeSet<String> = guarded.map(|it| it.host.clone()).collect();
+        for route in routes.iter_mut().filter(|it| hosts.contains(&it.host)) {
+            route.guarded_endpoints.append(&mut route.endpoints);
+        }
+        Self { id, routes }
+    }
+}
+
 /// The instances that serve a host and path prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct Route {
     /// Lowercase. Its first label may be `*`.
     pub host: String,
@@ -69,6 +95,60 @@ pub struct Route {
     /// The share of requests for the endpoints that are canaries.
     pub canary_percent: Option<u8>,
     pub endpoints: Vec<Endpoint>,
+    /// The endpoints that only a proxy which enforces guards may use.
+    #[serde(skip_serializing_if = "is_default")]
+    pub guarded_endpoints: Vec<Endpoint>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub guard: Guard,
+    #[serde(skip_serializing_if = "is_default")]
+    pub sticky: Option<Sticky>,
+    /// A URL, or `HOST[/PATH]` on the ingress, without a trailing slash. The request's path and query are appended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub redirect: Option<String>,
+    /// The `max-age` of `Strict-Transport-Security`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hsts_seconds: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub compresses: bool,
+    /// Replaces the timeout for the response's headers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub timeout_ms: Option<u64>,
+}
+
+impl Route {
+    /// Iterates over all endpoints.
+    pub fn all_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        self.endpoints.iter().chain(&self.guarded_endpoints)
+    }
+}
+
+/// The clients that may use a route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Guard {
+    /// Empty for all addresses.
+    pub allowed: Vec<IpNet>,
+    /// Takes precedence.
+    pub denied: Vec<IpNet>,
+    pub password: Option<Password>,
+}
+
+impl Guard {
+    /// Returns whether it can reject a client.
+    pub fn is_set(&self) -> bool {
+        !self.allowed.is_empty() || !self.denied.is_empty() || self.password.is_some()
+    }
+}
+
+/// What keeps a client on one instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sticky {
+    Cookie,
+    Address,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// A port of an instance.

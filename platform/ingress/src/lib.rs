@@ -2,7 +2,7 @@
 //!
 //! The modules are layers, lowest first:
 //!
-//! - [`config`], [`report`]: what a proxy receives and returns. Proxies of different releases exchange them.
+//! - [`password`], [`config`], [`report`]: what a proxy receives and returns. Proxies of different releases exchange them.
 //! - [`statistics`], [`api`]: the sum of the reports, and the bodies of the masters' routes.
 //! - [`certificates`], [`acme`]: signing, checking and ordering certificates.
 //! - [`proxy`]: serves connections.
@@ -13,6 +13,7 @@ pub mod acme;
 pub mod api;
 pub mod certificates;
 pub mod config;
+pub mod password;
 pub mod process;
 pub mod proxy;
 pub mod report;

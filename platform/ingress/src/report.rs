@@ -85,6 +85,8 @@ pub struct Activity {
     /// By service id.
     pub traffic: BTreeMap<String, Traffic>,
     pub connections: usize,
+    /// The number of connections that were closed for lack of memory.
+    pub shed: u64,
 }
 
 impl Activity {
@@ -92,6 +94,7 @@ impl Activity {
     pub fn merge(&mut self, other: Self) {
         self.busy.extend(other.busy);
         self.connections += other.connections;
+        self.shed += other.shed;
         for (service, traffic) in other.traffic {
             self.traffic.entry(service).or_default().add(&traffic);
         }
@@ -111,7 +114,7 @@ pub struct Report {
     pub connections: usize,
     /// The ports that are open.
     pub ports: Vec<u16>,
-    /// Why a port is not open, or no proxy runs.
+    /// Why a port is not open or no proxy runs, and whether one has recently crashed or lacked memory.
     pub problems: Vec<String>,
 }
 

@@ -39,7 +39,7 @@ const LAYERS: &[(&str, &str)] = &[
         "platform/images",
         "compression blob archive api store peer server node catalog coordinator pack builder",
     ),
-    ("platform/ingress", "config report statistics api certificates acme proxy process"),
+    ("platform/ingress", "password config report statistics api certificates acme proxy process"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),

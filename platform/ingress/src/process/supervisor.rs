@@ -20,6 +20,12 @@ use crate::report::{Activity, Report};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The time between reports after a change, while a withdrawn instance has requests or a proxy is missing.
 const SHORT_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a crash or a lack of memory is reported. The texts below name it.
+const INCIDENT_RETENTION: Duration = Duration::from_secs(600);
+const CRASHED: &str = "the proxy exited unexpectedly within the last 10 minutes, which closed its connections, and \
+                       was restarted; check its memory limit, and proxy.log in";
+const SHED: &str =
+    "the proxy closed stalled or large connections for lack of memory within the last 10 minutes";
 
 /// How an agent runs its proxies.
 #[derive(Clone, Debug)]
@@ -54,6 +60,8 @@ pub async fn supervise(
         listeners: Listeners::default(),
         links: Vec::new(),
         started: None,
+        crashed_at: None,
+        shed_at: None,
         tallies: Tallies::default(),
     };
     let mut published = Report::default();
@@ -89,6 +97,8 @@ struct Supervisor {
     listeners: Listeners,
     links: Vec<Link>,
     started: Option<Instant>,
+    crashed_at: Option<Instant>,
+    shed_at: Option<Instant>,
     tallies: Tallies,
 }
 
@@ -120,14 +130,23 @@ impl Supervisor {
         let mut all = Activity::default();
         for (index, mut link) in std::mem::take(&mut self.links).into_iter().enumerate() {
             let retires = current.map_or(!is_needed, |it| it != index);
-            match link.exchange(config, retires).await {
-                Ok(activity) => {
-                    all.merge(activity);
-                    self.links.push(link);
-                }
-                Err(_) => is_complete = false,
+            if let Ok(activity) = link.exchange(config, retires).await {
+                all.merge(activity);
+                self.links.push(link);
+                continue;
+            }
+            is_complete = false;
+            // A proxy exits normally once it is retired, or its socket is deleted.
+            if !link.hello.is_retired && self.options.directory.join(&link.name).exists() {
+                self.crashed_at = Some(Instant::now());
             }
         }
+        self.shed_at = (all.shed > 0).then(Instant::now).or(self.shed_at);
+        let is_recent =
+            |at: Option<Instant>| at.is_some_and(|it| it.elapsed() < INCIDENT_RETENTION);
+        let directory = self.options.directory.display();
+        problems.extend(is_recent(self.crashed_at).then(|| format!("{CRASHED} {directory}")));
+        problems.extend(is_recent(self.shed_at).then(|| SHED.to_owned()));
         Report {
             version: config::version(config).filter(|_| is_complete),
             busy: all.busy,

@@ -1,164 +1,119 @@
-//! The bodies of requests and responses, which are streamed, and hold what they depend on until they end.
+//! The body of a response, which is streamed, and holds what it depends on until it ends.
 
-use std::error::Error;
 use std::pin::Pin;
-use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::time::{Sleep, sleep};
+use bytes::{Buf, Bytes};
+use hyper::body::{Body, Frame, SizeHint};
 
-use super::client::{Active, Client};
-use super::limits::BODY_PROGRESS_BYTES;
+use super::budget::{BACKLOG_BYTES, Charge};
+use super::client::Active;
+use super::compress::Gzip;
+use super::upstream::Lease;
 
-/// A client sent its body too slowly.
-#[derive(Debug, thiserror::Error)]
-#[error("the request's body makes no progress")]
-pub(super) struct SlowBody;
+/// What a queue needs for a [`Chunk`] besides its data.
+const CHUNK_OVERHEAD_BYTES: usize = 256;
+/// The number of buffers that keep the size of a response's largest part.
+const GROWN_BUFFERS: usize = 4;
 
-/// The body that a client sends.
-#[derive(Default)]
-pub(super) struct RequestBody {
-    /// `None` is empty.
-    inner: Option<Incoming>,
-    /// `None` once it is complete.
-    upload: Option<Box<Upload>>,
+/// The origin of a response's body.
+pub(super) enum Source {
+    Proxy(Option<Bytes>),
+    Instance(Lease, Option<Box<Gzip>>),
 }
 
-struct Upload {
+/// The body that a client receives.
+pub(super) struct ResponseBody {
+    source: Source,
     active: Active,
-    /// The bytes that restart the timeout. `None` if there is no timeout.
-    quota: Option<usize>,
-    received: usize,
-    timeout: Option<Pin<Box<Sleep>>>,
-    is_complete: bool,
+    charge: Charge,
+    /// The charge of the exchange without the body.
+    base: usize,
+    /// How much the instance can send while the client accepts nothing.
+    backlog: usize,
+    largest: usize,
 }
 
-impl RequestBody {
-    pub(super) fn new(inner: Incoming, client: &Rc<Client>, has_timeout: bool) -> Self {
-        let upload = (!inner.is_end_stream()).then(|| {
-            client.uploads.update(|it| it + 1);
-            let quota = if inner.size_hint().exact().is_some() { BODY_PROGRESS_BYTES } else { 1 };
-            Box::new(Upload {
-                active: Active::new(client),
-                quota: has_timeout.then_some(quota),
-                received: 0,
-                timeout: None,
-                is_complete: false,
-            })
-        });
-        Self { inner: Some(inner), upload }
+impl ResponseBody {
+    pub(super) fn new(source: Source, active: Active, charge: Charge, base: usize) -> Self {
+        let length = match &source {
+            Source::Proxy(_) => Some(0),
+            Source::Instance(lease, _) => lease.body.size_hint().exact(),
+        };
+        let backlog = length.map_or(BACKLOG_BYTES, |it| it.min(BACKLOG_BYTES as u64) as usize);
+        Self { source, active, charge, base, backlog, largest: 0 }
     }
-}
 
-impl Drop for Upload {
-    fn drop(&mut self) {
+    pub(super) fn chunk(&mut self, bytes: Bytes) -> Chunk {
         let client = &self.active.0;
-        client.uploads.update(|it| it - 1);
-        client.has_abandoned_body.update(|it| it || !self.is_complete);
+        self.largest = self.largest.max(bytes.len());
+        client.undelivered.update(|it| it + 1);
+        let charge = client.account.charge_stalled(bytes.len() + CHUNK_OVERHEAD_BYTES);
+        Chunk { bytes, active: Active::new(client), _charge: charge }
     }
 }
 
-impl Body for RequestBody {
-    type Data = Bytes;
-    type Error = Box<dyn Error + Send + Sync>;
+impl Body for ResponseBody {
+    type Data = Chunk;
+    type Error = hyper::Error;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    ) -> Poll<Option<Result<Frame<Chunk>, Self::Error>>> {
         let this = self.get_mut();
-        let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
-        let polled = Pin::new(&mut *inner).poll_frame(cx)?;
-        let Some(upload) = &mut this.upload else { return polled.map(|it| it.map(Ok)) };
-        let Poll::Ready(frame) = polled else {
-            if upload.quota.is_none() {
-                return Poll::Pending;
-            }
-            let limit = upload.active.0.shared.limits.body;
-            ready!(upload.timeout.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx));
-            return Poll::Ready(Some(Err(SlowBody.into())));
-        };
-        let length = frame.as_ref().and_then(Frame::data_ref).map(Bytes::len);
-        upload.received += length.unwrap_or(0);
-        if upload.quota.is_some_and(|it| upload.received >= it) {
-            (upload.received, upload.timeout) = (0, None);
-        }
-        if length.is_none() || inner.is_end_stream() {
-            upload.is_complete = true;
-            this.upload = None;
-        }
-        Poll::Ready(frame.map(Ok))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.as_ref().is_none_or(Incoming::is_end_stream)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.as_ref().map_or_else(|| SizeHint::with_exact(0), Incoming::size_hint)
-    }
-}
-
-/// The body that a client receives. `L` is held until it ends.
-pub(super) struct ResponseBody<L> {
-    source: Source<L>,
-    active: Active,
-    is_undelivered: bool,
-}
-
-/// The origin of a response's body.
-pub(super) enum Source<L> {
-    Proxy(Option<Bytes>),
-    Instance(Incoming, L),
-}
-
-impl<L> ResponseBody<L> {
-    pub(super) fn new(source: Source<L>, active: Active) -> Self {
-        Self { source, active, is_undelivered: false }
-    }
-
-    fn set_undelivered(&mut self, value: bool) {
-        let earlier = std::mem::replace(&mut self.is_undelivered, value);
-        self.active.0.undelivered.update(|it| it + u32::from(value) - u32::from(earlier));
-    }
-}
-
-impl<L> Drop for ResponseBody<L> {
-    fn drop(&mut self) {
-        self.set_undelivered(false);
-    }
-}
-
-impl<L: Unpin> Body for ResponseBody<L> {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let polled = match &mut self.source {
+        let polled = match &mut this.source {
             Source::Proxy(text) => Poll::Ready(text.take().map(|it| Ok(Frame::data(it)))),
-            Source::Instance(body, _) => Pin::new(body).poll_frame(cx),
+            Source::Instance(lease, None) => Pin::new(&mut lease.body).poll_frame(cx),
+            Source::Instance(lease, Some(gzip)) => gzip.poll_frame(&mut lease.body, cx),
         };
-        self.set_undelivered(polled.is_ready());
-        self.active.0.progress.update(|it| it + u64::from(polled.is_ready()));
-        polled
+        // After a frame, the next poll waits for the client.
+        let held = if polled.is_ready() { BACKLOG_BYTES } else { this.largest * GROWN_BUFFERS };
+        this.charge.set(this.base + held.min(this.backlog), polled.is_ready());
+        polled.map_ok(|frame| frame.map_data(|it| this.chunk(it)))
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
             Source::Proxy(text) => text.is_none(),
-            Source::Instance(body, _) => body.is_end_stream(),
+            Source::Instance(lease, None) => lease.body.is_end_stream(),
+            Source::Instance(_, Some(gzip)) => gzip.is_finished(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
             Source::Proxy(text) => SizeHint::with_exact(text.as_ref().map_or(0, Bytes::len) as u64),
-            Source::Instance(body, _) => body.size_hint(),
+            Source::Instance(lease, None) => lease.body.size_hint(),
+            Source::Instance(_, Some(_)) => SizeHint::default(),
         }
+    }
+}
+
+/// A part of a response on its way to the client. It can wait in a queue long after its body has ended.
+pub(super) struct Chunk {
+    bytes: Bytes,
+    active: Active,
+    _charge: Charge,
+}
+
+impl Buf for Chunk {
+    fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.bytes.advance(count);
+        self.active.0.note_progress();
+    }
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        self.active.0.undelivered.update(|it| it - 1);
     }
 }

@@ -2,24 +2,30 @@
 //!
 //! Between requests, an HTTP/1 connection is taken back from hyper, whose buffers would be most of its memory.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyper::server::conn::{http1, http2};
+use http::{Request, Response, Version};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::client::{Client, Tunnel};
-use super::forward::respond;
-use super::limits::{HEAD_BYTES_MAX, STREAMS_MAX};
-use super::upstream::LocalExecutor;
+use super::body::ResponseBody;
+use super::budget::{Account, SESSION_BYTES};
+use super::client::{Client, Shared, Standstill, Tunnel};
+use super::forward::Routed;
+use super::gate::{self, Permit};
+use super::limits::{HEAD_BYTES_MAX, STREAM_BUFFER_BYTES};
+use super::upload::Inbound;
 use super::websocket::Frames;
 use super::wire::{Stream, Wire};
+use super::{hints, http2, origin, proxy_protocol};
 
 /// The start of an HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0";
@@ -32,33 +38,46 @@ const LINGER: Duration = Duration::from_secs(2);
 /// The buffer for what an instance sends after a switch of protocols.
 const TUNNEL_BUFFER_BYTES: usize = 8 << 10;
 
-pub(super) async fn serve(socket: TcpStream, client: Rc<Client>) {
-    let Some(mut wire) = Box::pin(open(socket, client)).await else { return };
+/// Serves the result of [`open`].
+pub(super) async fn serve(opening: impl Future<Output = Option<Wire>>) {
+    let Some(mut wire) = opening.await else { return };
     if !wire.is_http1 {
-        return Box::pin(serve_http2(wire)).await;
+        return Box::pin(http2::serve(wire)).await;
     }
     while let Some(idle) = Box::pin(serve_http1(wire)).await {
         wire = idle;
-        let limit = wire.client.shared.limits.idle;
+        let limit = wire.client.limits().idle;
         if wire.pending.is_empty() && timeout(limit, wire.read_ahead()).await != Ok(true) {
-            return Box::pin(close(wire.stream, b"")).await;
+            return Box::pin(close(wire, b"")).await;
         }
     }
 }
 
-/// Completes the TLS handshake, and finds the version of HTTP.
-async fn open(socket: TcpStream, client: Rc<Client>) -> Option<Wire> {
-    let limit = client.shared.limits.head;
+/// Reads a load balancer's header, completes the TLS handshake, and finds the version of HTTP.
+pub(super) async fn open(
+    mut socket: TcpStream,
+    shared: Rc<Shared>,
+    account: Rc<Account>,
+    mut permit: Permit,
+    is_tls: bool,
+) -> Option<Wire> {
+    let (limit, _charge) = (shared.limits.get().head, account.charge_stalled(SESSION_BYTES));
     let opening = async move {
-        let mut is_http1 = true;
-        let stream: Box<dyn Stream> = if client.is_tls {
-            let stream = Box::pin(client.shared.acceptor.accept(socket)).await.ok()?;
+        if origin::contains(&shared.table.borrow().settings.proxy_protocol, permit.address) {
+            let address = proxy_protocol::read(&mut socket, permit.address).await?;
+            permit = permit.transfer(address)?;
+            account.source.set(gate::source(address));
+        }
+        let (client, mut is_http1) = (Client::new(shared, account, permit, is_tls), true);
+        let stream: Box<dyn Stream> = if is_tls {
+            let mut stream = Box::pin(client.shared.acceptor.accept(socket)).await.ok()?;
+            stream.get_mut().1.set_buffer_limit(Some(STREAM_BUFFER_BYTES));
             is_http1 = stream.get_ref().1.alpn_protocol() != Some(b"h2");
             Box::new(stream)
         } else {
             Box::new(socket)
         };
-        let mut wire = Wire { stream, pending: Bytes::new(), client, is_http1 };
+        let mut wire = Wire::new(stream, client, is_http1);
         while wire.is_http1 && PREFACE.starts_with(&wire.pending) {
             wire.read_ahead().await.then_some(())?;
             wire.is_http1 = !wire.pending.starts_with(PREFACE);
@@ -76,24 +95,6 @@ fn may_be_http1(start: &[u8]) -> bool {
     end.is_none_or(|end| text[..end].windows(VERSION.len()).any(|it| it == VERSION))
 }
 
-/// Measures for how long a condition has held while a counter stood still.
-#[derive(Default)]
-struct Standstill(Option<(u64, Instant)>);
-
-impl Standstill {
-    fn observe(&mut self, holds: bool, counter: u64) -> Duration {
-        let same = self.0.filter(|(seen, _)| *seen == counter);
-        self.0 = holds.then(|| same.unwrap_or_else(|| (counter, Instant::now())));
-        self.0.map_or(Duration::ZERO, |(_, since)| since.elapsed())
-    }
-
-    /// Returns whether the client has accepted nothing for too long.
-    fn is_not_reading(&mut self, client: &Client) -> bool {
-        let is_waiting = client.is_blocked.get() || client.undelivered.get() > 0;
-        self.observe(is_waiting, client.progress.get()) > client.shared.limits.send
-    }
-}
-
 /// Why hyper no longer serves an HTTP/1 connection.
 enum Pause {
     Idle,
@@ -104,7 +105,7 @@ enum Pause {
 /// Serves requests until the connection is idle, and then returns it.
 async fn serve_http1(wire: Wire) -> Option<Wire> {
     let client = wire.client.clone();
-    let (limits, first) = (client.shared.limits, client.requests.get());
+    let (first, _charge) = (client.requests.get(), client.account.charge(SESSION_BYTES));
     let mut connection = http1::Builder::new()
         .header_read_timeout(None)
         .max_header_size(HEAD_BYTES_MAX)
@@ -119,7 +120,8 @@ async fn serve_http1(wire: Wire) -> Option<Wire> {
             _ = &mut connection => break Pause::Ended,
             () = &mut check => {}
         }
-        let (requests, has_head) = (client.requests.get(), !client.head.borrow().is_empty());
+        let (requests, has_head) = (client.requests.get(), !client.head.borrow().bytes.is_empty());
+        let limits = client.limits();
         let is_between = client.active.get() == 0 && !client.is_blocked.get();
         let is_quiet = requests <= std::mem::replace(&mut seen, requests);
         if is_between && is_quiet && !has_head {
@@ -129,28 +131,46 @@ async fn serve_http1(wire: Wire) -> Option<Wire> {
         } else if reading.is_not_reading(&client) {
             return None;
         }
-        check.as_mut().reset(Instant::now() + if is_quiet { limits.head / 10 } else { CHECKS[1] });
+        check
+            .as_mut()
+            .reset(Instant::now() + if is_quiet { limits.shortest() / 10 } else { CHECKS[1] });
     };
     let http1::Parts { io, read_buf, .. } = connection.into_parts();
     let mut wire = io.into_inner();
     wire.pending = [&read_buf[..], &wire.pending[..]].concat().into();
-    client.head.take();
+    client.head.borrow_mut().clear();
     match (pause, client.tunnel.take()) {
         (Pause::Ended, Some(tunnel)) => Box::pin(join(wire, *tunnel)).await,
-        (Pause::Ended, None) => close(wire.stream, b"").await,
-        (Pause::SlowHead, _) => close(wire.stream, REQUEST_TIMEOUT).await,
+        (Pause::Ended, None) => close(wire, b"").await,
+        (Pause::SlowHead, _) => close(wire, REQUEST_TIMEOUT).await,
         (Pause::Idle, _) => return Some(wire),
     }
     None
 }
 
+fn respond(
+    client: &Rc<Client>,
+    request: Request<Incoming>,
+) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
+    let reads_hints = request.version() == Version::HTTP_11;
+    let (routed, client) = (Routed::new(client, request.map(Inbound::Http1)), client.clone());
+    let inform = move |hint| {
+        // It must not overtake the end of an earlier response.
+        if reads_hints && !client.is_blocked.get() {
+            hints::encode(&hint, &mut client.interim.borrow_mut());
+        }
+    };
+    async move { Ok(routed.respond(inform).await) }
+}
+
 /// Sends the last bytes, and waits for the client to close its side.
-async fn close(mut stream: Box<dyn Stream>, last: &[u8]) {
+async fn close(mut wire: Wire, last: &[u8]) {
+    let stream = &mut wire.stream;
     let closing = async {
         stream.write_all(last).await?;
         // hyper may have done so already.
         let _ = stream.shutdown().await;
-        io::copy(&mut stream, &mut io::sink()).await
+        io::copy(stream, &mut io::sink()).await
     };
     let _ = timeout(LINGER, closing).await;
 }
@@ -158,7 +178,7 @@ async fn close(mut stream: Box<dyn Stream>, last: &[u8]) {
 /// Copies in both directions after a switch of protocols, until one side ends and the other has had time to.
 async fn join(mut wire: Wire, tunnel: Tunnel) {
     let Ok(instance) = tunnel.upgrade.await else { return };
-    let limit = wire.client.shared.limits.head;
+    let limit = wire.client.limits().head;
     wire.is_http1 = false;
     let (mut from_client, mut to_client) = io::split(wire);
     let (mut from_instance, mut to_instance) = io::split(TokioIo::new(instance));
@@ -186,34 +206,5 @@ async fn join(mut wire: Wire, tunnel: Tunnel) {
     tokio::select! {
         _ = &mut upward => drop(timeout(limit, downward).await),
         _ = &mut downward => drop(timeout(LINGER, upward).await),
-    }
-}
-
-async fn serve_http2(wire: Wire) {
-    let client = wire.client.clone();
-    let limits = client.shared.limits;
-    let mut connection = pin!(
-        http2::Builder::new(LocalExecutor)
-            .max_concurrent_streams(STREAMS_MAX)
-            .max_header_list_size(HEAD_BYTES_MAX as u32)
-            .max_send_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(wire), service_fn(|it| respond(&client, it)))
-    );
-    let (mut reading, mut idle) = (Standstill::default(), Standstill::default());
-    let mut is_closing = false;
-    loop {
-        let requests = client.requests.get();
-        let quiet = idle.observe(client.active.get() == 0, requests);
-        let limit = if requests == 0 { limits.head } else { limits.idle };
-        if quiet > limit + limits.head || reading.is_not_reading(&client) {
-            return;
-        }
-        if !is_closing && (quiet > limit || client.shared.is_retired.get()) {
-            is_closing = true;
-            connection.as_mut().graceful_shutdown();
-        }
-        if timeout(limits.head / 2, &mut connection).await.is_ok() {
-            return;
-        }
     }
 }

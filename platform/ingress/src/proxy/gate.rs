@@ -28,7 +28,7 @@ pub(super) struct Permit {
 }
 
 /// Returns the address under which a client is counted. One IPv6 client has a whole /64.
-fn source(address: IpAddr) -> IpAddr {
+pub(super) fn source(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
         IpAddr::V6(it) => Ipv6Addr::from_bits(it.to_bits() >> 64 << 64).into(),
@@ -41,8 +41,8 @@ impl Gate {
     }
 
     /// Exempts load balancers from the limit per address.
-    pub(super) fn trust(&self, networks: &[IpNet]) {
-        self.counts().trusted = networks.to_vec();
+    pub(super) fn trust(&self, networks: Vec<IpNet>) {
+        self.counts().trusted = networks;
     }
 
     pub(super) fn open(&self) -> usize {
@@ -68,6 +68,13 @@ impl Gate {
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Permit {
+    /// Counts the connection for the client that a load balancer has named, unless that has too many.
+    pub(super) fn transfer(self, address: IpAddr) -> Option<Self> {
+        self.gate.admit(address)
     }
 }
 

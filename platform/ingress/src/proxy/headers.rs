@@ -3,22 +3,19 @@
 use std::borrow::Cow;
 
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE,
+    AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, PROXY_AUTHORIZATION, TE,
+    TRANSFER_ENCODING, UPGRADE,
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version};
 
 use super::limits::HEADERS_MAX;
+use super::origin::{FORWARDED_FOR, FORWARDED_PROTO, Origin, items};
+use super::reply::Refusal;
 
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 pub(super) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
-
-/// A response that the proxy sends itself.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Refusal(pub(super) StatusCode, pub(super) &'static str);
 
 const fn bad(text: &'static str) -> Refusal {
     Refusal(StatusCode::BAD_REQUEST, text)
@@ -36,6 +33,9 @@ pub(super) fn check(parts: &Parts) -> Result<HeaderValue, Refusal> {
     let mut codings = headers.get_all(TRANSFER_ENCODING).iter();
     if codings.next().is_some_and(|it| !is(it, "chunked") || codings.next().is_some()) {
         return Err(Refusal(StatusCode::NOT_IMPLEMENTED, "The only transfer coding is chunked\n"));
+    }
+    if headers.get_all(CONTENT_LENGTH).iter().nth(1).is_some() {
+        return Err(bad("A request must have at most one length\n"));
     }
     if has_dot_segment(parts.uri.path()) {
         return Err(bad("The path has a '.' or '..' segment\n"));
@@ -91,30 +91,20 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Where a request came from.
-pub(super) struct Origin {
-    /// The client, preceded by those that a trusted proxy named.
-    chain: HeaderValue,
-    client: HeaderValue,
-    pub(super) is_https: bool,
+/// Returns whether a request authenticates its connection, and thereby all later requests on it.
+pub(super) fn logs_in_connection(headers: &HeaderMap) -> bool {
+    let all = headers.get_all(AUTHORIZATION).iter().chain(headers.get_all(PROXY_AUTHORIZATION));
+    all.map(HeaderValue::as_bytes).any(|value| {
+        let starts = |it: &str| {
+            value.get(..it.len()).is_some_and(|own| own.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        ["ntlm", "nego", "kerberos"].into_iter().any(starts)
+    })
 }
 
-impl Origin {
-    /// Describes a direct client.
-    pub(super) fn direct(address: &HeaderValue, is_tls: bool) -> Self {
-        Self { chain: address.clone(), client: address.clone(), is_https: is_tls }
-    }
-
-    /// Adds what a trusted proxy reports. Its client is the last address of the list; earlier ones may be forged.
-    pub(super) fn behind_proxy(self, headers: &HeaderMap) -> Self {
-        let is_https = headers.get(FORWARDED_PROTO).map_or(self.is_https, |it| is(it, "https"));
-        let values = headers.get_all(FORWARDED_FOR).iter().filter_map(|it| it.to_str().ok());
-        let mut all: Vec<&str> = values.flat_map(|it| it.split(',')).map(str::trim).collect();
-        let client = all.last().and_then(|it| HeaderValue::from_str(it).ok());
-        all.extend(self.chain.to_str());
-        let chain = HeaderValue::try_from(all.join(", ")).unwrap_or_else(|_| self.chain.clone());
-        Self { chain, client: client.unwrap_or(self.client), is_https }
-    }
+/// Returns the bytes of all names and values.
+pub(super) fn size(headers: &HeaderMap) -> usize {
+    headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum()
 }
 
 fn is_hop_by_hop(name: &str) -> bool {
@@ -147,6 +137,11 @@ fn strip(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
     }
 }
 
+/// Prepares a request's trailers, which some servers merge into its headers.
+pub(super) fn strip_reserved(trailers: &mut HeaderMap) {
+    strip(trailers, is_reserved);
+}
+
 /// Prepares a request's headers for an instance. Returns whether it asks to switch protocols.
 pub(super) fn for_instance(
     parts: &mut Parts,
@@ -160,12 +155,16 @@ pub(super) fn for_instance(
         |it: &&HeaderValue| it.to_str().is_ok_and(|it| !it.to_lowercase().contains("h2"));
     let upgrade = headers.get(UPGRADE).filter(is_opaque).cloned();
     let upgrade = upgrade.filter(|_| parts.version == Version::HTTP_11 && !is_h2c);
-    let has_trailers = headers.get(TE).is_some_and(|it| is(it, "trailers"));
-    strip(headers, |it| is_hop_by_hop(it) || is_reserved(it));
+    let has_trailers = items(headers, &TE).any(|it| it.eq_ignore_ascii_case(b"trailers"));
+    let is_relayed =
+        |it: &str| origin.is_trusted && it.starts_with("x-forwarded-") && !it.contains('_');
+    strip(headers, |it| is_hop_by_hop(it) || is_reserved(it) && !is_relayed(it));
     headers.reserve(5);
+    if has_trailers {
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+    }
     if is_h2c {
         headers.remove(HOST);
-        headers.extend(has_trailers.then(|| (TE, HeaderValue::from_static("trailers"))));
     } else if parts.uri.authority().is_some() {
         headers.insert(HOST, host.clone());
         join_cookies(headers);
@@ -173,7 +172,7 @@ pub(super) fn for_instance(
     let scheme = HeaderValue::from_static(if origin.is_https { "https" } else { "http" });
     headers.insert(FORWARDED_FOR, origin.chain);
     headers.insert(FORWARDED_PROTO, scheme);
-    headers.insert(FORWARDED_HOST, host);
+    headers.entry(FORWARDED_HOST).or_insert(host);
     headers.insert(REAL_IP, origin.client);
     let Some(protocol) = upgrade else { return false };
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));

@@ -8,6 +8,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
 
+use http::HeaderValue;
+
+use super::sticky::{self, Affinity};
 use super::upstream::Upstream;
 use crate::config::{Config, Endpoint, Entry, Route, Service, Settings};
 use crate::report::{Activity, Traffic};
@@ -41,6 +44,8 @@ pub(super) struct Target {
 /// A route without its instances.
 pub(super) struct Rule {
     pub(super) route: Route,
+    /// The value of `Strict-Transport-Security`.
+    pub(super) hsts: Option<HeaderValue>,
     pub(super) traffic: Rc<RefCell<Traffic>>,
 }
 
@@ -70,7 +75,7 @@ impl Table {
                             .or_default()
                             .push(target.clone());
                     }
-                    let endpoints = service.routes.iter().flat_map(|it| &it.endpoints);
+                    let endpoints = service.routes.iter().flat_map(Route::all_endpoints);
                     instances.extend(endpoints.map(|it| &it.instance));
                     self.services.insert(key.clone(), (entry.clone(), targets));
                 }
@@ -94,13 +99,15 @@ impl Table {
         let traffic = self.traffic.entry(service.id.clone()).or_default().clone();
         let target = |route: &Route| {
             let (mut stable, mut canaries) = (Group::default(), Group::default());
-            for endpoint in &route.endpoints {
+            for endpoint in route.all_endpoints() {
                 let is_apart = endpoint.is_canary && route.canary_percent.is_some();
                 let group = if is_apart { &mut canaries } else { &mut stable };
                 group.members.push(self.upstream(endpoint, route.is_h2c));
             }
-            let route = Route { endpoints: Vec::new(), ..route.clone() };
-            let rule = Rc::new(Rule { route, traffic: traffic.clone() });
+            let route =
+                Route { endpoints: Vec::new(), guarded_endpoints: Vec::new(), ..route.clone() };
+            let hsts = route.hsts_seconds.and_then(|it| format!("max-age={it}").try_into().ok());
+            let rule = Rc::new(Rule { route, hsts, traffic: traffic.clone() });
             Rc::new(Target { rule, stable, canaries, credit: Cell::new(0) })
         };
         service.routes.iter().map(target).collect()
@@ -110,19 +117,21 @@ impl Table {
         let key = (endpoint.instance.clone(), endpoint.address, is_h2c);
         let known = self.upstreams.entry(key).or_default();
         let upstream = known.upgrade();
-        let upstream = upstream.unwrap_or_else(|| Rc::new(Upstream::new(endpoint.address, is_h2c)));
+        let upstream = upstream.unwrap_or_else(|| Rc::new(Upstream::new(endpoint, is_h2c)));
         *known = Rc::downgrade(&upstream);
         upstream
     }
 
-    /// Finds the route with the longest prefix of a path. A wildcard applies only to a host without routes of its own.
-    pub(super) fn find(&self, host: &str, path: &str) -> Option<&Target> {
+    /// Finds the route with the longest prefix of a path, and all routes of its host. A wildcard applies only to a host
+    /// without routes of its own.
+    pub(super) fn find(&self, host: &str, path: &str) -> Option<(&Target, &[Rc<Target>])> {
         let wildcard = || self.hosts.get(&format!("*.{}", host.split_once('.')?.1));
         let is_below = |it: &&Rc<Target>| {
             let rest = path.strip_prefix(it.rule.route.prefix.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || path == "*")
         };
-        self.hosts.get(host).or_else(wildcard)?.iter().find(is_below).map(AsRef::as_ref)
+        let all = self.hosts.get(host).or_else(wildcard)?;
+        Some((all.iter().find(is_below)?, all))
     }
 
     /// Finds the current instances of a route that a request matched earlier.
@@ -143,7 +152,7 @@ impl Table {
         let counted = self.traffic.iter().filter(|(_, it)| it.borrow().requests() > 0);
         let traffic = counted.map(|(id, it)| (id.clone(), it.take())).collect();
         self.traffic.retain(|_, it| Rc::strong_count(it) > 1);
-        Activity { busy, traffic, connections: 0 }
+        Activity { busy, traffic, ..Activity::default() }
     }
 
     pub(super) fn close_idle_connections(&self) {
@@ -156,26 +165,53 @@ impl Table {
 }
 
 impl Target {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Rc<Upstream>> {
+        self.stable.members.iter().chain(&self.canaries.members)
+    }
+
     /// Chooses the next instance that the request has not tried, and an avoided one only if there is no other.
-    pub(super) fn choose(&self, now: Instant, tried: &[SocketAddr]) -> Option<Rc<Upstream>> {
+    pub(super) fn choose(
+        &self,
+        now: Instant,
+        tried: &[SocketAddr],
+        affinity: &Affinity,
+    ) -> Option<Rc<Upstream>> {
+        let is_usable = |it: &Upstream, is_desperate: bool| {
+            !tried.contains(&it.address) && (is_desperate || !it.is_avoided(now))
+        };
+        if let Affinity::Cookie(tokens, _) = affinity
+            && let Some(own) =
+                tokens.iter().find_map(|token| self.members().find(|it| it.token == *token))
+            && is_usable(own, false)
+        {
+            return Some(own.clone());
+        }
         let mut groups = [&self.stable, &self.canaries];
-        if tried.is_empty() && !self.canaries.members.is_empty() {
-            let credit = self.credit.get() + u16::from(self.rule.route.canary_percent.unwrap_or(0));
+        let percent = u16::from(self.rule.route.canary_percent.unwrap_or(0));
+        if let Affinity::Address(address) = affinity {
+            groups.rotate_left(usize::from(address % 100 < percent.into()));
+        } else if tried.is_empty() && !self.canaries.members.is_empty() {
+            let credit = self.credit.get() + percent;
             self.credit.set(credit % 100);
             groups.rotate_left(usize::from(credit >= 100));
         }
         let next = |is_desperate: bool| {
-            let is_usable = |it: &Upstream| {
-                !tried.contains(&it.address) && (is_desperate || !it.is_avoided(now))
-            };
-            groups.iter().find_map(|it| it.next(is_usable))
+            groups.iter().find_map(|group| group.next(affinity, |it| is_usable(it, is_desperate)))
         };
         next(false).or_else(|| next(true))
     }
 }
 
 impl Group {
-    fn next(&self, is_usable: impl Fn(&Upstream) -> bool) -> Option<Rc<Upstream>> {
+    fn next(
+        &self,
+        affinity: &Affinity,
+        is_usable: impl Fn(&Upstream) -> bool,
+    ) -> Option<Rc<Upstream>> {
+        if let Affinity::Address(address) = affinity {
+            let usable = self.members.iter().filter(|it| is_usable(it));
+            return usable.max_by_key(|it| sticky::rank(*address, it.token)).cloned();
+        }
         let (start, count) = (self.next.get(), self.members.len());
         let mut order = (start..start + count).map(|it| it % count);
         let index = order.find(|it| is_usable(&self.members[*it]))?;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use h2::RecvStream;
+use h2::client::{ResponseFuture, SendRequest};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -25,12 +27,12 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
 pub(crate) const HOST: &str = "shop.test";
 /// Bounds every wait.
-const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Fixture {
     pub(crate) proxy: Proxy,
     pub(crate) http: SocketAddr,
-    https: SocketAddr,
+    pub(crate) https: SocketAddr,
     authority: Pair,
     pub(crate) config: Config,
 }
@@ -49,7 +51,7 @@ impl Fixture {
         let authority = certificates::create_authority("test", now).expect("a CA");
         let Pair { chain, key } = certificates::sign(&authority, HOST, now).expect("a certificate");
         let certificate = Entry::Certificate(Certificate { host: HOST.into(), chain, key });
-        let settings = Settings { http_port: 80, https_port: 443, trusted_proxies: Vec::new() };
+        let settings = Settings { http_port: 80, https_port: 443, ..Settings::default() };
         let entries = [("certificate", certificate), ("settings", Entry::Settings(settings))];
         let config = entries.map(|(key, it)| (key.to_owned(), Arc::new(it))).into();
         let proxy = Proxy::start(listeners.map(Some), 1, limits).expect("a proxy");
@@ -59,8 +61,14 @@ impl Fixture {
     }
 
     pub(crate) async fn set_routes(&mut self, routes: Vec<Route>) {
-        let service = Entry::Service(Service { id: "/shop".into(), routes });
+        let service = Entry::Service(Service::new("/shop".into(), routes));
         self.config.insert("service".into(), service.into());
+        self.proxy.configure(&Arc::new(self.config.clone()));
+        self.proxy.activity().await.expect("a worker");
+    }
+
+    pub(crate) async fn set_settings(&mut self, settings: Settings) {
+        self.config.insert("settings".into(), Entry::Settings(settings).into());
         self.proxy.configure(&Arc::new(self.config.clone()));
         self.proxy.activity().await.expect("a worker");
     }
@@ -81,6 +89,10 @@ impl Fixture {
 
     /// Connects with TLS, and verifies the certificate.
     pub(crate) async fn tls(&self, protocol: &str) -> TlsStream<TcpStream> {
+        self.secure(TcpStream::connect(self.https).await.expect("a connection"), protocol).await
+    }
+
+    pub(crate) async fn secure(&self, socket: TcpStream, protocol: &str) -> TlsStream<TcpStream> {
         let mut roots = RootCertStore::empty();
         let root = CertificateDer::from_pem_slice(self.authority.chain.as_bytes()).expect("PEM");
         roots.add(root).expect("a root");
@@ -88,7 +100,6 @@ impl Fixture {
         let config = config.with_safe_default_protocol_versions().expect("versions");
         let mut config = config.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];
-        let socket = TcpStream::connect(self.https).await.expect("a connection");
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         connector.connect(HOST.try_into().expect("a name"), socket).await.expect("a handshake")
     }
@@ -128,6 +139,61 @@ pub(crate) async fn instance(name: &'static str) -> Endpoint {
         }
     });
     endpoint
+}
+
+/// Opens an HTTP/2 connection without TLS.
+pub(crate) async fn http2(address: SocketAddr) -> SendRequest<Bytes> {
+    let socket = TcpStream::connect(address).await.expect("a connection");
+    socket.set_nodelay(true).expect("an option");
+    let (sender, connection) = h2::client::handshake(socket).await.expect("a handshake");
+    tokio::spawn(connection);
+    sender
+}
+
+/// Sends a request over HTTP/2, which is a gRPC call if it has a body.
+pub(crate) async fn call(
+    sender: &SendRequest<Bytes>,
+    method: &str,
+    path: &str,
+    body: &[u8],
+) -> ResponseFuture {
+    let mut request = Request::builder().method(method).uri(format!("http://{HOST}{path}"));
+    if !body.is_empty() {
+        request = request.header("content-type", "application/grpc");
+    }
+    let mut sender = soon(sender.clone().ready()).await.expect("a connection");
+    let sent = sender.send_request(request.body(()).expect("a request"), body.is_empty());
+    let (response, mut stream) = sent.expect("a stream");
+    if !body.is_empty() {
+        stream.send_data(Bytes::copy_from_slice(body), true).expect("sent");
+    }
+    response
+}
+
+/// Reads all data of an HTTP/2 stream.
+pub(crate) async fn collect(stream: &mut RecvStream) -> Result<Vec<u8>, h2::Error> {
+    let mut bytes = Vec::new();
+    while let Some(data) = soon(stream.data()).await.transpose()? {
+        stream.flow_control().release_capacity(data.len())?;
+        bytes.extend_from_slice(&data);
+    }
+    Ok(bytes)
+}
+
+pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(DEADLINE, future).await.expect("a result")
+}
+
+/// Returns the value of a header in a response, or in an instance's description of a request.
+#[track_caller]
+pub(crate) fn value<'a>(text: &'a str, start: &str) -> &'a str {
+    text.lines()
+        .find_map(|it| it.strip_prefix(start))
+        .unwrap_or_else(|| panic!("no {start:?} in {text:?}"))
+}
+
+pub(crate) fn networks(all: &[&str]) -> Vec<ipnet::IpNet> {
+    all.iter().map(|it| it.parse().expect("a network")).collect()
 }
 
 /// Reads until the peer closes the connection.

@@ -2,5 +2,10 @@
 
 mod bad_input;
 mod balancing;
+mod caddy;
 mod fixture;
+mod forwarding;
+mod isolation;
+mod load_balancers;
 mod protocols;
+mod sites;

@@ -60,6 +60,7 @@ async fn only_a_trusted_proxy_can_name_the_client() {
     it.set_routes(routes).await;
     let expected = ["for: 6.6.6.6, 127.0.0.1\n", "proto: https\n", "x-real-ip: 6.6.6.6"];
     assert_has(&it.get("/", forged).await, &expected);
+    assert!(!it.get("/", forged).await.contains("x_forwarded"));
 }
 
 #[tokio::test]

@@ -1,0 +1,194 @@
+//! Sends a request to an instance, and to another one only if the first has not processed it.
+
+use std::error::Error;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use http::header::UPGRADE;
+use http::{HeaderValue, Request, Response, StatusCode, Version};
+use hyper::body::Incoming;
+use hyper::client::conn::TrySendError;
+use tokio::time::timeout_at;
+
+use super::body::Source;
+use super::client::{Client, Tunnel};
+use super::compress::Gzip;
+use super::headers;
+use super::hints::Hints;
+use super::limits::ATTEMPTS_MAX;
+use super::reply::{INVALID, Refusal, Reply};
+use super::socket::is_unread;
+use super::sticky::Affinity;
+use super::table::Rule;
+use super::upload::{Failure, RequestBody, Upload};
+use super::upstream::{Lease, Sender, Upstream};
+
+const SLOW: Refusal = Refusal(StatusCode::REQUEST_TIMEOUT, "The body arrives too slowly\n");
+const UNREACHABLE: Refusal = Refusal(StatusCode::BAD_GATEWAY, "Cannot connect to the service\n");
+const BROKEN: Refusal = Refusal(StatusCode::BAD_GATEWAY, "The service sent no valid response\n");
+const NO_INSTANCE: Refusal =
+    Refusal(StatusCode::SERVICE_UNAVAILABLE, "The service has no healthy instance\n");
+const OVERLOADED: Refusal =
+    Refusal(StatusCode::SERVICE_UNAVAILABLE, "The proxy is out of memory\n");
+const LATE: Refusal = Refusal(StatusCode::GATEWAY_TIMEOUT, "The service did not respond in time\n");
+
+type Sent = Result<Response<Incoming>, TrySendError<Request<RequestBody>>>;
+
+/// Sends an informational response to the client.
+pub(super) trait Inform: FnMut(Response<()>) {}
+
+impl<T: FnMut(Response<()>)> Inform for T {}
+
+/// A request on its way to an instance.
+pub(super) struct Exchange {
+    pub(super) rule: Rc<Rule>,
+    pub(super) began: Instant,
+    pub(super) first: Option<Rc<Upstream>>,
+    /// The connection to `first` on which the client has logged in.
+    pub(super) private: Option<Sender>,
+    /// The client's address, if no other client may use the connection afterwards.
+    pub(super) owner: Option<HeaderValue>,
+    pub(super) affinity: Affinity,
+    pub(super) upload: Upload,
+    /// The time for the response's headers.
+    pub(super) timeout: Option<Duration>,
+    pub(super) is_upgrade: bool,
+    pub(super) accepts_gzip: bool,
+}
+
+impl Exchange {
+    pub(super) async fn send(
+        &mut self,
+        client: &Rc<Client>,
+        mut request: Request<RequestBody>,
+        mut inform: impl Inform,
+    ) -> Result<Reply, Refusal> {
+        let (mut upstream, mut tried) = (self.first.take().ok_or(NO_INSTANCE)?, Vec::new());
+        let mut reused = self.private.take().or_else(|| upstream.reuse(self.began));
+        let hints = Hints::default();
+        while !client.account.is_shed() {
+            let is_new = reused.is_none();
+            let sender = match reused.take() {
+                None => Box::pin(upstream.connect(&client.shared)).await,
+                sender => sender,
+            };
+            if let Some(mut sender) = sender {
+                let (copy, sent);
+                match &mut sender {
+                    Sender::Http1(it) => {
+                        // The instance may be closing a connection that was idle. A program can also reset one after reading.
+                        let is_safe = request.method().is_idempotent() && self.upload.is_empty();
+                        copy = (is_safe && !is_new).then(|| duplicate(&request));
+                        hints.collect(&mut request);
+                        sent = self.wait(it.try_send_request(request), &hints, &mut inform).await?;
+                    }
+                    Sender::Http2(it) => {
+                        copy = Some(duplicate(&request));
+                        sent = self.wait(it.try_send_request(request), &hints, &mut inform).await?;
+                    }
+                }
+                match sent {
+                    Ok(response) => return self.reply(client, response, upstream, sender),
+                    Err(error) => request = self.recover(error, copy)?,
+                }
+            }
+            if is_new {
+                tried.push(upstream.address);
+                let (table, now) = (client.shared.table.borrow(), Instant::now());
+                let target = table.find_again(&self.rule).filter(|_| tried.len() < ATTEMPTS_MAX);
+                let next = target.and_then(|it| it.choose(now, &tried, &self.affinity));
+                upstream = next.ok_or(UNREACHABLE)?;
+                reused = upstream.reuse(now);
+            }
+        }
+        Err(OVERLOADED)
+    }
+
+    /// Waits for the head of a response. The timeout starts when the client has sent its body.
+    async fn wait(
+        &self,
+        response: impl Future<Output = Sent>,
+        hints: &Hints,
+        inform: &mut impl Inform,
+    ) -> Result<Sent, Refusal> {
+        let mut response = pin!(response);
+        let mut response = poll_fn(|cx| {
+            let polled = response.as_mut().poll(cx);
+            hints.take(cx.waker()).into_iter().for_each(&mut *inform);
+            polled
+        });
+        let Some(limit) = self.timeout else { return Ok(response.await) };
+        let mut since = tokio::time::Instant::now();
+        loop {
+            match timeout_at(since + limit, &mut response).await {
+                Ok(sent) => return Ok(sent),
+                Err(_) => since = self.upload.active_at().filter(|it| *it > since).ok_or(LATE)?,
+            }
+        }
+    }
+
+    /// Returns the request of a failed attempt, if the instance has not processed it.
+    fn recover(
+        &self,
+        mut error: TrySendError<Request<RequestBody>>,
+        copy: Option<Box<Request<()>>>,
+    ) -> Result<Request<RequestBody>, Refusal> {
+        match self.upload.failure() {
+            Some(Failure::Slow) => return Err(SLOW),
+            Some(Failure::Invalid) => return Err(INVALID),
+            None => {}
+        }
+        let is_unprocessed = is_unread(error.error()) || is_refused(error.error());
+        let copy = copy.filter(|_| is_unprocessed && self.upload.is_repeatable());
+        error.take_message().or_else(|| Some(copy?.map(|()| self.upload.body()))).ok_or(BROKEN)
+    }
+
+    fn reply(
+        &mut self,
+        client: &Rc<Client>,
+        mut response: Response<Incoming>,
+        upstream: Rc<Upstream>,
+        sender: Sender,
+    ) -> Result<Reply, Refusal> {
+        self.upload.keep(false);
+        *response.version_mut() = Version::HTTP_11;
+        let route = &self.rule.route;
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            let (mut head, body) = response.into_parts();
+            headers::for_client(&mut head.headers);
+            self.affinity.remember(upstream.token, route, &mut head.headers);
+            let start = || Gzip::start(client, &mut head, &body, self.accepts_gzip);
+            let gzip = route.compresses.then(start).flatten();
+            let owner = self.owner.take().map(|it| Box::new((client.clone(), it)));
+            let lease = Lease::new(body, (upstream, sender), &self.upload, owner);
+            return Ok(Response::from_parts(head, Source::Instance(lease, gzip)));
+        } else if !self.is_upgrade {
+            return Err(BROKEN);
+        }
+        self.affinity.remember(upstream.token, route, response.headers_mut());
+        let upgrade = hyper::upgrade::on(&mut response);
+        let protocol = response.headers().get(UPGRADE).map(HeaderValue::as_bytes);
+        let is_websocket = protocol.is_some_and(|it| it.eq_ignore_ascii_case(b"websocket"));
+        let is_withdrawn = is_websocket.then(|| upstream.is_withdrawn.clone());
+        client.tunnel.set(Some(Box::new(Tunnel { upgrade, is_withdrawn, _lease: upstream })));
+        Ok(response.map(|_| Source::Proxy(None)))
+    }
+}
+
+fn duplicate(request: &Request<RequestBody>) -> Box<Request<()>> {
+    let mut copy = Box::new(Request::new(()));
+    (*copy.method_mut(), *copy.uri_mut()) = (request.method().clone(), request.uri().clone());
+    (*copy.version_mut(), *copy.headers_mut()) = (request.version(), request.headers().clone());
+    copy
+}
+
+/// Returns whether an HTTP/2 instance guarantees that it has not processed a stream (RFC 9113, section 8.7). A stream
+/// fails with its GOAWAY only if it comes after the last one that the frame names.
+fn is_refused(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|it| it.downcast_ref::<h2::Error>());
+    cause.is_some_and(|it| {
+        it.is_remote() && (it.is_go_away() || it.reason() == Some(h2::Reason::REFUSED_STREAM))
+    })
+}

@@ -1,0 +1,122 @@
+//! Serves an HTTP/2 connection. It uses h2 directly, because hyper's server sends no informational responses.
+
+use std::cell::RefCell;
+use std::error::Error;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Poll, ready};
+use std::time::SystemTime;
+
+use bytes::Buf;
+use h2::server::{Builder, SendResponse};
+use h2::{Reason, SendStream};
+use http::header::DATE;
+use http::{HeaderValue, Response};
+use hyper::body::Body;
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+
+use super::batch::Batch;
+use super::body::{Chunk, ResponseBody};
+use super::budget::HTTP2_BYTES;
+use super::client::Standstill;
+use super::forward::Routed;
+use super::limits::{CLIENT_WINDOW_BYTES, HEAD_BYTES_MAX, STREAM_BUFFER_BYTES, STREAMS_MAX};
+use super::upload::Inbound;
+use super::wire::Wire;
+
+pub(super) async fn serve(wire: Wire) {
+    let (client, batch) = (wire.client.clone(), Batch::new(wire));
+    let _charge = client.account.charge(HTTP2_BYTES);
+    let handshake = Builder::new()
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEAD_BYTES_MAX as u32)
+        .max_send_buffer_size(STREAM_BUFFER_BYTES)
+        .initial_window_size(CLIENT_WINDOW_BYTES)
+        .initial_connection_window_size(CLIENT_WINDOW_BYTES)
+        .handshake(batch.clone());
+    let opening = Box::pin(timeout(client.limits().head, batch.drive(handshake)));
+    let Ok(Some(Ok(mut connection))) = opening.await else { return };
+    let (mut reading, mut idle) = (Standstill::default(), Standstill::default());
+    let mut is_closing = false;
+    loop {
+        let (requests, limits) = (client.requests.get(), client.limits());
+        let quiet = idle.observe(client.active.get() == 0, requests);
+        let limit = if requests == 0 { limits.head } else { limits.idle };
+        if quiet > limit + limits.head || reading.is_not_reading(&client) {
+            return;
+        }
+        if !is_closing && (quiet > limit || client.shared.is_retired.get()) {
+            is_closing = true;
+            connection.graceful_shutdown();
+        }
+        let accepting = async {
+            while let Some(Ok((request, responder))) = connection.accept().await
+                && !client.account.is_shed()
+            {
+                spawn_local(respond(Routed::new(&client, request.map(Inbound::Http2)), responder));
+            }
+        };
+        if timeout(limits.shortest() / 2, batch.drive(accepting)).await.is_ok() {
+            return;
+        }
+    }
+}
+
+/// Serves one stream, until it ends or the client resets it.
+async fn respond(routed: Routed, responder: SendResponse<Chunk>) -> Option<()> {
+    let responder = RefCell::new(responder);
+    let (mut head, body) = {
+        let inform = |it| drop(responder.borrow_mut().send_informational(it));
+        let mut response = pin!(routed.respond(inform));
+        let unless_reset = poll_fn(|cx| match response.as_mut().poll(cx) {
+            Poll::Pending => responder.borrow_mut().poll_reset(cx).map(|_| None),
+            ready @ Poll::Ready(_) => ready.map(Some),
+        });
+        unless_reset.await?.into_parts()
+    };
+    if !head.headers.contains_key(DATE) {
+        let now = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now()));
+        head.headers.insert(DATE, now.ok()?);
+    }
+    let is_empty = body.is_end_stream();
+    let stream =
+        responder.into_inner().send_response(Response::from_parts(head, ()), is_empty).ok()?;
+    if is_empty { Some(()) } else { send(body, stream).await }
+}
+
+/// Sends a body as fast as the client's flow control allows.
+async fn send(mut body: ResponseBody, mut stream: SendStream<Chunk>) -> Option<()> {
+    loop {
+        let next = poll_fn(|cx| match Pin::new(&mut body).poll_frame(cx) {
+            Poll::Pending => stream.poll_reset(cx).map(|_| None),
+            ready @ Poll::Ready(_) => ready.map(Some),
+        });
+        let data = match next.await?.map(|it| it.map(hyper::body::Frame::into_data)) {
+            Some(Ok(Ok(data))) => data,
+            Some(Ok(Err(frame))) => return stream.send_trailers(frame.into_trailers().ok()?).ok(),
+            None => return stream.send_data(body.chunk(bytes::Bytes::new()), true).ok(),
+            Some(Err(error)) => {
+                let cause = error.source().and_then(|it| it.downcast_ref::<h2::Error>()?.reason());
+                stream.send_reset(cause.unwrap_or(Reason::INTERNAL_ERROR));
+                return None;
+            }
+        };
+        if body.is_end_stream() {
+            return stream.send_data(data, true).ok();
+        } else if data.has_remaining() {
+            // Capacity is reserved only for data at hand, so a waiting stream takes none of the connection's window.
+            stream.reserve_capacity(1);
+            let capacity = poll_fn(|cx| {
+                while stream.capacity() == 0 {
+                    if !matches!(ready!(stream.poll_capacity(cx)), Some(Ok(_))) {
+                        return Poll::Ready(None);
+                    }
+                }
+                Poll::Ready(Some(()))
+            });
+            capacity.await?;
+            stream.send_data(data, false).ok()?;
+        }
+    }
+}
