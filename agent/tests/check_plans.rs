@@ -67,7 +67,7 @@ fn address() -> Address {
 }
 
 fn get(port: u16, path: &str) -> Http {
-    Http { address: address(), port, uses_tls: false, path: path.to_owned() }
+    Http { address: address(), port, uses_tls: false, path: path.to_owned(), host: None }
 }
 
 fn health(probe: Probe) -> HealthCheck {

@@ -142,7 +142,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The ingress of {{ $labels.hostname }} does not serve all its ports; see mesolith ingress show"
+          summary: "The ingress of {{ $labels.hostname }} does not serve all its ports, has crashed or lacks memory; see mesolith ingress show"
       - alert: MesolithReloadFailed
         expr: mesolith_security_last_reload_failed == 1
         labels: {severity: warning}

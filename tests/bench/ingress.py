@@ -1,4 +1,5 @@
 """Compares the ingress's proxy with HAProxy: requests per second, latency and CPU time with keep-alive, and the memory of idle connections.
+As root, it also measures a client of the ingress beside stalled downloads, with the proxy in a cgroup of 256 MB.
 
 Both have one thread and the same nginx behind them, and short rounds alternate between them. Needs Debian's `haproxy`, `nginx-light`,
 `wrk` and `nghttp2-client`.
@@ -15,6 +16,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -27,8 +29,12 @@ from web.pebble import self_signed
 
 CONNECTIONS = 64
 IDLE_CONNECTIONS = 10_000
-NGINX = """daemon off; master_process off; pid nginx.pid; error_log stderr; events {{ worker_connections 4096; }}
-http {{ access_log off; keepalive_requests 1000000000; server {{ listen 127.0.0.1:{port}; return 200 "{body}"; }} }}"""
+STALLED_CONNECTIONS = 1000
+MEMORY_LIMIT_MB = 256
+NGINX = """daemon off; master_process off; pid nginx.pid; error_log stderr; events {{ worker_connections 16384; }}
+http {{ access_log off; keepalive_requests 1000000000; client_body_temp_path .; proxy_temp_path .;
+fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+server {{ listen 127.0.0.1:{port} sndbuf=64k; location / {{ return 200 "{body}"; }} location /large {{ root .; }} }} }}"""
 # It does the work that the ingress does: it routes by host, and replaces the headers that name the client.
 HAPROXY = """global
   nbthread 1
@@ -121,12 +127,61 @@ def idle_memory(proxy: Proxy, uses_tls: bool) -> float:
         return proxy.resident_mb()
 
 
+@contextlib.contextmanager
+def limited(proxy: Proxy) -> Iterator[Path]:
+    """Moves a proxy to a cgroup with the memory limit, and closes it afterwards. Yields the file of its peak usage."""
+    root = Path("/sys/fs/cgroup")
+    is_unified = (root / "cgroup.controllers").exists()
+    group = (root if is_unified else root / "memory") / f"mesolith-bench-{os.getpid()}"
+    group.mkdir()
+    try:
+        (group / ("memory.max" if is_unified else "memory.limit_in_bytes")).write_text(str(MEMORY_LIMIT_MB << 20))
+        (group / "cgroup.procs").write_text(str(proxy.process.pid))
+        # The proxy reads its limit once a second.
+        time.sleep(2)
+        yield group / ("memory.peak" if is_unified else "memory.max_usage_in_bytes")
+    finally:
+        proxy.close()
+        group.rmdir()
+
+
+def stall(proxy: Proxy, uses_http2: bool) -> socket.socket:
+    """Requests a large file, with HTTP/2 on 128 streams, and reads nothing."""
+
+    def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+        return len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + payload
+
+    request = b"GET /large HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    if uses_http2:
+        streams = (frame(1, 5, 2 * it + 1, b"\x82\x86\x04\x06/large\x01\x09localhost") for it in range(128))
+        request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + b"".join(streams)
+    connection = socket.create_connection(("127.0.0.1", proxy.http))
+    connection.sendall(request)
+    return connection
+
+
+def beside_stalled(proxy: Proxy, uses_http2: bool, rounds: int, seconds: int, log: Path) -> str:
+    """Describes the p99 of normal clients, alone and beside stalled connections."""
+
+    def p99() -> float:
+        return statistics.median(load(proxy, "HTTP/1.1, TLS", seconds, log)[1] for _ in range(rounds))
+
+    with limited(proxy) as peak, contextlib.ExitStack() as stack:
+        alone = p99()
+        for _ in range(STALLED_CONNECTIONS):
+            stack.enter_context(stall(proxy, uses_http2))
+        beside = p99()
+        assert proxy.process.poll() is None, "the proxy has died"
+        return f"p99 in ms: {beside:.1f}; alone {alone:.1f}; ratio {beside / alone:.2f}; peak MB: {int(peak.read_text()) >> 20}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("standalone", help="the example `standalone` of the crate `ingress`, built with --release")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2, help="the duration of one run")
     parser.add_argument("--no-memory", action="store_true", help="skip the idle connections")
+    parser.add_argument("--only-stalled", action="store_true", help="measure only beside stalled connections")
     arguments = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], 1 << 16),) * 2)
     os.sched_setaffinity(0, range(max(os.cpu_count() - 1, 1)))
@@ -136,6 +191,14 @@ def main() -> None:
         (directory / "nginx.conf").write_text(NGINX.format(port=instance, body="x" * 1024))
         subprocess.Popen(["nginx", "-p", directory, "-c", "nginx.conf", "-e", "stderr"])
         wait("nginx", lambda: socket.create_connection(("127.0.0.1", instance)).close() is None)
+        with open(directory / "large", "wb") as large:
+            large.truncate(64 << 20)
+        for version in (1, 2) if os.geteuid() == 0 else ():
+            proxy = Proxy("Mesolith", arguments.standalone, directory, instance)
+            result = beside_stalled(proxy, version == 2, max(arguments.rounds, 1), arguments.seconds, directory / "h2load.log")
+            print(f"beside {STALLED_CONNECTIONS:,} stalled HTTP/{version} connections: {result}", flush=True)
+        if arguments.only_stalled:
+            return
         proxies = [Proxy(name, arguments.standalone, directory, instance) for name in ("Mesolith", "HAProxy")]
         for protocol in ("HTTP/1.1", "HTTP/1.1, TLS", "HTTP/2, TLS")[: 3 * arguments.rounds]:
             rounds = [[load(it, protocol, arguments.seconds, directory / "h2load.log") for it in proxies] for _ in range(arguments.rounds)]

@@ -30,6 +30,7 @@ fn health(check: &v1::HealthCheck) -> Result<HealthCheck, &'static str> {
     let probe = match (kind, &check.command, &check.http, &check.tcp) {
         (Some(Type::Command) | None, Some(command), ..) => Probe::Command(command.clone().into()),
         (Some(Type::Http) | None, _, Some(http), _) => Probe::Http(Http {
+            host: None,
             address: loopback(http.protocol()),
             port: port(http.port)?,
             uses_tls: http.scheme() == "https",
@@ -57,7 +58,7 @@ fn general(check: &v1::CheckInfo) -> Result<(Probe, Timing), &'static str> {
         (Type::Command, Some(own), ..) => Probe::Command(own.command.clone().into()),
         (Type::Http, _, Some(http), _) => {
             let (port, path) = (port(http.port)?, http.path().to_owned());
-            Probe::Http(Http { address, port, uses_tls: false, path })
+            Probe::Http(Http { address, port, uses_tls: false, path, host: None })
         }
         (Type::Tcp, .., Some(tcp)) => Probe::Tcp { address, port: port(tcp.port)? },
         _ => return Err(NO_TYPE),
@@ -92,8 +93,13 @@ mod tests {
     #[test]
     fn a_health_check_keeps_its_target_and_the_defaults_of_mesos() {
         let check = health(&http(443)).expect("a check");
-        let request =
-            Http { address: Address::LoopbackV6, port: 443, uses_tls: true, path: String::new() };
+        let request = Http {
+            address: Address::LoopbackV6,
+            port: 443,
+            uses_tls: true,
+            path: String::new(),
+            host: None,
+        };
         let timing = Timing { delay_ms: 15_000, interval_ms: 10_000, timeout_ms: 20_000 };
         assert_eq!((check.probe, check.timing), (Probe::Http(request), timing));
         assert_eq!(check.grace_period_ms, 10_000);

@@ -89,6 +89,9 @@ pub struct Http {
     pub port: u16,
     pub uses_tls: bool,
     pub path: String,
+    /// Replaces the `Host` header. No redirect is then followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
 }
 
 /// Where a check connects to, from within the container's network.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Response, Uri};
 use ingress::certificates::{self, Pair};
+use ingress::config::TIMEOUTS;
 use ingress::{acme, api};
 use platform_state::ingress::{
     Acme, Command, EXTERNAL_CONTEXT, ExternalAccount, Host, Issuer, Settings, names,
@@ -107,12 +108,28 @@ fn settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> 
                 .into(),
         ));
     }
+    let mut timeouts = current.timeouts;
+    timeouts.extend(given.timeouts.unwrap_or_default());
+    if let Some(name) = timeouts.keys().find(|it| !TIMEOUTS.contains(&it.as_str())) {
+        let known = TIMEOUTS.join(", ");
+        return Err(ApiError::BadRequest(format!(
+            "unknown timeout '{name:.99}': expected one of {known}"
+        )));
+    }
+    timeouts.retain(|_, it| *it > 0);
     let settings = Settings {
         http_port: given.http_port.unwrap_or(current.http_port),
         https_port: given.https_port.unwrap_or(current.https_port),
         constraints: constraints.unwrap_or(current.constraints),
         trusted_proxies: given.trusted_proxies.unwrap_or(current.trusted_proxies),
+        proxy_protocol: given.proxy_protocol.unwrap_or(current.proxy_protocol),
+        health_path: given.health_path.or(current.health_path).filter(|it| !it.is_empty()),
+        timeouts,
     };
+    if settings.requires_level_6() && !Snapshot::latest(master).view().has_level_6() {
+        let cause = "the PROXY protocol, a health path and timeouts require feature level 6; finish upgrading the masters";
+        return Err(ApiError::Conflict(cause.into()));
+    }
     Ok(Command::ConfigureIngress { settings })
 }
 

@@ -1,5 +1,7 @@
 //! The bodies of the masters' routes under `/api/ingress`. Times are in RFC 3339.
 
+use std::collections::BTreeMap;
+
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -31,6 +33,16 @@ pub struct Settings {
     pub constraints: Option<Vec<String>>,
     #[schemars(with = "Option<Vec<String>>")]
     pub trusted_proxies: Option<Vec<IpNet>>,
+    /// The load balancers that send the PROXY protocol.
+    #[schemars(with = "Option<Vec<String>>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_protocol: Option<Vec<IpNet>>,
+    /// The path that every proxy responds to with 200. Empty for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_path: Option<String>,
+    /// The seconds of `head`, `body`, `idle`, `send`, `connect` or `response`. Others keep their value, and 0 is the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeouts: Option<BTreeMap<String, u32>>,
 }
 
 /// A host name and its certificate.

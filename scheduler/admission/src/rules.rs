@@ -23,6 +23,8 @@ const SCRATCH_BYTES_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 63;
 /// The maximum number of routes of a service.
 const ROUTES_MAX: usize = 100;
+/// The maximum length of the `Host` header of a health check.
+const HOST_BYTES_MAX: usize = 255;
 /// The maximum lengths of the path of an uploaded file, and of each name in it.
 const PATH_BYTES_MAX: usize = 1024;
 const FILE_NAME_BYTES_MAX: usize = 255;
@@ -134,6 +136,10 @@ fn check_routes(template: &Template, error: Errors<'_>) {
             error(&format!("routes({index})/{field}"), cause);
         } else if !seen.insert((&route.host, route.prefix())) {
             error(&format!("routes({index})"), "repeats the host and path of an earlier route");
+        } else if route.redirect.is_some() {
+            if route.port.is_some() {
+                error(&format!("routes({index})/port"), "cannot be combined with a redirect");
+            }
         } else if let Some((_, port)) =
             template.routed_port(route).and_then(|it| template.ports().nth(it))
         {
@@ -145,6 +151,11 @@ fn check_routes(template: &Template, error: Errors<'_>) {
             error(&format!("routes({index})/port"), "must refer to a declared TCP port");
         }
     }
+}
+
+fn is_authority(text: &str) -> bool {
+    (1..=HOST_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._:[]".contains(&it))
 }
 
 fn is_plain(name: &str) -> bool {
@@ -479,6 +490,9 @@ fn check_probes(template: &Template, container: &Container, error: Errors<'_>) {
             Probe::Image { .. } => error(&field("image"), "requires an image"),
             Probe::Http { path, .. } if !path.starts_with('/') => {
                 error(&field("path"), "must start with '/'");
+            }
+            Probe::Http { host: Some(host), .. } if !is_authority(host) => {
+                error(&field("host"), "must be a host name, with or without a port");
             }
             Probe::Http { port, .. } | Probe::Tcp { port, .. } => {
                 if matches!(port, PortReference::Index(it) if *it >= template.ports().count()) {

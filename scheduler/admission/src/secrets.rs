@@ -118,6 +118,12 @@ fn check_secrets(
                 "the value of the secret '{name}' in this version was removed; set the secret, and apply the \
                  definition again"
             ),
+            // Only the masters can give it to the proxies.
+            None if spec.template.passwords().any(|it| it == name) => {
+                format!(
+                    "the secret '{name}' does not exist; create it with `mesolith secret set {name}`"
+                )
+            }
             None if !known.contains(name) && !may_have_resolver() => format!(
                 "the secret '{name}' does not exist; create it with `mesolith secret set {name}`, or start an \
                  agent with --secret-resolver"

@@ -12,7 +12,7 @@ use crate::container::Shared;
 pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Option<Plan> {
     let is_planned = |check: &HealthCheck| match check.probe {
         Probe::Http { from, .. } | Probe::Tcp { from, .. } => {
-            from == Vantage::Client || check.ignores_informational
+            from == Vantage::Client || check.ignores_informational || check.names_host()
         }
         Probe::Command(_) => false,
         Probe::Image { .. } => true,
@@ -65,9 +65,15 @@ impl Target<'_> {
             }
             Probe::Command(Command::Entrypoint(words)) => task_checks::Probe::Exec(words.clone()),
             Probe::Image { retries } => task_checks::Probe::Image { retries: *retries },
-            Probe::Http { port, path, tls, ipv6, from } => {
+            Probe::Http { port, path, host, tls, ipv6, from } => {
                 let (address, port) = locate(*port, *ipv6, *from);
-                task_checks::Probe::Http(Http { address, port, uses_tls: *tls, path: path.clone() })
+                task_checks::Probe::Http(Http {
+                    address,
+                    port,
+                    uses_tls: *tls,
+                    path: path.clone(),
+                    host: host.clone(),
+                })
             }
             Probe::Tcp { port, ipv6, from } => {
                 let (address, port) = locate(*port, *ipv6, *from);
@@ -98,7 +104,7 @@ impl Target<'_> {
         let (port, delay) = (named(port, &self.shared.ports), readiness_delay(*interval));
         let address = self.task_address(port);
         task_checks::ReadinessCheck {
-            request: Http { address, port, uses_tls: *tls, path: path.clone() },
+            request: Http { address, port, uses_tls: *tls, path: path.clone(), host: None },
             timing: Timing { delay_ms: delay.ms, interval_ms: interval.ms, timeout_ms: timeout.ms },
             ready_statuses: statuses.clone(),
             preserves_response: *preserves_response,

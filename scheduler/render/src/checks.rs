@@ -45,7 +45,7 @@ pub(crate) fn health(check: &HealthCheck, ports: &[BoundPort<'_>]) -> v1::Health
             let port = number(*port, *from, ports).into();
             rendered.tcp = Some(health_check::TcpCheckInfo { port, protocol: family(*ipv6) });
         }
-        Probe::Http { port, path, tls, ipv6, from } => {
+        Probe::Http { port, path, host: _, tls, ipv6, from } => {
             rendered.set_type(health_check::Type::Http);
             rendered.http = Some(health_check::HttpCheckInfo {
                 port: number(*port, *from, ports).into(),

@@ -1,6 +1,8 @@
 """The ingress of one host: a port in use, host names, certificates, canaries, withdrawal, upgrades of the proxy, and h2spec."""
 
+import base64
 import contextlib
+import http.client
 import json
 import os
 import random
@@ -27,8 +29,9 @@ class Local:
         self.command, self.https = f"{application(self.directory)} $PORT", self.http + 1
         self.run("ingress", "configure", f"--http-port={self.http}", f"--https-port={self.https}")
 
-    def run(self, *words: str | Path, status: int = 0) -> str:
-        result = cli(self.cluster.mesolith, *words, status=status, env=os.environ | {"MESOLITH_MASTER": self.cluster.addresses()[0]})
+    def run(self, *words: str | Path, status: int = 0, stdin: str | None = None) -> str:
+        variables = os.environ | {"MESOLITH_MASTER": self.cluster.addresses()[0]}
+        result = cli(self.cluster.mesolith, *words, status=status, env=variables, input=stdin)
         return result.stdout + result.stderr
 
     def deploy(self, service: str, *flags: str, status: int = 0) -> str:
@@ -63,6 +66,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         check_certificates(local, site)
         check_update(local, site)
         check_statistics(local)
+        check_site_settings(local)
         check_proxy_processes(local, site)
 
 
@@ -125,6 +129,48 @@ def check_statistics(local: Local) -> None:
     assert [it["name"] for it in json.loads(get(port, "/ui/api/ingress?service=/shop/web"))["hosts"]] == ["shop.test"]
 
 
+def check_site_settings(local: Local) -> None:
+    """Each setting of a route and of the ingress reaches the proxy."""
+
+    def send(host: str, path: str = "/", login: str = "ann:first-password", **headers: str) -> http.client.HTTPResponse:
+        with contextlib.closing(local.site(host).connect()) as connection:
+            connection.request("GET", path, headers={"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}", **headers})
+            response = connection.getresponse()
+            response.read()
+            return response
+
+    def status(client: str, path: str) -> bytes:
+        with socket.create_connection(("127.0.0.1", local.http), source_address=("127.0.0.2", 0)) as connection:
+            connection.sendall(f"PROXY TCP4 {client} 127.0.0.1 1 80\r\nGET {path} HTTP/1.0\r\nHost: staff.test\r\n\r\n".encode())
+            return connection.recv(12)[9:]
+
+    local.run("secret", "set", "shop/staff", stdin="ann:first-password\n")
+    guards = "--password-secret=shop/staff", "--allow-from=127.0.0.1", "--allow-from=192.0.2.0/24", "--deny-from=192.0.2.6"
+    others = "--sticky=cookie", "--hsts=1h", "--compress", "--response-timeout=5s", "--redirect=old.test=staff.test/new"
+    local.deploy("shop/staff", "--host=staff.test", *guards, *others, "--health-http=/only/staff.test", "--health-host=staff.test")
+    wait("the route", lambda: send("staff.test").status == 200)
+    headers = send("staff.test", "/" + "a" * 2000, **{"Accept-Encoding": "gzip"}).headers
+    assert (headers["Content-Encoding"], headers["Strict-Transport-Security"]) == ("gzip", "max-age=3600"), headers
+    assert headers["Set-Cookie"].startswith("mesolith-instance=")
+    assert send("old.test", "/a?b").headers["Location"] == f"https://staff.test:{local.https}/new/a?b"
+    assert (send("staff.test", login="ann:other").status, send("staff.test", Delay="60").status) == (401, 504)
+    before = local.instances("shop/staff")
+    local.run("secret", "set", "shop/staff", stdin="ann:second-password")
+    wait("the new password", lambda: send("staff.test", login="ann:second-password").status == 200)
+    assert send("staff.test").status == 401 and local.instances("shop/staff") == before
+    assert not [it for it in local.directory.rglob("*") if it.is_file() and b"second-password" in it.read_bytes()]
+
+    assert "unknown timeout" in local.run("ingress", "configure", "--timeout=other=1s", status=1)
+    assert "health path" in local.run("ingress", "configure", "--health-path=up", status=1)
+    local.run("ingress", "configure", "--proxy-protocol=127.0.0.2/32", "--health-path=/up", "--timeout=response=1s")
+    wait("the health path", lambda: send("unknown.test", "/up").status == 200)
+    assert [status(it, "/") for it in ("192.0.2.1", "192.0.2.6", "203.0.113.5")] == [b"308", b"403", b"403"]
+    assert send("shop.test", Delay="60").status == 504 and "response=1s" in local.run("ingress", "show")
+    local.run("ingress", "configure", "--proxy-protocol", "--health-path", "--timeout=response=0s")
+    wait("the defaults", lambda: send("unknown.test", "/up").status == 404)
+    local.run("service", "remove", "shop/staff")
+
+
 def check_proxy_processes(local: Local, site: Site) -> None:
     """An agent with other settings replaces the proxy as it would after an upgrade, and a crashed proxy is restarted."""
     (old,), websocket, idle = proxies(), WebSocket(site), site.connect()
@@ -140,9 +186,11 @@ def check_proxy_processes(local: Local, site: Site) -> None:
     websocket.close()
     wait("the old proxy to exit", lambda: not is_running(old))
     assert "\nUid:\t0\t" not in Path(f"/proc/{new}/status").read_text()
+    assert "exited unexpectedly" not in local.run("ingress", "show")
     kill(new)
     wait("the proxy to die", lambda: not is_running(new))
     assert site.get()[0] == 200
+    wait("the warning", lambda: "exited unexpectedly" in local.run("ingress", "show"))
     local.run("service", "remove", "shop/web")
     wait("the last proxy to exit", lambda: not proxies())
 

@@ -24,7 +24,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         time.sleep(float(self.headers.get("Delay", 0)))
         body = f"{os.environ.get('VERSION')} {self.headers.get('X-Forwarded-For')} {self.path}".encode()
-        self.send_response(200)
+        # Like Django with `ALLOWED_HOSTS`.
+        self.send_response(400 if self.path.startswith("/only/") and self.path != f"/only/{self.headers['Host']}" else 200)
+        self.send_header("Content-Type", "text/plain")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         if self.command != "HEAD":

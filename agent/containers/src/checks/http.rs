@@ -36,6 +36,7 @@ pub(super) async fn attempt(
 ) -> Attempt {
     let (socket, informational) = (target.socket, Arc::new(AtomicU16::new(0)));
     let host = match &request.address {
+        _ if request.host.is_some() => request.host.clone(),
         Address::Loopback | Address::LoopbackV6 => None,
         Address::Task { hostname, host_port: Some(port) } => {
             Some(protocol::address::join(hostname, *port))

@@ -170,7 +170,13 @@ mod tests {
     }
 
     fn get(port: u16, path: &str) -> Http {
-        Http { address: Address::Loopback, port, uses_tls: false, path: path.to_owned() }
+        Http {
+            address: Address::Loopback,
+            port,
+            uses_tls: false,
+            path: path.to_owned(),
+            host: None,
+        }
     }
 
     fn context() -> CheckContext {

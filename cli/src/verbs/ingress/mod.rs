@@ -43,7 +43,7 @@ enum Verb {
         #[command(flatten)]
         json: table::JsonFlag,
     },
-    /// Choose the ports, the ingress hosts and the trusted load balancers
+    /// Choose the ports, the ingress hosts, the load balancers and the timeouts
     Configure(Configure),
     /// Order certificates from Let's Encrypt or another ACME server
     #[command(subcommand)]
@@ -74,10 +74,28 @@ struct Configure {
     #[arg(long, value_name = "FIELD:OPERATOR:VALUE", num_args = 0..=1)]
     constraint: Option<Vec<String>>,
 
-    /// Pass on the X-Forwarded-For and X-Forwarded-Proto headers of clients in this network; repeatable. Without a
+    /// Pass on the X-Forwarded-* headers of clients in this network; repeatable. Without a
     /// value, of none
     #[arg(long, value_name = "CIDR", num_args = 0..=1)]
     trusted_proxy: Option<Vec<ipnet::IpNet>>,
+
+    /// Require the PROXY protocol from load balancers in this network; repeatable. Without a value, from none
+    #[arg(long, value_name = "CIDR", num_args = 0..=1)]
+    proxy_protocol: Option<Vec<ipnet::IpNet>>,
+
+    /// Respond to this path with 200 for every host, for the checks of a load balancer. Without a value, to none
+    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "")]
+    health_path: Option<String>,
+
+    /// Set the timeout head, body, idle, send, connect or response, such as `idle=10m`; repeatable. 0s restores its default
+    #[arg(long, value_name = "NAME=DURATION", value_parser = timeout)]
+    timeout: Option<Vec<(String, u32)>>,
+}
+
+fn timeout(text: &str) -> Result<(String, u32), String> {
+    let (name, duration) = text.split_once('=').ok_or("expected NAME=DURATION")?;
+    let seconds = super::definitions::seconds(duration)?.ms.div_ceil(1000);
+    Ok((name.to_owned(), u32::try_from(seconds).unwrap_or(u32::MAX)))
 }
 
 #[derive(Debug, Subcommand)]
@@ -142,6 +160,9 @@ impl Ingress {
                         https_port: it.https_port,
                         constraints: it.constraint,
                         trusted_proxies: it.trusted_proxy,
+                        proxy_protocol: it.proxy_protocol,
+                        health_path: it.health_path,
+                        timeouts: it.timeout.map(|all| all.into_iter().collect()),
                     };
                     let changed = leader.call(routes::CONFIGURE_INGRESS.with(&settings)).await;
                     changed.context("cannot configure the ingress")?;

@@ -86,6 +86,10 @@ impl fmt::Display for Report {
         let constraints = settings.constraints.as_deref().unwrap_or_default().join(", ");
         let trusted: Vec<_> =
             settings.trusted_proxies.iter().flatten().map(ToString::to_string).collect();
+        let balancers: Vec<_> =
+            settings.proxy_protocol.iter().flatten().map(ToString::to_string).collect();
+        let timeouts: Vec<_> =
+            settings.timeouts.iter().flatten().map(|(name, it)| format!("{name}={it}s")).collect();
         let disabled = "off; the cluster's CA signs until `mesolith ingress acme enable`";
         fields(
             f,
@@ -93,6 +97,9 @@ impl fmt::Display for Report {
                 ("Ports", &format!("HTTP {http}, HTTPS {https}")),
                 ("Agents", if constraints.is_empty() { "all" } else { &constraints }),
                 ("Trusted proxies", &trusted.join(", ")),
+                ("PROXY protocol", &balancers.join(", ")),
+                ("Health path", settings.health_path.as_deref().unwrap_or_default()),
+                ("Timeouts", &timeouts.join(", ")),
                 ("ACME", acme_directory.as_deref().unwrap_or(disabled)),
             ],
         )?;

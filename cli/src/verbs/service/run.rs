@@ -95,6 +95,10 @@ pub(super) struct Run {
     #[arg(long, value_name = "PATH", conflicts_with = "health_command")]
     health_http: Option<String>,
 
+    /// Host header of --health-http, for an application that rejects other names
+    #[arg(long, value_name = "HOST", requires = "health_http")]
+    health_host: Option<String>,
+
     /// Health check: run this shell command every two seconds
     #[arg(long, value_name = "COMMAND")]
     health_command: Option<String>,
@@ -204,22 +208,13 @@ impl Run {
         let http = self.health_http.as_ref().map(|path| Probe::Http {
             port: PortReference::Index(0),
             path: if path.starts_with('/') { path.clone() } else { format!("/{path}") },
+            host: self.health_host.clone(),
             tls: false,
             ipv6: false,
             from: Vantage::Container,
         });
         let command = self.health_command.clone().map(|it| Probe::Command(Command::Shell(it)));
-        Some(HealthCheck {
-            probe: http.or(command)?,
-            delay: Seconds::default(),
-            interval: Seconds::of(2.0),
-            timeout: Seconds::of(5.0),
-            grace_period: Seconds::of(300.0),
-            max_failures: 3,
-            ignores_informational: false,
-            start_interval: None,
-            retries: None,
-        })
+        http.or(command).map(HealthCheck::frequent)
     }
 
     fn network(&self) -> anyhow::Result<(Network, Vec<Port>)> {

@@ -2,24 +2,31 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use ingress::config::{self, Endpoint};
+use ingress::config::{self, Endpoint, Guard};
+use ingress::password::Password;
+use platform_state::secrets::{context, normalize};
 use protocol::v1::TaskStatus;
 use scheduler_core::ingress::{is_canary, routes};
 use scheduler_core::model::{Instance, Service};
 use scheduler_core::services::may_serve;
-use scheduler_core::template::{Network, Route, RouteProtocol};
+use scheduler_core::template::{Network, Route, RouteProtocol, Sticky};
 
 use crate::quorum::replica::Machines;
+use crate::service::master::Master;
 use crate::wire::convert::decode_own;
 
-/// Returns the description, and whether an instance that could serve has no address yet.
-pub(super) fn describe(machines: &Machines, service: &Service) -> (config::Service, bool) {
+/// Returns the description, and whether an instance that could serve has no address yet, or a password is unavailable.
+pub(super) fn describe(
+    master: &Master,
+    machines: &Machines,
+    service: &Service,
+) -> (config::Service, bool) {
     let mut is_incomplete = false;
     let own =
         routes(service).iter().filter(|it| may_serve(&machines.scheduler, &service.id, &it.host));
     let describe = |route: &Route| {
         let mut endpoints = Vec::new();
-        for instance in service.endpoints() {
+        for instance in service.endpoints().filter(|_| route.redirect.is_none()) {
             let address = address(machines, service, instance, route);
             is_incomplete |= address.is_none();
             endpoints.extend(address.map(|address| Endpoint {
@@ -28,6 +35,8 @@ pub(super) fn describe(machines: &Machines, service: &Service) -> (config::Servi
                 is_canary: is_canary(service, instance),
             }));
         }
+        let password = route.password.as_deref().map(|it| password(master, machines, service, it));
+        is_incomplete |= matches!(password, Some(None));
         config::Route {
             host: route.host.clone(),
             prefix: route.prefix().to_owned(),
@@ -36,10 +45,40 @@ pub(super) fn describe(machines: &Machines, service: &Service) -> (config::Servi
             allows_http: route.allow_http,
             canary_percent: route.canary_percent,
             endpoints,
+            guarded_endpoints: Vec::new(),
+            guard: Guard {
+                allowed: Route::networks(&route.allow_from),
+                denied: Route::networks(&route.deny_from),
+                // Without its password, it accepts no login.
+                password: password.map(Option::unwrap_or_default),
+            },
+            sticky: route.sticky.map(|it| match it {
+                Sticky::Cookie => config::Sticky::Cookie,
+                Sticky::Address => config::Sticky::Address,
+            }),
+            redirect: route.redirect.as_deref().map(|it| it.trim_end_matches('/').to_owned()),
+            hsts_seconds: route.hsts.map(|it| it.ms / 1000),
+            compresses: route.compress,
+            timeout_ms: route.timeout.map(|it| it.ms),
         }
     };
     let routes = own.map(describe).collect();
-    (config::Service { id: service.id.to_string(), routes }, is_incomplete)
+    (config::Service::new(service.id.to_string(), routes), is_incomplete)
+}
+
+/// Returns the digests of the logins in a secret, unless this master cannot decrypt it yet.
+fn password(
+    master: &Master,
+    machines: &Machines,
+    service: &Service,
+    name: &str,
+) -> Option<Password> {
+    let name = normalize(name);
+    let version = *service.current.spec.secrets.get(name)?;
+    let sealed = machines.scheduler.platform.secrets.value(name, version)?;
+    let lines = master.keyring.open(&context(name), sealed).ok()?;
+    // It is unique, and the same for every leader.
+    Some(Password::new(&lines, format!("{}:{name}:{}", service.id, version.0)))
 }
 
 /// Returns the address at which every host reaches the routed port of an instance.

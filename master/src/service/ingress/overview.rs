@@ -50,6 +50,9 @@ pub(crate) fn overview(
             https_port: Some(settings.https_port),
             constraints: Some(settings.constraints.iter().map(|it| it.join(":")).collect()),
             trusted_proxies: Some(settings.trusted_proxies.clone()),
+            proxy_protocol: Some(settings.proxy_protocol.clone()),
+            health_path: Some(settings.health_path.clone().unwrap_or_default()),
+            timeouts: Some(settings.timeouts.clone()),
         },
         acme_directory: state.acme.as_ref().map(|it| it.directory.clone()),
         authority: state.authority.as_ref().map(|it| it.certificate.clone()),
@@ -82,11 +85,12 @@ fn host(state: &State, name: &str, now: Time) -> api::Host {
 fn service(master: &Master, snapshot: &Snapshot, service: &Service) -> api::Service {
     let port = snapshot.machines.scheduler.platform.ingress.settings.https_port;
     let port = if port == HTTPS_PORT { String::new() } else { format!(":{port}") };
-    let routes = describe(&snapshot.machines, service).0.routes.into_iter().map(|it| api::Route {
-        url: format!("https://{}{port}{}", it.host, it.prefix),
-        endpoints: it.endpoints.len(),
-        host: it.host,
-    });
+    let routes =
+        describe(master, &snapshot.machines, service).0.routes.into_iter().map(|it| api::Route {
+            url: format!("https://{}{port}{}", it.host, it.prefix),
+            endpoints: it.all_endpoints().count(),
+            host: it.host,
+        });
     let recent = master.ingress.lock().statistics.recent(service.id.as_str(), Instant::now());
     let traffic = api::Traffic {
         requests: recent.requests(),

@@ -33,7 +33,7 @@ pub(super) fn key(kind: &str, name: &str) -> String {
 pub(crate) struct IngressSource {
     services: OrdMap<Path, Arc<Service>>,
     state: State,
-    /// The services that have an entry, each with whether it lacks an address.
+    /// The services that have an entry, each with whether it lacks an address or a password.
     routed: BTreeMap<Path, bool>,
     /// The hosts whose key this master cannot decrypt yet.
     locked: BTreeSet<Arc<str>>,
@@ -78,7 +78,7 @@ impl Source for IngressSource {
             self.routed.iter().filter(|(_, lacks)| is_due || **lacks).map(|(id, _)| id.clone()),
         );
         for id in &ids {
-            self.publish_service(machines, id, table);
+            self.publish_service(master, machines, id, table);
         }
         let mut hosts = changed(&self.state.certificates, &state.certificates);
         if hosts.iter().any(|it| it.starts_with('*')) {
@@ -116,10 +116,16 @@ impl Source for IngressSource {
 }
 
 impl IngressSource {
-    fn publish_service(&mut self, machines: &Machines, id: &Path, table: &mut Table) {
+    fn publish_service(
+        &mut self,
+        master: &Master,
+        machines: &Machines,
+        id: &Path,
+        table: &mut Table,
+    ) {
         let service =
             machines.scheduler.service(id).filter(|it| !it.current.spec.template.routes.is_empty());
-        if let Some((service, is_incomplete)) = service.map(|it| describe(machines, it)) {
+        if let Some((service, is_incomplete)) = service.map(|it| describe(master, machines, it)) {
             self.routed.insert(id.clone(), is_incomplete);
             table.set(&key("service", id.as_str()), &Entry::Service(service));
         } else if self.routed.remove(id).is_some() {
@@ -166,6 +172,9 @@ impl IngressSource {
                     http_port: settings.http_port,
                     https_port: settings.https_port,
                     trusted_proxies,
+                    proxy_protocol: settings.proxy_protocol.clone(),
+                    health_path: settings.health_path.clone(),
+                    timeouts: settings.timeouts.clone(),
                 }),
             );
         }

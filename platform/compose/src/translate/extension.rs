@@ -1,7 +1,7 @@
 //! Translates a service's `x-mesolith`, which has the settings that Compose lacks.
 
 use scheduler_admission::definition::Timetable;
-use scheduler_core::template::{Network, Port, Route, RouteProtocol};
+use scheduler_core::template::Network;
 
 use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
@@ -20,8 +20,6 @@ const OF_SERVICES: [&str; 9] = [
 ];
 const OF_STEPS: [&str; 5] = ["constraints", "deadline", "job", "priority", "scratch"];
 const OF_JOBS: [&str; 5] = ["constraints", "job", "priority", "schedule", "time_zone"];
-const OF_ROUTES: [&str; 7] =
-    ["allow_http", "canary_percent", "host", "path", "port", "protocol", "strip_prefix"];
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let keys = match draft.kind {
@@ -69,7 +67,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     scratch(context, draft, extension);
     for it in one_or_many(extension, "ingress") {
-        route(context, draft, it);
+        super::route::translate(context, draft, it);
     }
 }
 
@@ -85,52 +83,9 @@ fn scratch(context: &mut Context<'_>, draft: &mut Draft<'_>, extension: &Node) {
     }
 }
 
-fn one_or_many<'a>(owner: &'a Node, key: &str) -> &'a [Node] {
+pub(super) fn one_or_many<'a>(owner: &'a Node, key: &str) -> &'a [Node] {
     match owner.get(key) {
         Some(one) if one.is_scalar() || one.is_map() => std::slice::from_ref(one),
         _ => owner.items_of(key),
     }
-}
-
-/// Adds a route that is written as `HOST[/PATH]` or as a mapping.
-fn route(context: &mut Context<'_>, draft: &mut Draft<'_>, node: &Node) {
-    let own = Some(node).filter(|it| !it.is_scalar());
-    if own.is_some() {
-        context.settings(node, &OF_ROUTES);
-    }
-    let address = node.get("host").unwrap_or(node).as_str();
-    let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
-    let is_tcp = |it: &&Node| it.str_of("protocol") == "tcp";
-    let targets = draft.node.items_of("ports").iter().filter(is_tcp).map(|it| it.str_of("target"));
-    let exposed =
-        draft.node.items_of("expose").iter().map(|it| it.as_str().trim_end_matches("/tcp"));
-    let default = targets.chain(exposed).find_map(|it| it.parse::<u16>().ok());
-    let port = context.setting(own, ("port", "a port number"), |it| it.parse::<u16>().ok());
-    let Some(port) = port.or(default).filter(|_| !host.is_empty()) else {
-        return context.error(
-            node,
-            "a route needs `host`, and `port` unless the service has `ports` or `expose`",
-        );
-    };
-    let known = |text: &str| match text {
-        "http" => Some(RouteProtocol::Http),
-        "h2c" => Some(RouteProtocol::H2c),
-        _ => None,
-    };
-    let name = Some(format!("port-{port}"));
-    let path = node.get("path").map(Node::as_str).or(Some(path).filter(|it| !it.is_empty()));
-    let route = Route {
-        host: host.to_ascii_lowercase(),
-        path: path.map(Into::into),
-        port: name.clone(),
-        protocol: context.setting(own, ("protocol", "http or h2c"), known).unwrap_or_default(),
-        strip_prefix: context.flag(own, "strip_prefix").unwrap_or(false),
-        allow_http: context.flag(own, "allow_http").unwrap_or(false),
-        canary_percent: context
-            .setting(own, ("canary_percent", "a number up to 100"), |text| text.parse().ok()),
-    };
-    let is_host = draft.service.template.network == Network::Host;
-    let (host, container) = (is_host.then_some(port), (!is_host).then_some(port));
-    add(&mut draft.container.ports, Port { name, host, container, ..Port::default() });
-    add(&mut draft.service.template.routes, route);
 }

@@ -16,6 +16,7 @@ mod names;
 mod network;
 mod process;
 mod resources;
+mod route;
 mod volumes;
 mod volumes_from;
 mod workload;

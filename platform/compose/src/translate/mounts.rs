@@ -69,8 +69,6 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         for mount in draft.take_items(section) {
             let key = mount.str_of("source");
             let Some(file) = context.resource(section, key) else { continue };
-            context.only(file, &["name", "file", "environment", "content", "external", "labels"]);
-            context.ignore(file, &["labels"], "files have no labels; remove them");
             let target = mount.get("target").map_or(key, Node::as_str);
             let target = if target.starts_with('/') {
                 target.into()
@@ -79,13 +77,8 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             };
             let (mode, source) = (mode(context, mount), source(context, file));
             if section == "secrets" {
-                let name =
-                    context.names.secret(if source.is_some() { key } else { file.str_of("name") });
-                let secret = MountSource::Secret(name.clone());
+                let secret = MountSource::Secret(secret(context, key, file, source));
                 draft.mount(mount, Mount { path: target, source: secret, read_only: true, mode });
-                context.secrets.extend(source.map(|source| {
-                    (name.clone(), Secret { name, source, place: file.place.clone() })
-                }));
             } else if let Some(it) = file.get("external") {
                 context.error(it, "the cluster has no named configs; use `file` or `content`");
             } else {
@@ -102,6 +95,20 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
 }
 
+/// Returns the name of a secret on the cluster, and stores it there unless it is external.
+pub(super) fn secret(
+    context: &mut Context<'_>,
+    key: &str,
+    file: &Node,
+    source: Option<Source>,
+) -> String {
+    let name = context.names.secret(if source.is_some() { key } else { file.str_of("name") });
+    let stored =
+        source.map(|source| Secret { name: name.clone(), source, place: file.place.clone() });
+    context.secrets.extend(stored.map(|it| (name.clone(), it)));
+    name
+}
+
 fn mode(context: &mut Context<'_>, mount: &Node) -> Option<u32> {
     if let Some(it) =
         ["uid", "gid"].iter().filter_map(|key| mount.get(key)).find(|it| it.as_str() != "0")
@@ -112,7 +119,9 @@ fn mode(context: &mut Context<'_>, mount: &Node) -> Option<u32> {
     u32::from_str_radix(mount.str_of("mode"), 8).ok()
 }
 
-fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {
+pub(super) fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {
+    context.only(file, &["name", "file", "environment", "content", "external", "labels"]);
+    context.ignore(file, &["labels"], "files have no labels; remove them");
     if let Some(variable) = file.get("environment") {
         let value = context.project.variables.get(variable.as_str());
         if value.is_none() {

@@ -66,12 +66,17 @@ impl Workload {
         Ok(())
     }
 
-    /// Returns a copy without the mounts of secrets that do not exist yet, which a dry run would reject.
+    /// Returns a copy without the mounts and passwords of secrets that do not exist yet, which a dry run would reject.
     #[must_use]
     pub fn without_secrets(&self, absent: &[String]) -> Self {
         let mut copy = self.clone();
         let is_absent = |mount: &Mount| matches!(&mount.source, MountSource::Secret(name) if absent.contains(name));
         copy.container_mut().mounts.retain(|mount| !is_absent(mount));
+        if let Definition::Service(service) = &mut copy.definition {
+            for route in &mut service.template.routes {
+                route.password.take_if(|name| absent.contains(name));
+            }
+        }
         copy
     }
 

@@ -86,6 +86,24 @@ fn names_networks_and_ports_reach_the_cluster_network() {
 }
 
 #[test]
+fn a_route_has_the_settings_of_a_site() {
+    let text = "services: {web: {image: a, expose: [80], x-mesolith: {ingress: [\
+                {host: a.org, sticky: true, hsts: true, compress: true, allow_from: 10.0.0.0/8, deny_from: [10.0.0.1], \
+                password: staff, timeout: 10m, health: /up}, {host: www.a.org, redirect: a.org}]}}}\n\
+                secrets: {staff: {file: site/index.html}}";
+    let Application { workloads, secrets, .. } =
+        translate(text, &Target::default()).expect("valid");
+    let template = json!(workloads[0].template());
+    let own = json!({
+        "host": "a.org", "port": "port-80", "sticky": "cookie", "hsts": 31_536_000.0, "compress": true,
+        "allowFrom": ["10.0.0.0/8"], "denyFrom": ["10.0.0.1"], "password": secrets[0].name, "timeout": 600.0,
+    });
+    assert_eq!(template["routes"], json!([own, {"host": "www.a.org", "redirect": "a.org"}]));
+    let probe = json!({"http": {"port": {"number": 80}, "path": "/up", "host": "a.org"}});
+    assert_eq!(template["containers"][0]["healthChecks"][0]["probe"], probe);
+}
+
+#[test]
 fn a_service_is_internal_if_all_its_networks_are() {
     let text = "services:\n  a: {image: a, networks: [back], ports: ['1:2']}\n  \
                 b: {image: a, networks: [back, front]}\n  c: {image: a, network_mode: none}\n\
@@ -345,6 +363,9 @@ fn what_cannot_be_honoured_is_an_error_with_its_line() {
         ("mac_address: a", "not supported"),
         ("x-mesolith: {ingres: a}", "expected a mapping with the keys"),
         ("x-mesolith: {ingress: a.org}", "needs `host`, and `port`"),
+        ("x-mesolith: {ingress: {host: a.org, port: 1, password: hunter2}}", "entry of `secrets`"),
+        ("x-mesolith: {ingress: {host: a.org, port: 1, allow_from: []}}", "at least one address"),
+        ("x-mesolith: {ingress: {host: a.org, port: 1, sticky: yes}}", "cookie or address"),
         ("x-mesolith: {canaries: some}", "expected a whole number"),
     ] {
         let error = web(keys).expect_err(keys);

@@ -24,6 +24,8 @@ pub const RETRY_MAX_MS: u64 = 6 * 3_600_000;
 const RESUME_FIRST_MS: u64 = 5000;
 /// The longest delay that a server can request. The limits of Let's Encrypt last at most a week.
 const REQUESTED_MAX_MS: u64 = 7 * 86_400_000;
+const HEALTH_PATH_BYTES_MAX: usize = 256;
+const TIMEOUT_SECONDS_MAX: u32 = 86_400;
 const CAUSE_CHARS_MAX: usize = 1000;
 
 named! {
@@ -120,15 +122,38 @@ pub(crate) fn decide(
 }
 
 fn configure(settings: Settings) -> Result<Event, Rejection> {
-    let Settings { http_port, https_port, constraints, trusted_proxies } = &settings;
+    let Settings {
+        http_port,
+        https_port,
+        constraints,
+        trusted_proxies,
+        proxy_protocol,
+        health_path,
+        timeouts,
+    } = &settings;
     if *http_port == 0 || *https_port == 0 || http_port == https_port {
         let cause = "the ports of HTTP and HTTPS must differ, and must not be 0";
         return Err(Rejection::Invalid(cause.into()));
     }
-    if constraints.len().max(trusted_proxies.len()) > SETTINGS_ITEMS_MAX {
+    if constraints.len().max(trusted_proxies.len()).max(proxy_protocol.len()) > SETTINGS_ITEMS_MAX {
         return Err(Rejection::Invalid(format!(
-            "the ingress can have at most {SETTINGS_ITEMS_MAX} constraints, and as many trusted proxies"
+            "the ingress can have at most {SETTINGS_ITEMS_MAX} constraints, and as many trusted proxies and load balancers"
         )));
+    }
+    let is_path = |it: &String| {
+        (2..=HEALTH_PATH_BYTES_MAX).contains(&it.len())
+            && it.starts_with('/')
+            && it.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._~/".contains(&it))
+    };
+    if !health_path.iter().all(is_path) {
+        return Err(Rejection::Invalid(format!(
+            "the health path must be like /up, of at most {HEALTH_PATH_BYTES_MAX} letters, digits and -._~/"
+        )));
+    }
+    if timeouts.values().any(|it| !(1..=TIMEOUT_SECONDS_MAX).contains(it)) {
+        return Err(Rejection::Invalid(
+            "a timeout of the ingress must be from 1 second to 1 day".into(),
+        ));
     }
     Ok(Event::IngressConfigured { settings: Arc::new(settings) })
 }

@@ -12,7 +12,7 @@ named! {
     /// A committed change of the [`State`].
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     pub enum Event {
-        /// The ports, ingress hosts or trusted proxies changed.
+        /// The settings of the ingress changed.
         IngressConfigured { settings: Arc<Settings> },
         /// ACME was enabled, changed or disabled. That abandons all orders and ends all backoff.
         AcmeConfigured { acme: Option<Arc<Acme>> },
@@ -127,12 +127,21 @@ impl Event {
             Self::IngressConfigured { settings } => {
                 let constraints = settings.constraints.iter().map(|it| it.join(":"));
                 let proxies = settings.trusted_proxies.iter().map(ToString::to_string);
-                vec![
+                let balancers = settings.proxy_protocol.iter().map(ToString::to_string);
+                let timeouts = settings.timeouts.iter().map(|(name, it)| format!("{name}={it}"));
+                let optional = [
+                    ("proxy_protocol", balancers.collect::<Vec<_>>().join(",")),
+                    ("health_path", settings.health_path.clone().unwrap_or_default()),
+                    ("timeouts", timeouts.collect::<Vec<_>>().join(",")),
+                ];
+                let mut facts = vec![
                     ("http_port", settings.http_port.to_string()),
                     ("https_port", settings.https_port.to_string()),
                     ("constraints", constraints.collect::<Vec<_>>().join(",")),
                     ("trusted_proxies", proxies.collect::<Vec<_>>().join(",")),
-                ]
+                ];
+                facts.extend(optional.into_iter().filter(|(_, it)| !it.is_empty()));
+                facts
             }
             Self::AcmeConfigured { acme } => {
                 acme.iter().map(|it| ("directory", it.directory.clone())).collect()

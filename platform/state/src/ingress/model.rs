@@ -1,6 +1,6 @@
 //! The stored data of the ingress.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -50,6 +50,22 @@ pub struct Settings {
     pub constraints: Vec<[String; 3]>,
     /// The load balancers whose `X-Forwarded-*` headers are passed on.
     pub trusted_proxies: Vec<IpNet>,
+    /// The load balancers that send the PROXY protocol.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub proxy_protocol: Vec<IpNet>,
+    /// The path that the proxies respond to themselves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_path: Option<String>,
+    /// The seconds of the timeouts that are not the default, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub timeouts: BTreeMap<String, u32>,
+}
+
+impl Settings {
+    /// Returns whether it has a field that masters below feature level 6 would drop.
+    pub fn requires_level_6(&self) -> bool {
+        !self.proxy_protocol.is_empty() || self.health_path.is_some() || !self.timeouts.is_empty()
+    }
 }
 
 impl Default for Settings {
@@ -59,6 +75,9 @@ impl Default for Settings {
             https_port: 443,
             constraints: Vec::new(),
             trusted_proxies: Vec::new(),
+            proxy_protocol: Vec::new(),
+            health_path: None,
+            timeouts: BTreeMap::new(),
         }
     }
 }

@@ -118,6 +118,10 @@ impl<'a> Reader<'a> {
             let cause = "hooks, a joined network and {{.Node.Hostname}} require feature level 6; finish upgrading the masters";
             self.report.error((source.locate)("template"), cause);
         }
+        if template.has_site_settings() && !self.context.view.has_level_6() {
+            let cause = "these settings of a route or a health check require feature level 6; finish upgrading the masters";
+            self.report.error((source.locate)("template"), cause);
+        }
         let (report, encoded) = (&mut self.report, template.encode().len());
         let mut error = |field: &str, cause: &str| report.error((source.locate)(field), cause);
         if !self.names.insert(name.to_owned()) {

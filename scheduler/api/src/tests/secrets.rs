@@ -258,3 +258,54 @@ fn files_with_metadata_must_form_a_tree_and_need_level_6() {
         );
     }
 }
+
+fn site(route: &Value) -> Value {
+    let container = json!({"command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32}, "ports": [{"name": "http"}]});
+    json!({"services": [{"id": "a/web", "template": {"containers": [container], "routes": [route]}}]})
+}
+
+#[test]
+fn a_routes_password_is_a_stored_secret_whose_change_restarts_nothing() {
+    let (mut client, site) =
+        (Client::new(Api::Workloads), site(&json!({"host": "a.test", "password": NAME})));
+    let (status, body) = client.send("PUT services", site.clone());
+    assert!(status >= 400 && body.to_string().contains("does not exist"), "{body}");
+    client.set("one");
+    assert!(client.send("PUT services", site).0 < 300);
+    client.harness.run(8, |_| ());
+    let spec =
+        |client: &Client| client.harness.state().services[&path("a/web")].current.spec.clone();
+    let before = spec(&client);
+    assert!(client.set("two") < 300);
+    let after = spec(&client);
+    assert!(after.secrets[NAME] > before.secrets[NAME] && after.fingerprint == before.fingerprint);
+}
+
+#[test]
+fn the_settings_of_a_site_are_validated_and_need_level_6() {
+    use statemachine::cluster::FeatureLevel;
+
+    for (level, mut route, cause) in [
+        (FeatureLevel::LATEST, json!({"allowFrom": ["10.0.0.1", "::/0"], "sticky": "address"}), ""),
+        (FeatureLevel::LATEST, json!({"redirect": "http://b.test:81/c/"}), ""),
+        (FeatureLevel::LATEST, json!({"denyFrom": ["10.0.0/8"]}), "networks such as"),
+        (FeatureLevel::LATEST, json!({"redirect": "a.test/"}), "the route itself"),
+        (FeatureLevel::LATEST, json!({"redirect": "b.test/c?d"}), "no query"),
+        (
+            FeatureLevel::LATEST,
+            json!({"redirect": "b.test", "compress": true}),
+            "cannot be combined",
+        ),
+        (FeatureLevel::WORKLOADS, json!({"allowHttp": true}), ""),
+        (FeatureLevel::WORKLOADS, json!({"allowFrom": ["10.0.0.1"]}), "feature level 6"),
+    ] {
+        let mut client = Client::new(Api::Workloads);
+        client.harness = scheduler_core::testing::Harness::at_level(level, &[super::AGENT; 1]);
+        route["host"] = "a.test".into();
+        let (status, body) = client.send("PUT services", site(&route));
+        assert!(
+            (status < 300) == cause.is_empty() && body.to_string().contains(cause),
+            "{route}: {body}"
+        );
+    }
+}

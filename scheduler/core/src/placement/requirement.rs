@@ -66,6 +66,7 @@ fn has_own_checks(container: &Container) -> bool {
         || readiness.len() > 1
         || health.iter().any(|it| it.ignores_informational || it.start_interval.is_some())
         || health.iter().any(|it| it.retries.is_some_and(|count| count > 0))
+        || health.iter().any(crate::template::HealthCheck::names_host)
         || readiness.iter().any(|it| it.tls)
 }
 

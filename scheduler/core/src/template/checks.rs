@@ -33,9 +33,29 @@ pub struct HealthCheck {
 }
 
 impl HealthCheck {
+    /// Returns a check every two seconds, which replaces an instance after three failures.
+    pub fn frequent(probe: Probe) -> Self {
+        Self {
+            probe,
+            delay: Seconds::default(),
+            interval: Seconds::of(2.0),
+            timeout: Seconds::of(5.0),
+            grace_period: Seconds::of(300.0),
+            max_failures: 3,
+            ignores_informational: false,
+            start_interval: None,
+            retries: None,
+        }
+    }
+
     /// Returns whether it has Docker's timing.
     pub fn is_docker(&self) -> bool {
         self.retries.is_some()
+    }
+
+    /// Returns whether it is a request with a `Host` header of its own.
+    pub fn names_host(&self) -> bool {
+        matches!(self.probe, Probe::Http { host: Some(_), .. })
     }
 
     /// Replaces Docker's timing with what release 0.3.0 stored for the same Compose file.
@@ -56,6 +76,9 @@ pub enum Probe {
     Http {
         port: PortReference,
         path: String,
+        /// The `Host` header. With it, no redirect is followed.
+        #[serde(default, skip_serializing_if = "is_default")]
+        host: Option<String>,
         #[serde(default, skip_serializing_if = "is_default")]
         tls: bool,
         #[serde(default, skip_serializing_if = "is_default")]

@@ -9,7 +9,12 @@ use super::{Container, File, Mount, MountSource, Template, Variable};
 impl Template {
     /// Iterates over the names of the secrets that it uses, with repetitions.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
-        self.containers.iter().flat_map(Container::secrets)
+        self.containers.iter().flat_map(Container::secrets).chain(self.passwords())
+    }
+
+    /// Iterates over the names of the secrets that guard its routes. No task receives them.
+    pub fn passwords(&self) -> impl Iterator<Item = &str> {
+        self.routes.iter().filter_map(|it| it.password.as_deref()).map(normalize)
     }
 
     /// Returns whether its tasks receive a secret. They do not if it is only the login to a registry.

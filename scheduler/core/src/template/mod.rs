@@ -27,7 +27,7 @@ pub use docker_options::NODE_HOSTNAME;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};
-pub use route::{Route, RouteProtocol};
+pub use route::{Route, RouteProtocol, Sticky};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use storage::{

@@ -1,15 +1,19 @@
 //! The requests that the ingress sends to a service.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use platform_state::ingress::names;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::units::is_default;
+use super::units::{Seconds, is_default};
 
 const PREFIX_BYTES_MAX: usize = 256;
+const REDIRECT_BYTES_MAX: usize = 1024;
+const NETWORKS_MAX: usize = 256;
 
 /// A host name and path prefix that the ingress serves from a port. Changing routes restarts no instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -34,6 +38,52 @@ pub struct Route {
     /// The share of requests that canaries receive until their promotion. By default all instances receive the same.
     #[serde(default, skip_serializing_if = "is_default")]
     pub canary_percent: Option<u8>,
+    /// Keeps each client on one instance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sticky: Option<Sticky>,
+    /// Responds with 308 to this URL or `HOST[/PATH]`, followed by the request's path and query.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub redirect: Option<String>,
+    /// The `max-age` of `Strict-Transport-Security`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hsts: Option<Seconds>,
+    /// Compresses text with gzip.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub compress: bool,
+    /// The only addresses and networks that may use it. All by default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub allow_from: Vec<String>,
+    /// The addresses and networks that may not use it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deny_from: Vec<String>,
+    /// The name of a stored secret with lines of `USER:PASSWORD`, one of which clients must send.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub password: Option<String>,
+    /// The time for an instance's response headers, instead of the ingress's.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timeout: Option<Seconds>,
+}
+
+/// What keeps a client on one instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Sticky {
+    /// A cookie that the ingress sets.
+    Cookie,
+    /// The client's IP address.
+    Address,
+}
+
+impl FromStr for Sticky {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "cookie" => Ok(Self::Cookie),
+            "address" => Ok(Self::Address),
+            _ => Err("expected cookie or address"),
+        }
+    }
 }
 
 /// The protocol between the ingress and an instance. Clients can use any version of HTTP with either.
@@ -72,7 +122,67 @@ impl Route {
         if self.canary_percent.is_some_and(|it| it > 100) {
             return Err(("canaryPercent", "must be from 0 to 100"));
         }
-        Ok(())
+        for (field, all) in [("allowFrom", &self.allow_from), ("denyFrom", &self.deny_from)] {
+            if all.len() > NETWORKS_MAX || Self::networks(all).len() < all.len() {
+                return Err((
+                    field,
+                    "must be at most 256 addresses, or networks such as 10.0.0.0/8",
+                ));
+            }
+        }
+        if self.timeout.is_some_and(|it| it.ms == 0) {
+            return Err(("timeout", "must be positive"));
+        }
+        self.check_redirect().map_err(|cause| ("redirect", cause))
+    }
+
+    fn check_redirect(&self) -> Result<(), &'static str> {
+        let Some(url) = &self.redirect else { return Ok(()) };
+        let (scheme, place) = url.split_once("://").unwrap_or(("https", url));
+        let (authority, path) = place.split_at(place.find('/').unwrap_or(place.len()));
+        let host = match authority.split_once(':') {
+            Some((host, port)) if url.contains("://") && port.parse::<u16>().is_ok() => host,
+            _ => authority,
+        };
+        if url.len() > REDIRECT_BYTES_MAX
+            || !matches!(scheme, "http" | "https")
+            || host.starts_with('*')
+            || names::check(host).is_err()
+            || !path.bytes().all(|it| it.is_ascii_graphic() && !matches!(it, b'?' | b'#'))
+        {
+            return Err(
+                "must be HOST[/PATH] or an http or https URL, with a lowercase host and no query",
+            );
+        }
+        let kept = if self.strip_prefix { self.prefix() } else { "" };
+        if authority == self.host && path.trim_end_matches('/') == kept {
+            return Err("must not lead to the route itself");
+        }
+        let proxies = self.sticky.is_some() || self.compress || self.timeout.is_some();
+        if proxies { Err("cannot be combined with sticky, compress or timeout") } else { Ok(()) }
+    }
+
+    /// Reads the valid items of an address list.
+    pub fn networks(all: &[String]) -> Vec<IpNet> {
+        let single = |it: &str| it.parse::<IpAddr>().ok().map(IpNet::from);
+        all.iter().filter_map(|it| it.parse::<IpNet>().ok().or_else(|| single(it))).collect()
+    }
+
+    /// Returns whether it has a field that masters below feature level 6 cannot read.
+    fn requires_level_6(&self) -> bool {
+        let Self { host, path, port, .. } = self.clone();
+        let Self { protocol, strip_prefix, allow_http, canary_percent, .. } = *self;
+        *self
+            != Self {
+                host,
+                path,
+                port,
+                protocol,
+                strip_prefix,
+                allow_http,
+                canary_percent,
+                ..Self::default()
+            }
     }
 }
 
@@ -90,6 +200,13 @@ impl FromStr for Route {
 }
 
 impl super::Template {
+    /// Returns whether a route or a health check has a setting for sites that needs feature level 6.
+    pub fn has_site_settings(&self) -> bool {
+        let mut checks = self.containers.iter().flat_map(|it| &it.health_checks);
+        self.routes.iter().any(Route::requires_level_6)
+            || checks.any(super::HealthCheck::names_host)
+    }
+
     /// Returns it without its routes and its settings on the cluster network, which running tasks do not depend on.
     pub fn unrouted(&self) -> Cow<'_, Self> {
         let plain = self.network.cluster().map(|it| {

@@ -30,6 +30,7 @@ pub(super) fn health(check: &Value) -> HealthCheck {
         scheme => Probe::Http {
             port,
             path: check["path"].text().into(),
+            host: None,
             tls: scheme == "HTTPS",
             ipv6,
             from,
@@ -106,7 +107,7 @@ pub(super) fn describe_health(check: &HealthCheck) -> Value {
             return described;
         }
         Probe::Tcp { port, ipv6, from } => ("TCP", port, ipv6, from),
-        Probe::Http { port, path, tls, ipv6, from } => {
+        Probe::Http { port, path, host: _, tls, ipv6, from } => {
             described.set("path", path.as_str());
             (if *tls { "HTTPS" } else { "HTTP" }, port, ipv6, from)
         }
