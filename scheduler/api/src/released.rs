@@ -49,8 +49,8 @@ const KEYS: &[(&str, &str)] = &[
 ];
 /// The later keys without which a service runs as it did in that release.
 const DISPENSABLE: [&str; 4] = ["keepsContainers", "stopped", "stopTimeout", "retries"];
-/// The later keys that matter only when their volume is created.
-const OF_CREATION: [&str; 2] = ["origin", "host"];
+/// The later keys that matter only when their volume is created, or to the merges of later CLIs.
+const OF_CREATION: [&str; 3] = ["origin", "host", "checkout"];
 
 /// Returns whether a request has the headers of that CLI. Other clients send `User-Agent` or `Accept`.
 fn is_released_cli(request: &Request) -> bool {
