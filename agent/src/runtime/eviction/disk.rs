@@ -304,7 +304,7 @@ impl DiskMonitor {
                 relief.full_volumes.insert(path.clone(), cause);
             }
             Kind::Terminated(sandboxes) => {
-                delete_largest(sandboxes, (shortage, deficit_mb), relief)
+                delete_largest(sandboxes, (shortage, deficit_mb), relief);
             }
             Kind::Results(owner, _) => {
                 for neighbor in neighbors {
@@ -341,7 +341,7 @@ fn delete_largest<'a>(
         match results::delete(path, cause, REMOVAL_TIMEOUT) {
             Ok(()) => relief.deleted.push(path),
             Err(error) => {
-                tracing::warn!(sandbox = %path.display(), %error, "cannot remove sandbox")
+                tracing::warn!(sandbox = %path.display(), %error, "cannot remove sandbox");
             }
         }
     }
