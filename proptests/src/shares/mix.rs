@@ -130,7 +130,9 @@ impl Mix {
         }
         let agents = rng.between(3, 4) as u32;
         let answer_ms = [0, 0, 100, 500, 2000, NEVER_MS][rng.below(6) as usize];
-        tenants.iter_mut().for_each(|tenant| tenant.answer_ms = answer_ms);
+        for tenant in &mut tenants {
+            tenant.answer_ms = answer_ms;
+        }
         Self { agents, cpus: 8, tenants }
     }
 

@@ -217,6 +217,7 @@ mod tests {
         let web = HttpClient {
             client: proxied.build().map_err(Arc::new),
             cluster: None,
+            pause: None,
             stall_timeout: STALL_TIMEOUT,
         };
         for (address, expected) in [

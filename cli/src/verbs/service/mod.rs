@@ -90,7 +90,9 @@ impl Service {
                 Verb::History(verb) => {
                     verb.history(leader).await.context("cannot show the history")
                 }
-                Verb::Scale(verb) => verb.run(leader).await.context("cannot scale the service"),
+                Verb::Scale(verb) => {
+                    Box::pin(verb.run(leader)).await.context("cannot scale the service")
+                }
                 Verb::Restart(verb) => verb.run(leader).await.context("cannot restart the service"),
                 Verb::Rollback(verb) => verb.run(leader).await.context("cannot roll back"),
                 Verb::Promote(verb) => {

@@ -60,7 +60,7 @@ mod tests {
         let sent = b"GET /\"`<?\"`>\xe9 HTTP/1.1\r\na: \"<\xe9\r\n\r\n<";
         let expected = b"GET /\"%60%3C?%22`%3E%E9 HTTP/1.1\r\na: \"<\xe9\r\n\r\n<";
         for step in 1..=sent.len() {
-            let (mut position, mut seen) = (Position::Method, Vec::new());
+            let (mut position, mut seen) = (Position::Method, Vec::<u8>::new());
             for part in sent.chunks(step) {
                 let escaped = position.escape(part);
                 assert_eq!(escaped.as_ref().and_then(|it| position.escape(it)), None);
