@@ -142,7 +142,8 @@ def check_results(site: Site) -> None:
     job("run", "zebra.sweep", "--image=plain", "--count=100", "--parallelism=1", "--retries=0", "--max-failures=1", "--", script, status=1)
     attempts = job("attempts", "zebra.sweep", "--json").stdout
     done = site.ann.workloads("GET", "runs/zebra.sweep/1")["succeeded"]
-    assert 40 < done < 100 and "the results of finished tasks" in attempts and "Evicted" not in attempts, attempts
+    # The logs of earlier services may still take half of the quota.
+    assert 20 < done < 100 and "the results of finished tasks" in attempts and "Evicted" not in attempts, attempts[-1000:]
     assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
     ballast = site.host.work_dir / "ballast"
     cli("fallocate", "-l", str(shutil.disk_usage(site.host.work_dir).free - (4 << 20)), ballast)
@@ -187,7 +188,7 @@ def check_full_disk(site: Site) -> None:
     weights = sorted(int(it.read_text()) for name in ("shares", "weight") for it in cgroup(site.host, "cpu").glob(f"*/*/cpu.{name}"))
     assert weights[-1] >= 15 * weights[-2], weights
     ballast = site.host.work_dir / "ballast"
-    filler = subprocess.Popen(["sh", "-c", f"while :; do cat /dev/zero >> {ballast}; sleep 0.1; done"], stderr=subprocess.DEVNULL)
+    filler = subprocess.Popen(["sh", "-c", f"while :; do cat /dev/zero >> {ballast}; dd if=/dev/zero bs=4k >> {ballast}; sleep 0.1; done"], stderr=subprocess.DEVNULL)
     wait("a full disk", lambda: shutil.disk_usage(site.host.work_dir).free < 8192)
     for number in range(20):
         site.ann.run("secret", "set", f"zebra/s{number}", input=random.Random(number).randbytes(25_000).hex())
