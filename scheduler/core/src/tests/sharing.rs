@@ -140,7 +140,7 @@ fn a_gang_that_a_guarantee_keeps_back_takes_no_agent_out_of_turn() {
 
 #[test]
 fn an_offer_that_a_larger_role_keeps_is_rescinded_for_a_holder() {
-    let mut harness = Harness::new(&["cpus:4;mem:4096;ports:[31000-31009]"]);
+    let mut harness = Harness::new(&["cpus:4;mem:400;ports:[31000-31009]"]);
     let framework = harness.host.world.framework(&["batch"]);
     harness.run(1, |_| ());
     let kept = harness.host.world.offers(framework);
