@@ -255,8 +255,11 @@ export type IngressRoute = { endpoints: number; host: string; url: string; };
 export type IngressService = { id: string; routes: Array<IngressRoute>; traffic: Traffic; };
 export type IngressSettings = {
   constraints: Array<string> | null;
+  healthPath?: string | null;
   httpPort: number | null;
   httpsPort: number | null;
+  proxyProtocol?: Array<string> | null;
+  timeouts?: Record<string, number> | null;
   trustedProxies: Array<string> | null;
 };
 export type Instance = {
@@ -498,7 +501,16 @@ export type PreemptibleRole = { priority: number; role: string; };
 export type Preemption = { evictions: Array<Victim>; roles: Array<PreemptibleRole>; };
 export type Prerequisite = { service: string; until: Milestone; };
 export type Probe = { command: Command; }
-  | { http: { from?: Vantage; ipv6?: boolean; path: string; port: PortReference; tls?: boolean; }; }
+  | {
+  http: {
+    from?: Vantage;
+    host?: string | null;
+    ipv6?: boolean;
+    path: string;
+    port: PortReference;
+    tls?: boolean;
+  };
+}
   | { tcp: { from?: Vantage; ipv6?: boolean; port: PortReference; }; }
   | { image: { retries?: number | null; }; };
 export type Problem = { code: ErrorCode; deployments: Array<Lock>; details: Array<InvalidField>; message: string; };
@@ -573,13 +585,21 @@ export type Resources = { cpus: Amount; disk?: Amount; gpus?: number; mem: Amoun
 export type Restart = "always" | "never" | "onFailure";
 export type Role = "master" | "agent";
 export type Route = {
+  allowFrom?: Array<string>;
   allowHttp?: boolean;
   canaryPercent?: number | null;
+  compress?: boolean;
+  denyFrom?: Array<string>;
   host: string;
+  hsts?: Seconds | null;
+  password?: string | null;
   path?: string | null;
   port?: string | null;
   protocol?: RouteProtocol;
+  redirect?: string | null;
+  sticky?: Sticky | null;
   stripPrefix?: boolean;
+  timeout?: Seconds | null;
 };
 export type RouteProtocol = "http" | "h2c";
 export type Rule = { field: string; operator: string; value?: string | null; };
@@ -776,6 +796,7 @@ export type SsoSettings = {
 export type Started = { deploymentId: string; version: string; };
 export type StartedRun = { run: number; unsatisfiable?: string | null; };
 export type Step = { detail: string; ok: boolean; subject: string; };
+export type Sticky = "cookie" | "address";
 export type TaskResources = { cpus: number; disk: number; gpus: number; mem: number; };
 export type Template = {
   containers: Array<Container>;
