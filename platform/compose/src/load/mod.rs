@@ -255,7 +255,18 @@ fn remove_unused(model: &mut Node) {
     for section in SECTIONS {
         let services = model.entries_of("services");
         let used = services.flat_map(|(_, it)| consistency::references(it, section));
-        let used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
+        let mut used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
+        if section == "secrets" {
+            used.extend(model.entries_of("services").flat_map(|(_, service)| passwords(service)));
+        }
         model.entry(section).make_map().retain(|name, _| used.contains(name));
     }
+}
+
+/// Iterates over the secrets that a service's routes name. Its containers do not mount them.
+fn passwords(service: &Node) -> impl Iterator<Item = String> {
+    let routes = service.get("x-mesolith").into_iter().flat_map(|extension| {
+        extension.get("ingress").into_iter().chain(extension.items_of("ingress"))
+    });
+    routes.filter_map(|route| Some(route.get("password")?.as_str().to_owned()))
 }
