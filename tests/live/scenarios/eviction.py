@@ -188,7 +188,8 @@ def check_full_disk(site: Site) -> None:
     weights = sorted(int(it.read_text()) for name in ("shares", "weight") for it in cgroup(site.host, "cpu").glob(f"*/*/cpu.{name}"))
     assert weights[-1] >= 15 * weights[-2], weights
     ballast = site.host.work_dir / "ballast"
-    filler = subprocess.Popen(["sh", "-c", f"while :; do cat /dev/zero >> {ballast}; dd if=/dev/zero bs=4k >> {ballast}; sleep 0.1; done"], stderr=subprocess.DEVNULL)
+    refill = f"while :; do cat /dev/zero >> {ballast}; dd if=/dev/zero bs=4k >> {ballast}; sleep 0.1; done"
+    filler = subprocess.Popen(["sh", "-c", refill], stderr=subprocess.DEVNULL)
     wait("a full disk", lambda: shutil.disk_usage(site.host.work_dir).free < 8192)
     for number in range(20):
         site.ann.run("secret", "set", f"zebra/s{number}", input=random.Random(number).randbytes(25_000).hex())

@@ -143,7 +143,8 @@ def check_acme(site: Site, pebble: Pebble) -> None:
             body = response.read()
         if request.path == "/dir" and state["is_urgent"]:
             body = json.dumps(json.loads(body) | {"renewalInfo": f"{base}/ari"}).encode()
-        return response.status, {it: response.headers[it] for it in ("Content-Type", "Location", "Replay-Nonce") if it in response.headers}, body
+        headers = {it: response.headers[it] for it in ("Content-Type", "Location", "Replay-Nonce") if it in response.headers}
+        return response.status, headers, body
 
     def served(ca: str) -> bytes:
         return clients.Site(NAME, site.host.ip, ca=ca).certificate()

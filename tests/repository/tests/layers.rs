@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "agent/shim",
         "allocator huge_pages tools cgroups container executable memory_directory runtime_directory channel \
-         progress_file inherited counters meter values slot switchboard exec_in_container fork_server supervisor entry",
+         progress_file inherited counters meter values switchboard slot exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &str)] = &[
          reader intent membership access secrets images data",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
-    ("scheduler/api", "views handlers dispatch change"),
+    ("scheduler/api", "views handlers released dispatch change"),
     ("platform/compose", "node yaml syntax model load translate"),
     ("platform/identity", "token session api oidc contexts"),
     (

@@ -10,6 +10,7 @@ use super::model::{
     GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX,
     Token, TokenId, is_sso, normalized,
 };
+use super::subjects::bind;
 use super::{Event, State, User};
 use crate::Rejection;
 
@@ -209,7 +210,8 @@ fn sign_in(
         )));
     }
     let principal = state.principal_of(sso, user);
-    let bound = state.bind(sso, user, &principal)?;
+    let binding = bind(&state.subjects, sso, user, &principal).map_err(Rejection::Conflict)?;
+    let bound = binding.map(|binding| Event::SubjectBound { binding: Arc::new(binding) });
     let needs_groups =
         || !sso.allowed_groups.is_empty() || platform.namespaces.depends_on_groups(&principal);
     if user.groups.is_none() && needs_groups() {

@@ -34,7 +34,7 @@ pub struct State {
     sso: Option<Arc<Sso>>,
     /// By the normalized principal.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
-    subjects: OrdMap<Arc<str>, Arc<Binding>>,
+    subjects: subjects::Subjects,
 }
 
 named! {
@@ -59,6 +59,11 @@ named! {
 }
 
 impl State {
+    /// Returns the principal of a user: that of its first sign-in, whatever its name is now.
+    pub fn principal_of(&self, sso: &Sso, user: &User) -> Principal {
+        subjects::principal_of(&self.subjects, sso, user)
+    }
+
     /// Returns a token, which may have expired or been revoked.
     pub fn token(&self, id: &str) -> Option<&Arc<Token>> {
         self.tokens.get(id)

@@ -4,12 +4,11 @@
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use statemachine::Principal;
 
 use super::model::{SSO_PREFIX, Sso, normalized};
-use super::{Event, State};
-use crate::Rejection;
 
 /// The maximum number of bound principals.
 pub const SUBJECTS_MAX: usize = 100_000;
@@ -35,41 +34,38 @@ pub struct Binding {
     pub claim: String,
 }
 
-impl State {
-    /// Returns the principal of a user: that of its first sign-in, whatever its name is now.
-    pub fn principal_of(&self, sso: &Sso, user: &User) -> Principal {
-        let named = format!("{SSO_PREFIX}{}", user.name);
-        let is_own = |it: &&Arc<Binding>| it.subject == user.subject && it.issuer == sso.issuer;
-        let earlier =
-            || self.subjects.values().filter(is_own).find(|it| it.claim == sso.username_claim);
-        let bound = self.subjects.get(&*normalized(&named)).filter(is_own).or_else(earlier);
-        bound.map_or_else(|| named.into(), |it| it.principal.clone())
-    }
+/// The bindings, by their normalized principals.
+pub(super) type Subjects = OrdMap<Arc<str>, Arc<Binding>>;
 
-    /// Returns the event that binds a new principal, and rejects a principal of another account.
-    pub(super) fn bind(
-        &self,
-        sso: &Sso,
-        user: &User,
-        principal: &Principal,
-    ) -> Result<Option<Event>, Rejection> {
-        match self.subjects.get(&*normalized(principal)) {
-            Some(it) if it.subject == user.subject && it.issuer == sso.issuer => Ok(None),
-            Some(_) => Err(Rejection::Conflict(format!(
-                "{principal} belongs to another account; if that account was replaced, an administrator runs \
-                 `mesolith sso forget` with this principal"
-            ))),
-            None if self.subjects.len() >= SUBJECTS_MAX => Err(Rejection::Conflict(format!(
-                "{SUBJECTS_MAX} users have signed in; an administrator removes former ones with `mesolith sso forget`"
-            ))),
-            None => Ok(Some(Event::SubjectBound {
-                binding: Arc::new(Binding {
-                    principal: principal.clone(),
-                    issuer: sso.issuer.clone(),
-                    subject: user.subject.clone(),
-                    claim: sso.username_claim.clone(),
-                }),
-            })),
-        }
+pub(super) fn principal_of(subjects: &Subjects, sso: &Sso, user: &User) -> Principal {
+    let named = format!("{SSO_PREFIX}{}", user.name);
+    let is_own = |it: &&Arc<Binding>| it.subject == user.subject && it.issuer == sso.issuer;
+    let earlier = || subjects.values().filter(is_own).find(|it| it.claim == sso.username_claim);
+    let bound = subjects.get(&*normalized(&named)).filter(is_own).or_else(earlier);
+    bound.map_or_else(|| named.into(), |it| it.principal.clone())
+}
+
+/// Returns the binding of a new principal, and rejects a principal of another account.
+pub(super) fn bind(
+    subjects: &Subjects,
+    sso: &Sso,
+    user: &User,
+    principal: &Principal,
+) -> Result<Option<Binding>, String> {
+    match subjects.get(&*normalized(principal)) {
+        Some(it) if it.subject == user.subject && it.issuer == sso.issuer => Ok(None),
+        Some(_) => Err(format!(
+            "{principal} belongs to another account; if that account was replaced, an administrator runs \
+             `mesolith sso forget` with this principal"
+        )),
+        None if subjects.len() >= SUBJECTS_MAX => Err(format!(
+            "{SUBJECTS_MAX} users have signed in; an administrator removes former ones with `mesolith sso forget`"
+        )),
+        None => Ok(Some(Binding {
+            principal: principal.clone(),
+            issuer: sso.issuer.clone(),
+            subject: user.subject.clone(),
+            claim: sso.username_claim.clone(),
+        })),
     }
 }

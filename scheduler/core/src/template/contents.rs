@@ -76,8 +76,9 @@ impl Mount {
 
     /// Returns whether it has a field that masters below feature level 6 cannot read.
     pub fn requires_level_6(&self) -> bool {
-        self.has_metadata()
-            || matches!(&self.source, MountSource::Group(it) if it.subpath.is_some() || it.origin.is_some() || it.host.is_some() || it.checkout.is_some())
+        let MountSource::Group(volume) = &self.source else { return self.has_metadata() };
+        let later = [&volume.subpath, &volume.origin, &volume.host, &volume.checkout];
+        self.has_metadata() || later.into_iter().any(Option::is_some)
     }
 
     /// Iterates over the relative path, the digest and the mode of each uploaded regular file. A single file has no path.
