@@ -66,7 +66,7 @@ def run(mesolith: str, rng: random.Random) -> None:
             assert not (root / "flushed").exists()
             cli(mesolith, "agent", "stop-containers", "--under", root)
             assert (root / "flushed").exists()
-            agent("--attributes=rack:b")
+            agent("--attributes=rack:b", grown)
             client.wait_state("service", "TASK_FAILED")
         assert (root / f"{port}/notes").read_text() == "keep"
         check_misspelled_requests(port)
