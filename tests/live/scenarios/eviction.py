@@ -146,8 +146,18 @@ def check_results(site: Site) -> None:
     assert 20 < done < 100 and "the results of finished tasks" in attempts and "Evicted" not in attempts, attempts[-1000:]
     assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
     ballast = site.host.work_dir / "ballast"
-    cli("fallocate", "-l", str(shutil.disk_usage(site.host.work_dir).free - (4 << 20)), ballast)
-    wait("the last resort", lambda: shutil.disk_usage(site.host.work_dir).free > 8 << 20)
+    ballast.touch()
+
+    def has_lost_results() -> bool:
+        """Fills the disk again, because the agent first deletes the logs of earlier services."""
+        if any(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*/runs/*/DELETED-BY-AGENT")):
+            return True
+        if (free := shutil.disk_usage(site.host.work_dir).free) > 8 << 20:
+            cli("fallocate", "-l", str(ballast.stat().st_size + free - (4 << 20)), ballast)
+        return False
+
+    wait("the last resort", has_lost_results)
+    wait("free space", lambda: shutil.disk_usage(site.host.work_dir).free > 8 << 20)
     ballast.unlink()
     lost = job("fetch", "zebra.sweep", "result", status=1).stderr.count("the agent deleted this sandbox: the host ran out of disk space")
     assert 0 < lost < 10, lost
