@@ -18,7 +18,7 @@ from docker_run.images import save_all
 FILE = """
 name: shop
 services:
-  db:
+  {name}:
     image: {image}
     command: sleep 86399
     network_mode: host
@@ -29,8 +29,8 @@ volumes: {{rows: }}
 """
 
 
-def up(user: User, *flags: str, image: str = "plain", setting: str = "", mount: str = "", status: int = 1) -> str:
-    (user.directory / "compose.yaml").write_text(FILE.format(image=image, setting=setting, mount=mount and f'"{mount}"'))
+def up(user: User, *flags: str, image: str = "plain", setting: str = "", mount: str = "", name: str = "db", status: int = 1) -> str:
+    (user.directory / "compose.yaml").write_text(FILE.format(name=name, image=image, setting=setting, mount=mount and f'"{mount}"'))
     result = user.run("compose", "up", "-d", *flags, status=status, cwd=user.directory)
     return result.stdout + result.stderr
 
@@ -66,6 +66,12 @@ def check_rejections(user: User) -> None:
     ):
         output = up(user, **change)
         assert "cannot start the new version" in output and cause in output, output
+
+
+def check_failed_rename(user: User) -> None:
+    output = up(user, "--remove-orphans", name="store", image="missing")
+    assert "cannot provision image 'missing'" in output, output
+    wait("the rollback", lambda: user.show("service", "shop/db")["state"] == "healthy")
 
 
 def check_acceptances(user: User) -> None:
@@ -111,7 +117,7 @@ def run(mesolith: str, _: random.Random) -> None:
             (user.directory / name).chmod(0o755)
         up(user, status=0)
         before = wait("the process", pids)
-        for check in (check_rejections, check_restarts):
+        for check in (check_failed_rename, check_rejections, check_restarts):
             check(user)
             assert pids() == before
         up(user, status=0)
@@ -121,3 +127,6 @@ def run(mesolith: str, _: random.Random) -> None:
         (after,) = pids()
         assert [after] != before and Path(f"/proc/{after}/root/db.conf").read_text() == "second"
         check_acceptances(user)
+        before = pids()
+        up(user, "--remove-orphans", name="store", status=0)
+        wait("the renamed process", lambda: len(pids()) == 1 and pids() != before)
