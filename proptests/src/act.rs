@@ -5,7 +5,7 @@ use std::sync::Arc;
 use statemachine::cluster::FeatureLevel;
 
 use crate::client::{Behavior, QuorumOperator, administrator, job_owner};
-use crate::cluster::Node;
+use crate::cluster::{Node, is_node};
 use crate::plan::{Action, Flag};
 use crate::sim_event::{Endpoint, SimEvent};
 use crate::world::World;
@@ -296,7 +296,12 @@ fn to_agent(world: &mut World, action: Action) {
             down_ms
         }
         Action::MoveAgent { down_ms, .. } => {
-            agent.reboot(env);
+            // A node keeps its tasks at another address.
+            if is_node(number) {
+                agent.crash(env);
+            } else {
+                agent.reboot(env);
+            }
             agent.subnet = agent.subnet.wrapping_add(1);
             down_ms
         }

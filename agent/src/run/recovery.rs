@@ -57,7 +57,12 @@ pub(super) fn open_checkpoint(
     mesos::keep_hostname(config, &state, info);
     reconfiguration::check(config, &state, info)?;
     let has_tasks = !has_rebooted && state.identity.is_some() && !state.containers().is_empty();
-    registered_address::record(config, address.ip(), has_tasks)?;
+    // The masters follow a node to its new address.
+    registered_address::record(
+        config,
+        address.ip(),
+        has_tasks && config.options.node_dir.is_none(),
+    )?;
     Ok((log, state))
 }
 

@@ -40,8 +40,7 @@ pub enum InfoError {
     /// The hostname changed. The masters tie an agent id to its hostname.
     #[error(
         "the agent's hostname changed from {before} to {now}: the masters would reject it and its \
-         tasks would be killed; pass --hostname={before}, or use an empty --work-dir once its \
-         tasks have terminated"
+         tasks would be killed; pass --hostname={before}, or reboot the host, which keeps its volumes"
     )]
     Renamed {
         /// The previous hostname.

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::address::Address;
 use super::http::{self as wire, HttpError, HttpResponse};
 use super::source::MasterSource;
-use super::trust;
+use super::{forwarding, trust};
 
 /// Maximum number of redirects followed before the next master is tried.
 const REDIRECTS_MAX: usize = 5;
@@ -210,7 +210,7 @@ async fn send(
     let mut path = path.to_owned();
     for _ in 0..REDIRECTS_MAX {
         let reply =
-            match wire::request(&address, (method.clone(), &path), headers, body.to_vec()).await {
+            match forwarding::request((&address, master), (method, &path), headers, body).await {
                 Ok(reply) => reply,
                 Err(error) if is_change(headers) && error.is_undecided() => {
                     return Attempt::Undecided(chain(&error));

@@ -52,7 +52,7 @@ impl Daemon {
 
     pub(crate) fn listen_address(self, host: &Host) -> SocketAddr {
         let profile = &host.profile;
-        let ip = match profile.node.ip {
+        let ip = match host.local_ip() {
             ip if profile.binds_ip => ip,
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -61,6 +61,12 @@ impl Daemon {
             ip,
             profile.agent_port.filter(|_| self == Self::Agent).unwrap_or(profile.port),
         )
+    }
+
+    /// Returns whether a process listens on the daemon's port.
+    pub(super) fn is_running(self, host: &Host) -> bool {
+        std::net::TcpListener::bind(self.listen_address(host))
+            .is_err_and(|it| it.kind() == std::io::ErrorKind::AddrInUse)
     }
 
     /// Prepares what the daemon needs, and returns its command.
@@ -75,9 +81,8 @@ impl Daemon {
                 joins
                     || !host.profile.is_announced
                     || fs::read_dir(&journal).is_ok_and(|mut it| it.next().is_some()),
-                "the only master's journal is missing from {}; restore a backup there, or delete {} to create a new cluster",
-                journal.display(),
-                host.work_dir.display()
+                "the only master's journal is missing from {}; restore a backup there, or run `mesolith leave --force` before you create a new cluster",
+                journal.display()
             );
             flags.push(flag("join", joins));
         } else {

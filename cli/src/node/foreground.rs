@@ -77,7 +77,8 @@ impl Children {
                         *restart = Some(Instant::now() + RESTART_DELAY);
                     }
                     Some(at) if at <= Instant::now() => {
-                        (*child, *restart) = (spawn(&self.host, *daemon)?, None);
+                        (*child, *restart) =
+                            (spawn(&Host::open(&self.host.work_dir)?, *daemon)?, None);
                     }
                     Some(_) => {}
                 }

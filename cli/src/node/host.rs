@@ -1,5 +1,6 @@
 //! A host's work directory, and what `init` or `join` has stored in it.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -43,6 +44,23 @@ impl Host {
         Self::find(work_dir)?.with_context(|| {
             format!("{shown} holds no node; set --work-dir, or run `mesolith init`")
         })
+    }
+
+    /// Returns the host's own address, which differs from the node's behind NAT.
+    pub(crate) fn local_ip(&self) -> IpAddr {
+        self.profile.local_ip.unwrap_or(self.profile.node.ip)
+    }
+
+    /// Sets the host's own address, and the node's unless that is of a NAT.
+    pub(super) fn set_addresses(&mut self, local: IpAddr, advertised: Option<IpAddr>) {
+        let profile = &mut self.profile;
+        profile.node.ip = advertised.or(profile.local_ip.map(|_| profile.node.ip)).unwrap_or(local);
+        profile.local_ip = Some(local).filter(|it| *it != profile.node.ip);
+    }
+
+    /// Returns the `host:port` of the master that this node has or would have.
+    pub(crate) fn master_address(&self) -> String {
+        protocol::address::join(&self.profile.node.ip.to_string(), self.profile.port)
     }
 
     pub(crate) fn dir(&self) -> NodeDir {

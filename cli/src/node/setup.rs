@@ -1,7 +1,7 @@
 //! The flags that describe a node, and the checks that precede any change of the host.
 
 use std::fs::{self, DirBuilder};
-use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,19 +9,17 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use nix::sys::stat::{Mode as Permissions, umask};
-use pki::{Profile, Role, Subject};
+use pki::{JoinToken, Profile, Role, Subject};
 use platform_state::nodes::{ALT_NAMES_MAX, check_name};
 
 use super::daemons::Daemon;
 use super::host::{Host, WORK_DIR};
 use super::start::Mode;
-use super::units;
+use super::{change, machine, units};
 use crate::say::say;
 
 const MASTER_PORT: u16 = 5050;
 const AGENT_PORT: u16 = 5051;
-/// A documentation address (RFC 5737), which only a default route leads to.
-const DEFAULT_ROUTE: &str = "203.0.113.1:9";
 /// The names under which a master's own host reaches it.
 const LOCAL_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
 
@@ -55,6 +53,10 @@ pub(crate) struct HostFlags {
     #[arg(long, value_name = "IP")]
     ip: Option<IpAddr>,
 
+    /// The address at which the other hosts reach this one through 1:1 NAT. --ip is then the host's own
+    #[arg(long, value_name = "IP")]
+    advertise_ip: Option<IpAddr>,
+
     /// The node's name, which is its agent's hostname. Default: the host's name
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -62,6 +64,18 @@ pub(crate) struct HostFlags {
     /// A further DNS name or IP address for the certificate, such as a load balancer's. Can be repeated
     #[arg(long = "alt-name", value_name = "NAME")]
     alt_names: Vec<String>,
+
+    /// On an existing node, take an --alt-name out of the certificate. Can be repeated
+    #[arg(long = "remove-alt-name", value_name = "NAME")]
+    removed_names: Vec<String>,
+
+    /// On an existing node, the masters' new addresses, after all of them have changed
+    #[arg(long, value_name = "HOST[:PORT],...", value_delimiter = ',')]
+    masters: Vec<String>,
+
+    /// On a copy of a node's disk, take the place of the original machine, which must never start again
+    #[arg(long)]
+    replace: bool,
 
     /// The directory for all of this host's state
     #[arg(long, value_name = "PATH", default_value = WORK_DIR)]
@@ -105,47 +119,85 @@ impl HostFlags {
         Ok(Mode::Systemd)
     }
 
-    /// Returns the node of the work directory, if there is one. Only the daemons' flags can change.
+    /// Returns the node of the work directory, if there is one.
     pub(crate) fn existing(&self) -> anyhow::Result<Option<Host>> {
         let Some(host) = Host::find(&self.work_dir)? else { return Ok(None) };
-        let (profile, node) = (&host.profile, &host.profile.node);
+        let profile = &host.profile;
         let differences = [
-            ("--ip", self.ip.is_some_and(|it| it != node.ip)),
-            ("--name", self.name.as_ref().is_some_and(|it| **it != *node.name)),
-            (
-                "--alt-name",
-                self.alt_names.iter().any(|it| !node.alt_names.contains(&it.as_str().into())),
-            ),
+            ("--name", self.name.as_ref().is_some_and(|it| **it != *profile.node.name)),
             ("--port", self.port.is_some_and(|it| it != profile.port)),
-            ("--agent-port", self.agent_port.is_some_and(|it| Some(it) != profile.agent_port)),
+            (
+                "--agent-port",
+                self.agent_port.zip(profile.agent_port).is_some_and(|(new, old)| new != old),
+            ),
             ("--no-agent", self.no_agent && profile.agent_port.is_some()),
         ];
         if let Some((flag, _)) = differences.into_iter().find(|(_, differs)| *differs) {
             bail!(
-                "this host is node '{}' at {}, and {flag} cannot change; omit it, or remove the node, delete {} and join again",
-                node.name,
-                node.ip,
-                host.work_dir.display()
+                "this host is node '{}', and {flag} cannot change; omit it, or drain the node, run `mesolith leave` and join again",
+                profile.node.name
             );
+        }
+        if !self.masters.is_empty() {
+            let with_port = |it: &String| match protocol::address::split(it) {
+                Some(_) => it.clone(),
+                None => protocol::address::join(it, profile.port),
+            };
+            host.dir().set_masters(&self.masters.iter().map(with_port).collect::<Vec<_>>())?;
         }
         Ok(Some(host))
     }
 
-    /// Stores the daemons' flags of an existing node, if others are given.
-    pub(crate) fn update(&self, host: &mut Host) -> anyhow::Result<()> {
-        let before = host.profile.clone();
+    /// Applies these flags and a `role` to an existing node. `token` authorizes what its key does not.
+    pub(crate) async fn update(
+        &self,
+        host: &Host,
+        role: Role,
+        token: Option<&JoinToken>,
+    ) -> anyhow::Result<Host> {
+        let mut wanted = host.clone();
+        if self.ip.is_some() || self.advertise_ip.is_some() {
+            wanted.profile.binds_ip |= self.ip.is_some_and(|it| it != host.local_ip());
+            wanted.set_addresses(self.ip.unwrap_or(host.local_ip()), self.advertise_ip);
+        }
+        let profile = &mut wanted.profile;
+        let local = LOCAL_NAMES.into_iter().filter(|_| role == Role::Master);
+        for name in self.alt_names.iter().map(String::as_str).chain(local) {
+            if profile.node.alt_names.iter().all(|it| **it != *name) {
+                profile.node.alt_names.push(name.into());
+            }
+        }
+        let is_demoted = (profile.node.role, role) == (Role::Master, Role::Agent);
+        profile.node.alt_names.retain(|name| {
+            !(self.removed_names.iter().any(|it| **it == **name)
+                || (is_demoted && LOCAL_NAMES.contains(&&**name)))
+        });
+        check_names(&profile.node.alt_names)?;
+        profile.node.role = role;
+        profile.is_founder &= role == Role::Master;
+        profile.agent_port =
+            profile.agent_port.or(self.agent_port).or(is_demoted.then_some(AGENT_PORT));
         if !self.master_flags.is_empty() {
-            host.profile.master_flags.clone_from(&self.master_flags);
+            profile.master_flags.clone_from(&self.master_flags);
         }
         if !self.agent_flags.is_empty() {
-            host.profile.agent_flags.clone_from(&self.agent_flags);
+            profile.agent_flags.clone_from(&self.agent_flags);
         }
-        if host.profile != before {
-            Daemon::check_flags(host)?;
-            host.save()?;
-            say("stored the new flags; they apply when the daemons next start");
+        if (&profile.master_flags, &profile.agent_flags)
+            != (&host.profile.master_flags, &host.profile.agent_flags)
+        {
+            Daemon::check_flags(&wanted)?;
+            say("the new flags apply when the daemons next start");
         }
-        Ok(())
+        if (host.profile.node.role, role) == (Role::Agent, Role::Master) && !self.no_start {
+            check_unused(&wanted, [Daemon::Master])?;
+        }
+        change::apply(
+            host,
+            wanted,
+            change::Request { token, replaces: self.replace, mode: self.mode()? },
+        )
+        .await
     }
 
     /// Describes a new node, and checks that it can start. `master` is the address of one that it joins.
@@ -161,17 +213,13 @@ impl HostFlags {
         let local = LOCAL_NAMES.into_iter().filter(|_| role == Role::Master);
         let alt_names: Vec<Arc<str>> =
             self.alt_names.iter().map(String::as_str).chain(local).map(Into::into).collect();
-        ensure!(
-            alt_names.len() <= ALT_NAMES_MAX,
-            "--alt-name can be given {} times",
-            ALT_NAMES_MAX - LOCAL_NAMES.len()
-        );
+        check_names(&alt_names)?;
         check_name(&name).map_err(|cause| anyhow::anyhow!("{cause}; set --name"))?;
-        alt_names
-            .iter()
-            .try_for_each(|it| check_name(it))
-            .map_err(|cause| anyhow::anyhow!("--alt-name: {cause}"))?;
-        let ip = self.ip.unwrap_or_else(|| own_address(master));
+        let local = self.ip.or_else(|| machine::own_address(master)).unwrap_or_else(|| {
+            say("this host has no network address, so no other host can join");
+            Ipv4Addr::LOCALHOST.into()
+        });
+        let ip = self.advertise_ip.unwrap_or(local);
         ensure!(
             !ip.is_unspecified() && !ip.is_multicast(),
             "--ip must be an address of this host, not {ip}"
@@ -180,6 +228,8 @@ impl HostFlags {
             node: Subject { name: name.into(), role, ip, alt_names },
             is_founder: master.is_none(),
             binds_ip: self.ip.is_some(),
+            local_ip: Some(local).filter(|it| *it != ip),
+            machine: machine::identify(local),
             port: self
                 .port
                 .or(master.and_then(protocol::address::split).map(|it| it.1))
@@ -194,21 +244,33 @@ impl HostFlags {
             profile,
         };
         if !self.no_start {
-            check_unused(&host)?;
+            check_unused(&host, Daemon::of(&host))?;
             Daemon::check_flags(&host)?;
         }
         Ok(host)
     }
 }
 
+fn check_names(names: &[Arc<str>]) -> anyhow::Result<()> {
+    ensure!(
+        names.len() <= ALT_NAMES_MAX,
+        "--alt-name can be given {} times",
+        ALT_NAMES_MAX - LOCAL_NAMES.len()
+    );
+    names
+        .iter()
+        .try_for_each(|it| check_name(it))
+        .map_err(|cause| anyhow::anyhow!("--alt-name: {cause}"))
+}
+
 /// Checks that no other cluster's daemons use the ports or the directory.
-fn check_unused(host: &Host) -> anyhow::Result<()> {
-    for daemon in Daemon::of(host) {
+fn check_unused(host: &Host, daemons: impl IntoIterator<Item = Daemon>) -> anyhow::Result<()> {
+    for daemon in daemons {
         let (address, dir) = (daemon.listen_address(host), host.work_dir.join(daemon.name()));
         let flag = if daemon == Daemon::Master { "--port" } else { "--agent-port" };
         if let Err(error) = TcpListener::bind(address) {
             bail!(
-                "cannot listen on {address}: {error}; check --ip, and stop what uses the port or set {flag}"
+                "cannot listen on {address}: {error}; check --ip, which behind NAT is not the --advertise-ip, and stop what uses the port or set {flag}"
             );
         }
         ensure!(
@@ -227,24 +289,4 @@ pub(crate) fn create(host: &Host) -> anyhow::Result<()> {
     let created = DirBuilder::new().recursive(true).mode(0o755).create(&host.work_dir);
     created.with_context(|| format!("cannot create {}", host.work_dir.display()))?;
     Ok(host.dir().create()?)
-}
-
-fn own_address(master: Option<&str>) -> IpAddr {
-    let routed = |peer: &str| {
-        let socket =
-            UdpSocket::bind(if peer.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
-        // Connecting a datagram socket only selects the route and sends nothing.
-        socket.connect(peer).ok()?;
-        socket.local_addr().ok().map(|address| address.ip())
-    };
-    let any_interface = || {
-        let addresses = nix::ifaddrs::getifaddrs()
-            .ok()?
-            .filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
-        addresses.filter(|ip| !ip.is_loopback() && !ip.is_link_local()).map(IpAddr::from).next()
-    };
-    routed(master.unwrap_or(DEFAULT_ROUTE)).or_else(any_interface).unwrap_or_else(|| {
-        say("this host has no network address, so no other host can join");
-        Ipv4Addr::LOCALHOST.into()
-    })
 }

@@ -1,9 +1,8 @@
 //! Starts a node's daemons, and waits until the leader has them.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use pki::Role;
 use pki::api::Cluster;
 use pki::client::ClientError;
@@ -21,6 +20,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the units may take. A new master first copies the journal.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 const UNIT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long the first test of the links may take. Earlier releases run none.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// After this long, the cause of the delay is printed.
 const SLOW: Duration = Duration::from_secs(15);
 
@@ -33,23 +34,35 @@ pub(crate) enum Mode {
     None,
 }
 
+/// Why the daemons start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// The node is new or has another address, so a broken link is an error.
+    Arrival,
+    /// They may be running already.
+    Repetition,
+    /// Those that run another executable are restarted.
+    Upgrade,
+}
+
 /// Starts the daemons, and calls `announce` once the node is ready. In the foreground, runs until a signal arrives.
 pub(crate) async fn run(
     host: &Host,
-    mode: Mode,
+    (mode, occasion): (Mode, Occasion),
     announce: impl AsyncFnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let ready = async {
         let cluster = wait(host).await?;
         describe(host, &cluster);
-        announce().await
+        announce().await?;
+        let has_problems = cluster.node.is_some_and(|it| !it.problems.is_empty());
+        ensure!(
+            !has_problems || (mode, occasion) != (Mode::Systemd, Occasion::Arrival),
+            "the node has joined and runs, but has the problems above; fix them, and check with `mesolith status`"
+        );
+        Ok(())
     };
-    let is_running = || {
-        Daemon::of(host).all(|it| {
-            TcpListener::bind(it.listen_address(host))
-                .is_err_and(|it| it.kind() == std::io::ErrorKind::AddrInUse)
-        })
-    };
+    let is_running = || Daemon::of(host).all(|it| it.is_running(host));
     match mode {
         Mode::None => {
             say(&format!(
@@ -59,7 +72,9 @@ pub(crate) async fn run(
             Ok(())
         }
         Mode::Foreground if is_running() => {
-            say("the daemons are already running");
+            say(
+                "the daemons are already running; they use another address or role only after a restart",
+            );
             ready.await
         }
         Mode::Foreground => in_foreground(host, ready).await,
@@ -67,7 +82,11 @@ pub(crate) async fn run(
             if host.profile.agent_port.is_some() {
                 packages::install_missing()?;
             }
+            let outdated: Vec<_> = Daemon::of(host)
+                .filter(|it| occasion == Occasion::Upgrade && units::is_outdated(*it))
+                .collect();
             units::install(host)?;
+            units::restart(outdated)?;
             tokio::select! {
                 ready = ready => ready,
                 failed = watch_units(host) => failed,
@@ -115,9 +134,9 @@ async fn in_foreground(
     result
 }
 
-/// Waits until the node's master is a voter, and its agent has registered.
+/// Waits until the node's master is a voter, and its agent has registered and tested its links.
 async fn wait(host: &Host) -> anyhow::Result<Cluster> {
-    let (began, mut has_warned) = (Instant::now(), false);
+    let (began, mut has_warned, mut probing_since) = (Instant::now(), false, None);
     loop {
         let cause = match pki::client::status(&host.dir()).await {
             Ok(cluster) => match &cluster.node {
@@ -129,6 +148,13 @@ async fn wait(host: &Host) -> anyhow::Result<Cluster> {
                         "the master is not a voter yet; check that the other masters can reach port {}",
                         host.profile.port
                     )
+                }
+                Some(node)
+                    if node.is_probing
+                        && probing_since.get_or_insert_with(Instant::now).elapsed()
+                            < PROBE_TIMEOUT =>
+                {
+                    "the agent is testing its links".to_owned()
                 }
                 Some(node) if node.agent.is_some() || host.profile.agent_port.is_none() => {
                     return Ok(cluster);
@@ -148,6 +174,9 @@ async fn wait(host: &Host) -> anyhow::Result<Cluster> {
 fn describe(host: &Host, cluster: &Cluster) {
     let (node, daemons) =
         (&host.profile.node, Daemon::of(host).map(Daemon::name).collect::<Vec<_>>());
+    for problem in cluster.node.iter().flat_map(|it| &it.problems) {
+        say(&format!("warning: {problem}"));
+    }
     say(&format!("node '{}' is ready at {}: {}", node.name, node.ip, daemons.join(" and ")));
     if node.role == Role::Master && cluster.masters.len().is_multiple_of(2) {
         say(&format!(

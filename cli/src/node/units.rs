@@ -1,4 +1,4 @@
-//! Installs and starts a node's systemd units.
+//! Installs, starts and removes a node's systemd units.
 
 use std::fs;
 use std::path::Path;
@@ -60,7 +60,46 @@ pub(super) fn install(host: &Host) -> anyhow::Result<()> {
     if is_changed {
         systemctl(&["daemon-reload"], &[])?;
     }
-    systemctl(&["enable", "--now", "--quiet"], &names)
+    systemctl(&["enable", "--now", "--quiet"], &names).map(drop)
+}
+
+/// Restarts the units of daemons, one after the other.
+pub(super) fn restart(daemons: impl IntoIterator<Item = Daemon>) -> anyhow::Result<()> {
+    let mut installed =
+        daemons.into_iter().map(name).filter(|it| Path::new(UNIT_DIR).join(it).exists());
+    installed.try_for_each(|it| systemctl(&["restart"], &[it]).map(drop))
+}
+
+/// Returns whether a daemon runs another executable than this process.
+pub(super) fn is_outdated(daemon: Daemon) -> bool {
+    let pid =
+        systemctl(&["show", "--property=MainPID", "--value"], &[name(daemon)]).unwrap_or_default();
+    let hash = |process: &str| {
+        fs::read(format!("/proc/{process}/exe")).ok().map(|it| pki::fingerprint(&it))
+    };
+    hash(pid.trim()) != hash("self")
+}
+
+/// Stops daemons, and deletes their units.
+pub(super) fn remove(daemons: impl IntoIterator<Item = Daemon>) -> anyhow::Result<()> {
+    let with_containers =
+        |it: Daemon| [Some(name(it)), (it == Daemon::Agent).then(|| CONTAINERS.to_owned())];
+    for unit in daemons.into_iter().flat_map(with_containers).flatten() {
+        let path = Path::new(UNIT_DIR).join(&unit);
+        if path.exists() {
+            systemctl(&["disable", "--now", "--quiet"], &[unit])?;
+            fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
+        }
+    }
+    systemctl(&["daemon-reload"], &[]).map(drop)
+}
+
+/// Returns whether the units of this machine belong to a host's work directory.
+pub(super) fn are_installed(host: &Host) -> bool {
+    let is_own = |text: String| quote(&host.work_dir).is_ok_and(|it| text.contains(&it));
+    is_available()
+        && Daemon::of(host)
+            .any(|it| fs::read_to_string(Path::new(UNIT_DIR).join(name(it))).is_ok_and(is_own))
 }
 
 /// Fails if a daemon has exited.
@@ -72,7 +111,7 @@ pub(super) fn check_running(host: &Host) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn systemctl(arguments: &[&str], units: &[String]) -> anyhow::Result<()> {
+fn systemctl(arguments: &[&str], units: &[String]) -> anyhow::Result<String> {
     let output = Command::new("systemctl")
         .args(arguments)
         .args(units)
@@ -85,7 +124,7 @@ fn systemctl(arguments: &[&str], units: &[String]) -> anyhow::Result<()> {
         arguments.join(" "),
         cause.trim()
     );
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Quotes a path as one word of a unit's command line.

@@ -63,17 +63,22 @@ pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
 impl Init {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let mode = self.host.mode().context("cannot create a cluster")?;
-        let host = self.prepare().context("cannot create a cluster")?;
-        block_on(start::run(&host, mode, async || announce(host.clone()).await))?;
+        block_on(async {
+            let host = self.prepare().await.context("cannot create a cluster")?;
+            start::run(&host, (mode, start::Occasion::Repetition), async || {
+                announce(host.clone()).await
+            })
+            .await
+        })?;
         Ok(ExitCode::SUCCESS)
     }
 
-    fn prepare(&self) -> anyhow::Result<Host> {
-        if let Some(mut host) = self.host.existing()? {
-            let (name, dir) = (&host.profile.node.name, host.work_dir.display());
+    async fn prepare(&self) -> anyhow::Result<Host> {
+        if let Some(host) = self.host.existing()? {
+            let name = &host.profile.node.name;
             ensure!(
                 host.profile.is_founder,
-                "this host has joined one as node '{name}'; remove that node and delete {dir} first"
+                "this host has joined one as node '{name}'; run `mesolith leave` first"
             );
             let lifetime = host.dir().authority()?.map(|it| it.lifetime_ms);
             if self.certificate_lifetime.is_some_and(|it| Some(it) != lifetime) {
@@ -81,8 +86,7 @@ impl Init {
                     "--certificate-lifetime is ignored; to change it, use `mesolith node rotate-ca`",
                 );
             }
-            self.host.update(&mut host)?;
-            return Ok(host);
+            return self.host.update(&host, Role::Master, None).await;
         }
         let (host, now) = (self.host.plan(Role::Master, None)?, pki::now());
         let authority = match &self.authority {
@@ -99,7 +103,7 @@ impl Init {
         setup::create(&host)?;
         let (dir, node) = (host.dir(), &host.profile.node);
         dir.adopt(&authority, &authority.certificate, node, now)?;
-        dir.set_masters(&[protocol::address::join(&node.ip.to_string(), host.profile.port)])?;
+        dir.set_masters(&[host.master_address()])?;
         host.save()?;
         Ok(host)
     }
@@ -134,7 +138,7 @@ async fn announce(mut host: Host) -> anyhow::Result<()> {
         Ok(commands)
     });
     let commands = commands.await.context("cannot create the join tokens")?;
-    let address = protocol::address::join(&host.profile.node.ip.to_string(), host.profile.port);
+    let address = host.master_address();
     say(&format!(
         "the web UI is at https://{address}/; `mesolith token create` prints a token to sign in"
     ));

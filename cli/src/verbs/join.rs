@@ -7,33 +7,43 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use pki::client::{self, ClientError};
-use pki::{JoinToken, Leaf};
+use pki::{JoinToken, Leaf, Role};
 use tokio::time::{Instant, sleep};
 
 use super::connection::block_on;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
-use crate::node::start;
+use crate::node::start::{self, Occasion};
 
 /// How long reachable masters may take to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 const EXAMPLES: &str = "\
-The token decides whether the host runs an agent, or a master and an agent. Running this again
-changes nothing.
+The token decides whether the host runs an agent, or a master and an agent. On a host that has
+joined, this applies the given flags in place, and follows a change of its address.
 
 Examples:
   sudo mesolith join TOKEN            # from `mesolith init` or `mesolith node token create`
   sudo mesolith join TOKEN --ip 10.0.0.2 --agent-flag=--attributes=rack:a
-  sudo mesolith join - < token.txt    # keeps the token out of the process list";
+  sudo mesolith join - < token.txt    # keeps the token out of the process list
+  sudo mesolith join MASTER_TOKEN     # on an agent: adds a master
+  sudo mesolith join --ip 10.1.0.2    # on a node: moves it to another address, with its tasks";
 
-/// Add this host to a cluster that `mesolith init` has created
+/// Add this host to a cluster that `mesolith init` has created, or change its node
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Join {
     /// The join token, or - to read it from standard input. A host that has joined needs none
     token: Option<String>,
+
+    /// On a master's host, leave the quorum and keep only the agent. This rotates the CA
+    #[arg(long, conflicts_with = "token")]
+    demote: bool,
+
+    /// Restart the systemd units that run another executable than this one, as after an upgrade. Tasks keep running
+    #[arg(long, conflicts_with_all = ["foreground", "no_start"])]
+    restart: bool,
 
     #[command(flatten)]
     host: HostFlags,
@@ -43,8 +53,8 @@ impl Join {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let mode = self.host.mode().context("cannot join the cluster")?;
         block_on(async {
-            let host = self.prepare().await.context("cannot join the cluster")?;
-            start::run(&host, mode, async || Ok(())).await
+            let (host, occasion) = self.prepare().await.context("cannot join the cluster")?;
+            start::run(&host, (mode, occasion), async || Ok(())).await
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -58,27 +68,53 @@ impl Join {
         Ok(text.map(|it| it.trim().trim_start_matches("mesolith join ").parse()).transpose()?)
     }
 
-    async fn prepare(&self) -> anyhow::Result<Host> {
+    async fn update(
+        &self,
+        host: &Host,
+        token: Option<&JoinToken>,
+    ) -> anyhow::Result<(Host, Occasion)> {
+        let role = if self.demote {
+            Role::Agent
+        } else {
+            token.map_or(host.profile.node.role, |it| it.role)
+        };
+        ensure!(
+            self.demote || (host.profile.node.role, role) != (Role::Master, Role::Agent),
+            "this host has joined as master, and the token is for agents; to end its master, pass --demote"
+        );
+        if let Some(token) = token {
+            reconnect(host, token).await?;
+        }
+        // The other modes find that out while they wait for the daemons.
+        if self.host.mode()? == start::Mode::None {
+            host.check_membership().await?;
+        }
+        let updated = self.host.update(host, role, token).await?;
+        let occasion = if self.restart {
+            Occasion::Upgrade
+        } else if updated.profile.node.ip == host.profile.node.ip {
+            Occasion::Repetition
+        } else {
+            Occasion::Arrival
+        };
+        Ok((updated, occasion))
+    }
+
+    async fn prepare(&self) -> anyhow::Result<(Host, Occasion)> {
         let token = self.token()?;
-        if let Some(mut host) = self.host.existing()? {
-            token.iter().try_for_each(|token| check_same(&host, token))?;
-            // The other modes find that out while they wait for the daemons.
-            if self.host.mode()? == start::Mode::None {
-                host.check_membership().await?;
-            }
-            self.host.update(&mut host)?;
-            return Ok(host);
+        if let Some(host) = self.host.existing()? {
+            return self.update(&host, token.as_ref()).await;
         }
         let token =
             token.context("a token is required; create one with `mesolith node token create`")?;
         let cluster = client::verify_cluster(&token).await.map_err(explain)?;
-        let host = self.host.plan(token.role, Some(&cluster.0))?;
+        let host = self.host.plan(token.role, Some(&cluster.master))?;
         let (dir, existed) = (host.dir(), [host.work_dir.exists(), host.dir().path().exists()]);
         setup::create(&host)?;
         let deadline = Instant::now() + ELECTION_TIMEOUT;
         loop {
             match client::join(&dir, &token, &cluster, &host.profile.node).await {
-                Ok(()) => return host.save().map(|()| host),
+                Ok(()) => return host.save().map(|()| (host, Occasion::Arrival)),
                 // The key is kept, because the leader may have recorded it.
                 Err(ClientError::Unavailable(_)) if Instant::now() < deadline => {
                     sleep(RETRY_INTERVAL).await;
@@ -106,25 +142,38 @@ fn explain(error: ClientError) -> anyhow::Error {
     }
 }
 
-/// Rejects a token that cannot be the one with which the host has joined.
-fn check_same(host: &Host, token: &JoinToken) -> anyhow::Result<()> {
-    let (dir, node, shown) = (host.dir(), &host.profile.node, host.work_dir.display());
-    let is_trusted = pki::pem_certificates(&dir.trusted()?)
-        .iter()
-        .any(|it| pki::fingerprint(it) == token.authority);
-    let is_rotated = Leaf::from_pem(&dir.certificate()?).is_some_and(|it| it.generation > 1);
-    let is_known =
-        is_trusted || (is_rotated && dir.masters()?.iter().any(|it| token.masters.contains(it)));
-    let remedy = format!(
-        "run `mesolith node remove {}`, stop the daemons and delete {shown} first",
-        node.name
-    );
-    ensure!(is_known, "this host is a node of another cluster; {remedy}");
-    ensure!(
-        node.role == token.role,
-        "this host has joined as {}, and the token is for {}s; {remedy}",
-        node.role,
-        token.role
-    );
-    Ok(())
+/// Finds the cluster through a token, unless the host already trusts its CA and knows one of its masters.
+async fn reconnect(host: &Host, token: &JoinToken) -> anyhow::Result<()> {
+    let dir = host.dir();
+    let (trusted, certificate) = (dir.trusted()?, dir.certificate()?);
+    let is_trusted =
+        pki::pem_certificates(&trusted).iter().any(|it| pki::fingerprint(it) == token.authority);
+    let is_known = dir.masters()?.iter().any(|it| token.masters.contains(it));
+    if is_trusted && is_known {
+        return Ok(());
+    }
+    let is_rotated = Leaf::from_pem(&certificate).is_some_and(|it| it.generation > 1);
+    let cluster = match client::verify_cluster(token).await {
+        Ok(cluster) => cluster,
+        // The token with which the host has joined can be from before a rotation, or name former masters.
+        Err(_) if is_trusted || (is_rotated && is_known) => return Ok(()),
+        Err(error) => {
+            return Err(
+                explain(error).context("the token is not for the cluster that this host knows")
+            );
+        }
+    };
+    match client::reconnect(&dir, &cluster, &token.masters).await {
+        Err(ClientError::Rejected(_)) => {
+            ensure!(
+                pki::are_related(
+                    &(trusted + &certificate),
+                    &format!("{}{}", cluster.trusted, cluster.chain)
+                ),
+                "this host is a node of another cluster; run `mesolith leave` first"
+            );
+            client::join(&dir, token, &cluster, &host.profile.node).await.map_err(explain)
+        }
+        result => result.map_err(explain),
+    }
 }

@@ -27,6 +27,7 @@ mod init;
 mod job;
 mod join;
 mod key_file;
+mod leave;
 mod local;
 mod maintenance;
 mod man;
@@ -36,6 +37,7 @@ mod namespace;
 mod network;
 mod node;
 mod node_add;
+mod node_upgrade;
 mod outcome;
 mod people;
 mod preemption;
@@ -127,6 +129,7 @@ pub(crate) enum Verb {
     Local(local::Local),
     Init(init::Init),
     Join(join::Join),
+    Leave(leave::Leave),
     Node(node::Node),
     Status(status::Status),
     #[command(flatten)]
@@ -269,6 +272,7 @@ impl Verb {
             Self::Local(verb) => verb.run(),
             Self::Init(verb) => verb.run(),
             Self::Join(verb) => verb.run(),
+            Self::Leave(verb) => verb.run(),
             Self::Node(verb) => verb.run(),
             Self::Status(verb) => verb.run(),
             Self::People(verb) => verb.run(),

@@ -45,6 +45,10 @@ enum Verb {
         /// Encrypt the traffic between hosts with `WireGuard`. Every agent then needs `wg` [default: unchanged, or off]
         #[arg(long, value_parser = ["on", "off"])]
         encryption: Option<String>,
+
+        /// MTU of the path between the hosts, if it is lower than that of their interfaces; 0 uses theirs [default: unchanged]
+        #[arg(long, value_name = "BYTES")]
+        mtu: Option<u32>,
     },
     /// Check the name, the policy, the endpoints, the tunnels and the port of a connection; exit with 1 if one fails
     Explain {
@@ -70,11 +74,12 @@ impl Network {
                         leader.call(routes::NETWORK).await.context("cannot show the network")?;
                     table::print_report(&Report(overview), json.is_set)?;
                 }
-                Verb::Configure { range, subnet_prefix, encryption } => {
+                Verb::Configure { range, subnet_prefix, encryption, mtu } => {
                     let settings = Configuration {
                         range,
                         subnet_prefix,
                         encryption: encryption.map(|it| it == "on"),
+                        mtu,
                     };
                     leader
                         .call(routes::CONFIGURE_NETWORK.with(&settings))

@@ -1,4 +1,4 @@
-//! `mesolith node`: adds, lists and removes nodes, manages join tokens and rotates the CA.
+//! `mesolith node`: adds, lists, upgrades and removes nodes, manages join tokens and rotates the CA.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -14,19 +14,22 @@ use tokio::time::{Instant, sleep};
 use super::connection::{Masters, block_on};
 use super::init::{parse_duration, parse_lifetime};
 use super::node_add::Add;
-use crate::client::Leader;
+use super::node_upgrade::Upgrade;
+use crate::client::{Leader, is_unavailable};
 use crate::node::daemons::Daemon;
 use crate::node::host::{Host, WORK_DIR};
-use crate::node::login;
 use crate::node::setup::RoleFlag;
+use crate::node::{change, login};
 use crate::say::say;
 use crate::table::{self, Row};
 
 /// How long a rotation is followed. Nodes that run renew within seconds.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a removal waits for other hosts to copy pushed images.
+const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Add, list and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
+/// Add, list, upgrade and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
 #[derive(Debug, Args)]
 pub(crate) struct Node {
     #[command(subcommand)]
@@ -36,6 +39,7 @@ pub(crate) struct Node {
 #[derive(Debug, Subcommand)]
 enum Action {
     Add(Add),
+    Upgrade(Upgrade),
     /// List the nodes and their certificates
     #[command(visible_alias = "ls")]
     List(Output),
@@ -115,6 +119,7 @@ impl Node {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
             Action::Add(add) => block_on(add.run())?,
+            Action::Upgrade(upgrade) => block_on(upgrade.run())?,
             Action::List(output) => block_on(list(&output)).context("cannot list the nodes")?,
             Action::Remove { name, force, masters } => {
                 let removal = remove(masters.leader(), Remove { name: name.clone(), force });
@@ -130,7 +135,10 @@ impl Node {
                     .context("cannot log in")?;
             }
             Action::Run { daemon, work_dir, flags } => {
-                let error = daemon.command(&Host::open(&work_dir)?)?.args(flags).exec();
+                let error = daemon
+                    .command(&block_on(change::follow(&Host::open(&work_dir)?))?)?
+                    .args(flags)
+                    .exec();
                 return Err(error).with_context(|| format!("cannot run the {}", daemon.name()));
             }
         }
@@ -184,6 +192,9 @@ async fn list(output: &Output) -> anyhow::Result<()> {
         return Ok(table::print_object(&nodes)?);
     }
     table::print(&nodes.nodes, false)?;
+    for problem in nodes.nodes.iter().flat_map(|it| &it.problems) {
+        say(&format!("warning: {problem}"));
+    }
     let rotating = if nodes.is_rotating { "; the previous CA is still trusted" } else { "" };
     say(&format!("CA {} has the hash {}{rotating}", nodes.ca_generation, nodes.ca_hash));
     Ok(())
@@ -191,9 +202,22 @@ async fn list(output: &Output) -> anyhow::Result<()> {
 
 async fn remove(leader: Leader, request: Remove) -> anyhow::Result<()> {
     let before = leader.call(routes::NODES).await?;
-    let after = leader.call(routes::REMOVE_NODE.with(&request)).await?;
+    let deadline = Instant::now() + COPY_TIMEOUT;
+    let after = loop {
+        match leader.call(routes::REMOVE_NODE.with(&request)).await {
+            // A leader that serves other requests is waiting for the copies of pushed images.
+            Err(error)
+                if Instant::now() < deadline
+                    && is_unavailable(&error)
+                    && leader.call(routes::NODES).await.is_ok() =>
+            {
+                say("waiting until other hosts have its pushed images");
+            }
+            result => break result?,
+        }
+    };
     say(&format!(
-        "removed node '{}'; on its host, disable the units and delete the work directory",
+        "removed node '{}'; to clean up its host, run `mesolith leave` there",
         request.name
     ));
     if after.ca_generation > before.ca_generation {
@@ -245,7 +269,7 @@ fn time(milliseconds: u64) -> String {
 
 impl Row for NodeInfo {
     const HEADINGS: &'static [&'static str] =
-        &["NAME", "IP", "ROLE", "QUORUM", "AGENT", "CA", "CERTIFICATE EXPIRES"];
+        &["NAME", "IP", "ROLE", "QUORUM", "AGENT", "CA", "CERTIFICATE EXPIRES", "RELEASE"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -256,6 +280,7 @@ impl Row for NodeInfo {
             if self.agent.is_some() { "connected" } else { "-" }.to_owned(),
             self.ca_generation.to_string(),
             time(self.expires_ms),
+            self.release.clone().unwrap_or_else(|| "-".to_owned()),
         ]
     }
 }

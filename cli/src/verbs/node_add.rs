@@ -49,7 +49,7 @@ impl Add {
     /// Adds the hosts one by one, each with its own token. A host that fails does not stop the others.
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (leader, mut interrupts) = (self.masters.leader(), Interrupts::new()?);
-        let installer = Installer { ssh_flags: self.ssh_flags, join_flags: self.join_flags };
+        let installer = Installer { ssh_flags: self.ssh_flags };
         let mut failed = Vec::new();
         for host in &self.hosts {
             let request = NewToken { role: self.role.get(), ttl_ms: TOKEN_TTL_MS };
@@ -58,7 +58,7 @@ impl Add {
             let result = tokio::select! {
                 biased;
                 _ = interrupts.next() => None,
-                result = installer.add(host, token.as_deref().unwrap_or_default()) => Some(result),
+                result = installer.add(host, token.as_deref().unwrap_or_default(), &self.join_flags) => Some(result),
             };
             let request = Revoke { id };
             if let Err(error) = leader.call(routes::REVOKE_JOIN_TOKEN.with(&request)).await {

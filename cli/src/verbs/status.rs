@@ -49,6 +49,8 @@ struct Report {
     completed_tasks: Counts,
     resources: Vec<Usage>,
     unhealthy_agents: Vec<UnhealthyAgent>,
+    /// Broken links, clones and other faults of hosts, as far as the principal may see them.
+    problems: Vec<Problem>,
     /// The built-in scheduler's tasks and volumes that no definition covers.
     undefined: Vec<Undefined>,
     /// Unset if the master does not report it.
@@ -74,6 +76,20 @@ impl Row for UnhealthyAgent {
 
     fn cells(&self) -> Vec<String> {
         [&self.agent_id, &self.hostname, &self.cause, &self.message].map(String::clone).into()
+    }
+}
+
+#[derive(Serialize)]
+struct Problem {
+    host: String,
+    problem: String,
+}
+
+impl Row for Problem {
+    const HEADINGS: &'static [&'static str] = &["HOST", "PROBLEM"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.host.clone(), self.problem.clone()]
     }
 }
 
@@ -134,6 +150,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     agents.insert("active", agents["active"].saturating_sub(agents["awaited"]));
     let takeover = Leader::among(only).takeover().await.ok();
     Ok(Report {
+        problems: problems(&Leader::among(only)).await,
         takeover,
         cluster,
         leader,
@@ -163,6 +180,16 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
         unhealthy_agents,
         undefined: undefined.unwrap_or_default().workloads,
     })
+}
+
+async fn problems(leader: &Leader) -> Vec<Problem> {
+    // A master of an earlier release lacks the route.
+    let hosts = leader.call(routes::NETWORK).await.unwrap_or_default().hosts.into_iter();
+    let of = |it: network::explain::HostOverview| {
+        let problems = it.problems.into_iter().skip(usize::from(it.is_silent));
+        problems.map(move |problem| Problem { host: it.name.clone(), problem })
+    };
+    hosts.flat_map(of).collect()
 }
 
 /// No metric counts unhealthy tasks, so this queries the task table.
@@ -204,6 +231,7 @@ impl fmt::Display for Report {
             ],
         )?;
         details::section(out, &self.resources)?;
+        details::section(out, &self.problems)?;
         details::section(out, &self.undefined)?;
         details::section(out, &self.unhealthy_agents)
     }

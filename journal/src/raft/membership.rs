@@ -125,6 +125,15 @@ pub(crate) async fn replace(raft: &Raft, old: u64, new: u64, member: Member) -> 
     remove_former_voter(raft, old).await
 }
 
+/// Records another address of a member.
+pub(crate) async fn relocate(raft: &Raft, node: u64, address: String) -> Change {
+    let Some(known) = members(raft).1.remove(&node) else {
+        return Err(ChangeError::Invalid(format!("node {node} is not in the quorum")));
+    };
+    let member = Member { address, ..known };
+    change(raft, ChangeMembers::SetNodes(BTreeMap::from([(node, member)]))).await
+}
+
 /// Removes a former voter, which stays a learner if the leader failed in the middle of a change.
 async fn remove_former_voter(raft: &Raft, node: u64) -> Change {
     let (voters, nodes_by_id) = members(raft);

@@ -308,6 +308,15 @@ impl Journal {
         membership::settled(&raft, membership::replace(&raft, old, new, member)).await
     }
 
+    /// Records a member's new address. The transport must already reach a majority.
+    ///
+    /// # Errors
+    /// When this node does not lead, or the member is unknown.
+    pub async fn relocate(&self, node: u64, address: String) -> Result<(), ChangeError> {
+        let raft = self.run()?.raft;
+        membership::settled(&raft, membership::relocate(&raft, node, address)).await
+    }
+
     /// Lists the members in the log by node ID; empty before the quorum is formed.
     ///
     /// # Errors

@@ -82,6 +82,14 @@ impl Agents for AgentsService {
             let reason = superseded(&recovery, term);
             return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
         }
+        if let Some((name, Peer(source))) =
+            crate::auth::peer::node_name(principal.as_ref()).zip(peer)
+            && let Err(reason) =
+                nodes::registration::check_original(&self.0, name, source.to_canonical(), &hello)
+                    .await
+        {
+            return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
+        }
         match register_agent(&self.0, term, (hello, fault), address, principal).await {
             Ok(opened) => {
                 let session = opened.session;
@@ -135,7 +143,7 @@ async fn register_agent(
     let opened = master.streams.open_agent(term);
     let state = master.committed.state();
     let invalid = |error| reject(master, &address, &hello, &error);
-    let register =
+    let mut register =
         convert::agent::read(&state, &master.config, &hello, opened.session).map_err(invalid)?;
     let resources = &register.description.resources;
     let allowed = if master.access.is_managed() {
@@ -147,6 +155,9 @@ async fn register_agent(
         master.access.permissions(principal.as_ref()).check_agent(resources)
     };
     allowed.map_err(|reason| reject(master, &address, &hello, &reason))?;
+    if crate::auth::peer::node_name(principal.as_ref()).is_some() {
+        convert::agent::allow_relocation(&mut register);
+    }
     let command = convert::agent::command(&state, &hello, register).map_err(invalid)?;
     agent_health::record(master, opened.session, fault);
     let ticket = ReplyTo::Agent { session: opened.session, address, id: hello.agent_id };

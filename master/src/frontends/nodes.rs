@@ -1,22 +1,28 @@
 //! `/enroll`, where hosts get their certificates, and `/nodes`, where administrators manage them.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::Response;
 use pki::Presented;
-use pki::api::{Cluster, Renew};
+use pki::api::{Cluster, Leave, Remove, Renew};
 
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, respond, serve};
 use crate::frontends::http::{caller, change, leader};
 use crate::frontends::transport::Socket;
-use crate::service::nodes::{self, administer, enroll};
+use crate::service::nodes::{self, administer, enroll, removal};
 
 /// Serves `/enroll`. A join token or a node's key authenticates the changes.
 pub(crate) async fn enroll(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     let Call { master, parts, .. } = *call;
     if call.is(&routes::AUTHORITY) {
-        return Ok(respond(&routes::AUTHORITY, &enroll::cluster(master, &nodes::state(master))?));
+        let state = nodes::state(master);
+        let chain = state.authority().map(|it| it.chain.to_string()).unwrap_or_default();
+        return Ok(respond(
+            &routes::AUTHORITY,
+            &Cluster { chain, ..enroll::cluster(master, &state)? },
+        ));
     }
     let missing =
         || ApiError::Forbidden("A client certificate with the host's key is required".into());
@@ -24,7 +30,39 @@ pub(crate) async fn enroll(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     serve! { call;
         JOIN(request) => enroll::join(master, (call.term()?, caller::operator(parts)), presented, request).await?,
         RENEW(request) => renew(call, presented, request).await?,
+        CHANGE_NODE(request) => {
+            let source = caller::peer(parts).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+            nodes::change::change(master, (call.term()?, caller::operator(parts)), (presented, source), request).await?
+        },
+        LEAVE(request) => leave(call, presented, request).await?,
     }
+}
+
+async fn leave(
+    call: &Call<'_>,
+    presented: &Presented,
+    Leave { force }: Leave,
+) -> Result<Cluster, ApiError> {
+    let (master, term, state) = (call.master, call.term()?, nodes::state(call.master));
+    if let Ok(node) = enroll::recognize(&state, presented)
+        && state.node(&node.name).is_some_and(|it| it.key == presented.leaf.key)
+    {
+        let caller = enroll::as_node(
+            caller::operator(call.parts),
+            &pki::Peer::node(node.role, node.name.clone()),
+        );
+        removal::remove(master, (term, caller), Remove { name: node.name.to_string(), force })
+            .await?;
+    }
+    Ok(enroll::cluster(master, &nodes::state(master))?)
+}
+
+/// Renews a certificate from this master's own state. A master that has missed a rotation needs that to vote.
+fn renew_without_leader(call: &Call<'_>, presented: &Presented) -> Option<Cluster> {
+    let state = nodes::state(call.master);
+    leader::check_membership(call.master).ok()?;
+    let is_behind = presented.leaf.generation < state.authority()?.generation;
+    enroll::issue_if_due(call.master, &state, presented).ok()?.filter(|_| is_behind)
 }
 
 async fn renew(
@@ -32,13 +70,21 @@ async fn renew(
     presented: &Presented,
     request: Renew,
 ) -> Result<Cluster, ApiError> {
-    let (master, sender) = (call.master, (call.term()?, caller::operator(call.parts)));
+    let term = match call.term() {
+        Err(error @ ApiError::Unavailable(_)) => {
+            return renew_without_leader(call, presented).ok_or(error);
+        }
+        term => term?,
+    };
+    let (master, sender) = (call.master, (term, caller::operator(call.parts)));
     let subject = enroll::recognize(&nodes::state(master), presented)?;
+    if let Some(release) = &request.release {
+        master.nodes.note_release(&subject.name, release);
+    }
     call.parts.extensions.get::<Socket>().into_iter().for_each(Socket::establish);
     let mut cluster = enroll::renew(master, sender, presented, &request.seen).await?;
     if request.wants_node {
-        cluster.node =
-            administer::list(master)?.nodes.into_iter().find(|it| *it.name == *subject.name);
+        cluster.node = administer::observe(master, &subject.name).await?;
     }
     Ok(cluster)
 }
@@ -49,7 +95,7 @@ pub(crate) async fn administer(call: &Call<'_>) -> Result<Response<Body>, ApiErr
     leader::confirm(master).await?;
     serve! { call;
         NODES => administer::list(master)?,
-        REMOVE_NODE(request) => administer::remove(master, change, request).await.and_then(|()| administer::list(master))?,
+        REMOVE_NODE(request) => removal::remove(master, (change.term, change.caller), request).await.and_then(|()| administer::list(master))?,
         ROTATE_CA(request) => administer::rotate(master, change, request).await.and_then(|()| administer::list(master))?,
         JOIN_TOKENS => administer::tokens(master),
         CREATE_JOIN_TOKEN(request) => administer::create_token(master, change, request, call.identity(None)).await?,

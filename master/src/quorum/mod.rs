@@ -5,6 +5,7 @@ pub(crate) mod features;
 pub(crate) mod handoff;
 pub(crate) mod keys;
 pub(crate) mod leadership;
+pub(crate) mod relocation;
 pub(crate) mod replica;
 pub(crate) mod rpc;
 mod snapshot;

@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::features::{FeatureGate, JoinGuard};
 use super::keys;
+use super::relocation::{self, Relocations};
 
 /// This master's progress in joining a quorum.
 #[derive(Clone, Debug)]
@@ -43,6 +44,7 @@ pub(crate) struct QuorumService {
     pub(crate) may_join: bool,
     pub(crate) features: FeatureGate,
     pub(crate) keyring: keyring::Keyring,
+    pub(crate) relocations: Relocations,
 }
 
 type FrameStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
@@ -160,13 +162,19 @@ impl Quorum for QuorumService {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         let journal = self.journal()?;
-        change(
-            &journal,
-            (&self.connect_options, &self.keyring),
-            &self.features,
-            request.into_inner(),
-        )
-        .await?;
+        if request.metadata().contains_key(relocation::HEADER) {
+            self.relocations
+                .accept(&journal, &self.connect_options, request.into_inner().address)
+                .await?;
+        } else {
+            change(
+                &journal,
+                (&self.connect_options, &self.keyring),
+                &self.features,
+                request.into_inner(),
+            )
+            .await?;
+        }
         let status = Some(show(&journal, &self.features));
         Ok(Response::new(ChangeReply { status }))
     }

@@ -143,6 +143,7 @@ async fn run_master(
             may_join: config.join,
             features: FeatureGate::new(config.max_feature_level, connect_options.clone()),
             keyring: load_keys(&config)?,
+            relocations: crate::quorum::relocation::Relocations::default(),
         },
         &config.options,
     );
@@ -154,7 +155,13 @@ async fn run_master(
         services.clone(),
         threads.handle(),
     ));
-    let _node = node::spawn(&config, security, is_rejected, join_updates.clone());
+    let _node = node::spawn(
+        &config,
+        security,
+        is_rejected,
+        join_updates.clone(),
+        services.relocations.clone(),
+    );
     let result = tokio::select! {
         () = stop.cancelled() => Ok(()),
         () = reloads => Ok(()),
@@ -236,13 +243,15 @@ async fn join_and_serve(
     let opening = Journal::open(
         settings,
         Box::new(replica),
-        Arc::new(GrpcTransport(connect_options.clone())),
+        Arc::new(GrpcTransport(connect_options.clone(), services.relocations.clone())),
     );
     let journal = threads.host(opening).await.map_err(RunError::Journal)?;
     counters.fetch.record(began.elapsed());
     // A stopped journal logs its own error.
     let members = journal.members().await.unwrap_or_default();
-    if let Err(error) = bootstrap::check_address(config, assignment.node, &members) {
+    if let Err(error) = bootstrap::check_address(config, assignment.node, &members)
+        && !node::can_relocate(config)
+    {
         journal.shutdown().await;
         return Err(error.into());
     }
@@ -308,6 +317,7 @@ fn start(
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
         agent_faults: shell.faults.clone(),
+        nodes: crate::service::nodes_observed::Observations::default(),
         feed: crate::service::feed::Hub::default(),
         discovery: shell.discovery.clone(),
         ingress: crate::service::proxies::SharedProxies::default(),

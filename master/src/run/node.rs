@@ -1,20 +1,21 @@
-//! Runs a master as a node: renews its certificate, and asks the leader to add it to the quorum.
+//! Runs a master as a node: renews its certificate, and keeps it in the quorum.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use pki::NodeDir;
 use pki::renewal::Renewal;
-use protocol::quorum::ChangeRequest;
-use protocol::quorum::change_request::Kind;
-use protocol::rpc::{self, ConnectOptions};
+use protocol::rpc::ConnectOptions;
 use protocol_server::security::{Security, Sources};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::auth::Access;
 use crate::config::Flags;
+use crate::quorum::relocation::{Relocations, announce};
 use crate::quorum::rpc::JoinState;
 
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,19 +42,32 @@ pub(super) fn spawn(
     security: Arc<Security>,
     is_rejected: Arc<AtomicBool>,
     join_state: watch::Receiver<JoinState>,
+    relocations: Relocations,
 ) -> Option<AbortOnDropHandle<()>> {
     let dir = NodeDir::new(config.options.node_dir.as_ref()?);
     let (own, joins, options) = (config.address(), config.join, security.connect_options());
     let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()))
         .reporting_to(is_rejected);
     let (masters, journal_dir) = (renewal.masters(), config.work_dir.clone());
+    let can_relocate = can_relocate(config);
     Some(AbortOnDropHandle::new(tokio::spawn(async move {
         let joining = async {
             if joins {
                 join_quorum((&own, &options), &masters, &join_state).await;
             }
         };
-        tokio::join!(Box::pin(renewal.run()), Box::pin(joining), reserve_disk(journal_dir));
+        let relocating = relocate(
+            (can_relocate.then_some(own.as_str()), &options),
+            &masters,
+            &join_state,
+            &relocations,
+        );
+        tokio::join!(
+            Box::pin(renewal.run()),
+            Box::pin(joining),
+            Box::pin(relocating),
+            reserve_disk(journal_dir)
+        );
     })))
 }
 
@@ -89,7 +103,7 @@ async fn join_quorum(
             masters.borrow().iter().filter(|it| is_outside && *it != own).cloned().collect();
         let mut causes = Vec::new();
         for address in others {
-            match add(own, &address, options).await {
+            match announce(own, false, &address, options).await {
                 Ok(()) => {
                     causes.clear();
                     break;
@@ -105,12 +119,45 @@ async fn join_quorum(
     }
 }
 
-async fn add(own: &str, master: &str, options: &ConnectOptions) -> Result<(), String> {
-    let channel = rpc::channel(master, options).map_err(|error| error.to_string())?;
-    let request = ChangeRequest { kind: Kind::Add.into(), address: own.to_owned(), node_id: 0 };
-    rpc::quorum_client(channel)
-        .change(request)
-        .await
-        .map(drop)
-        .map_err(|status| status.message().to_owned())
+/// Returns whether this master advertises the address in its certificate, which the quorum then follows.
+pub(super) fn can_relocate(config: &Flags) -> bool {
+    let node = config.options.node_dir.as_ref().and_then(|it| NodeDir::new(it).subject().ok());
+    node.is_some_and(|it| config.address().parse::<SocketAddr>().is_ok_and(|own| own.ip() == it.ip))
+}
+
+/// Announces this master to all others while the quorum has another IP address for it. Never completes.
+async fn relocate(
+    (own, options): (Option<&str>, &ConnectOptions),
+    masters: &watch::Receiver<Vec<String>>,
+    join_state: &watch::Receiver<JoinState>,
+    relocations: &Relocations,
+) {
+    let mut logged = Vec::new();
+    loop {
+        tokio::time::sleep(JOIN_INTERVAL).await;
+        let JoinState::Open(journal) = join_state.borrow().clone() else { continue };
+        let status = journal.status();
+        relocations.update(&status.members);
+        let recorded =
+            status.members.iter().find(|it| it.node == status.node).map(|it| &it.address);
+        let Some(own) = own
+            .filter(|own| recorded.is_some_and(|it| it != own && it.parse::<SocketAddr>().is_ok()))
+        else {
+            continue;
+        };
+        let mut all: BTreeSet<String> = masters.borrow().iter().cloned().collect();
+        all.insert(own.to_owned());
+        let results = all.iter().map(|it| async move {
+            announce(own, true, it, options).await.map_err(|cause| format!("{it}: {cause}"))
+        });
+        let causes: Vec<String> =
+            futures::future::join_all(results).await.into_iter().filter_map(Result::err).collect();
+        if !causes.is_empty() && causes != logged {
+            tracing::warn!(
+                ?causes,
+                "cannot announce this master's new address; if the others have moved too, run `mesolith join --masters`"
+            );
+        }
+        logged = causes;
+    }
 }

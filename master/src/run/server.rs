@@ -66,6 +66,7 @@ pub(crate) struct Services {
     pub(crate) features: FeatureGate,
     pub(crate) budget: Budget,
     pub(crate) keyring: keyring::Keyring,
+    pub(crate) relocations: crate::quorum::relocation::Relocations,
     tls: Option<Tls>,
     /// Set once this master has joined the quorum.
     master: Arc<OnceLock<Open>>,
@@ -84,6 +85,7 @@ impl Services {
         let features = quorum.features.clone();
         Self {
             keyring: quorum.keyring.clone(),
+            relocations: quorum.relocations.clone(),
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,

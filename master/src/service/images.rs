@@ -49,7 +49,7 @@ pub(crate) fn agents(master: &Master) -> Vec<Agent> {
             id: it.id.0,
             endpoint,
             token: token::of(session),
-            is_leaving: it.drain.is_some(),
+            is_leaving: it.drain.is_some() || master.nodes.is_leaving(&description.hostname),
         };
         (!description.is_apache_mesos()).then_some(agent)
     });
@@ -149,10 +149,12 @@ async fn maintain(master: &Master, term: u64) {
         // The next leader, or the next round, repeats it.
         let _ = decide_platform(master, term, Caller::default(), command.into()).await;
     }
-    let wanted = || {
-        let machines = master.committed.machines();
-        let all = machines.scheduler.platform.images.all();
-        all.flat_map(|(name, id, image)| blobs(name, id, &image.layers)).collect::<BTreeSet<_>>()
-    };
-    master.images.maintain(wanted, Instant::now()).await;
+    master.images.maintain(|| wanted(master), Instant::now()).await;
+}
+
+/// Returns the blobs of all committed images.
+pub(crate) fn wanted(master: &Master) -> BTreeSet<Key> {
+    let machines = master.committed.machines();
+    let all = machines.scheduler.platform.images.all();
+    all.flat_map(|(name, id, image)| blobs(name, id, &image.layers)).collect()
 }

@@ -56,6 +56,7 @@ pub(crate) struct Master {
     /// The directives that agents have confirmed.
     pub(crate) confirmed: Confirmed,
     pub(crate) agent_faults: AgentFaults,
+    pub(crate) nodes: super::nodes_observed::Observations,
     pub(crate) feed: super::feed::Hub,
     pub(crate) ingress: super::proxies::SharedProxies,
     pub(crate) images: images::Coordinator,

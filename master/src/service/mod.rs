@@ -17,6 +17,7 @@ pub(crate) mod modules;
 pub(crate) mod names;
 pub(crate) mod network;
 pub(crate) mod nodes;
+pub(crate) mod nodes_observed;
 pub(crate) mod operator;
 pub(crate) mod probes;
 pub(crate) mod proxies;

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::quorum::features::FeatureGate;
+use crate::quorum::relocation::Relocations;
 use crate::quorum::rpc::{JoinState, QuorumService};
 use crate::quorum::threads::RaftRuntime;
 use crate::quorum::transport::GrpcTransport;
@@ -35,7 +36,11 @@ pub async fn open_journal(
         .map_err(|source| OpenError::Io { path: config.dir.clone(), source })?;
     let dir = config.dir.clone();
     let journal = threads
-        .host(Journal::open(config, machine, Arc::new(GrpcTransport(ConnectOptions::default()))))
+        .host(Journal::open(
+            config,
+            machine,
+            Arc::new(GrpcTransport(ConnectOptions::default(), Relocations::default())),
+        ))
         .await?;
     let (join_state, _) = watch::channel(JoinState::Open(Box::new(journal.clone())));
     let features = FeatureGate::new(None, ConnectOptions::default());
@@ -50,6 +55,7 @@ pub async fn open_journal(
         connect_options: ConnectOptions::default(),
         may_join: false,
         features,
+        relocations: Relocations::default(),
     };
     tokio::spawn(async move {
         serve(

@@ -25,9 +25,19 @@ static DEFAULTS: LazyLock<Flags> =
     LazyLock::new(|| Flags::parse_from(["master", "--work-dir", "unused"]));
 
 /// Converts an agent's registration, or returns its validation error.
-pub fn registration(state: &State, hello: &Hello, session: Session) -> Result<Command, String> {
+pub fn registration(
+    state: &State,
+    hello: &Hello,
+    session: Session,
+    is_node: bool,
+) -> Result<Command, String> {
     convert::agent::read(state, &DEFAULTS.config, hello, session)
-        .and_then(|register| convert::agent::command(state, hello, register))
+        .and_then(|mut register| {
+            if is_node {
+                convert::agent::allow_relocation(&mut register);
+            }
+            convert::agent::command(state, hello, register)
+        })
         .map_err(|error| error.to_string())
 }
 

@@ -104,6 +104,9 @@ impl Bearer {
         let remedy = match token.kind {
             _ if is_sso(&token.principal) => "sign in again with `mesolith login --sso`".to_owned(),
             Kind::Session => "sign in again with `mesolith login`".to_owned(),
+            Kind::Token if &*token.principal == "admin" => {
+                "run `sudo mesolith node login` on a master's host, or have another administrator create a token".to_owned()
+            }
             Kind::Token => format!(
                 "an administrator creates a new one with `mesolith token create {}`, for `mesolith login` or \
                  MESOLITH_TOKEN",

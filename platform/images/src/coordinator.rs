@@ -147,6 +147,16 @@ impl Coordinator {
         (bytes, keys.iter().map(|it| catalog.hosts(it)).min().unwrap_or(0))
     }
 
+    /// Counts the blobs that only `agent` and other leaving agents have.
+    pub fn only_on(&self, agent: u32, keys: &BTreeSet<Key>) -> usize {
+        let catalog = self.catalog();
+        let is_lost = |key: &&Key| {
+            catalog.holders(key).any(|it| it.id == agent)
+                && catalog.holders(key).all(|it| it.id == agent || it.is_leaving)
+        };
+        keys.iter().filter(is_lost).count()
+    }
+
     /// Returns the bytes that the blobs of a namespace count for in a quota.
     pub fn usage(&self, namespace: &str) -> u64 {
         self.catalog().usage(namespace)

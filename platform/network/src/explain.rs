@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::Directory;
-use crate::model::{Finding, Probe, VXLAN_PORT, WIREGUARD_PORT, Workload};
+use crate::links::Fault;
+use crate::model::{Finding, Probe, Settings, VXLAN_PORT, Workload};
 use crate::names::{self, Selection};
 use crate::policy::{self, Denial};
 
@@ -50,6 +51,8 @@ pub struct HostOverview {
     pub subnet: Option<Ipv4Net>,
     /// Set once its kernel is configured.
     pub mtu: Option<u32>,
+    /// Whether its agent sends no reports, which is then its first problem.
+    pub is_silent: bool,
     /// What does not work.
     pub problems: Vec<String>,
 }
@@ -82,6 +85,9 @@ pub struct Configuration {
     pub subnet_prefix: Option<u8>,
     /// Whether the tunnels use `WireGuard`.
     pub encryption: Option<bool>,
+    /// The MTU of the path between the hosts. With 0, each host uses that of its interface.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u32>,
 }
 
 /// The response to `GET /api/network/explain`.
@@ -194,8 +200,7 @@ impl Explanation {
                 format!("the agent on {from} did not run the test; see `mesolith network show`"),
             );
         };
-        let is_encrypted = directory.settings.is_some_and(|it| it.is_encrypted);
-        let udp = if is_encrypted { WIREGUARD_PORT } else { VXLAN_PORT };
+        let udp = directory.settings.map_or(VXLAN_PORT, Settings::port);
         for (address, finding) in probe.to.iter().zip(findings) {
             let (to, port) = (host(*address), probe.port.unwrap_or_default());
             let connection = format!("{} on {from} to {address}:{port} on {to}", probe.from);
@@ -215,13 +220,9 @@ impl Explanation {
                          packets of the msl* interfaces. An administrator sees the hosts' problems in `mesolith network show`"
                     ),
                 ),
-                Finding::TunnelLosesLargePackets(mtu) => (
-                    "tunnel",
-                    false,
-                    format!(
-                        "packets of {mtu} bytes from {from} to {to} are lost; lower the MTU of the hosts' interfaces to that of the path"
-                    ),
-                ),
+                Finding::TunnelLosesLargePackets(mtu) => {
+                    ("tunnel", false, Fault::LargePackets(*mtu).describe(from, to))
+                }
                 Finding::Refused => (
                     "port",
                     false,

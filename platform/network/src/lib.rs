@@ -9,6 +9,7 @@ pub mod explain;
 pub mod feed;
 pub mod host;
 pub mod kernel;
+pub mod links;
 pub mod model;
 pub mod names;
 pub mod policy;

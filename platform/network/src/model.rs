@@ -41,6 +41,16 @@ pub struct Settings {
     pub services: Ipv4Net,
     /// Selects `WireGuard` instead of VXLAN.
     pub is_encrypted: bool,
+    /// The MTU of the path between the hosts, if it is lower than that of their interfaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u32>,
+}
+
+impl Settings {
+    /// Returns the UDP port of the tunnels.
+    pub fn port(self) -> u16 {
+        if self.is_encrypted { WIREGUARD_PORT } else { VXLAN_PORT }
+    }
 }
 
 /// An agent on the network.

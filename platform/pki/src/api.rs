@@ -15,6 +15,11 @@ pub const JOIN: &str = "/enroll/join";
 /// POST of a [`Renew`], with the node's key in the TLS handshake: returns a [`Cluster`].
 pub const RENEW: &str = "/enroll/renew";
 
+/// POST of a [`Change`], with the node's key in the TLS handshake: returns a [`Cluster`].
+pub const CHANGE: &str = "/enroll/change";
+/// POST of a [`Leave`], with the node's key in the TLS handshake: returns a [`Cluster`].
+pub const LEAVE: &str = "/enroll/leave";
+
 /// How long the leader may hold a [`Renew`].
 pub const HOLD_MAX_MS: u64 = 45_000;
 
@@ -24,6 +29,9 @@ pub const HOLD_MAX_MS: u64 = 45_000;
 pub struct Cluster {
     /// The trusted CAs in PEM, starting with the current one.
     pub trusted: String,
+    /// The cross-certificates that link the current CA to its predecessors, newest first. Only [`AUTHORITY`] has them.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub chain: String,
     /// The masters' `host:port`.
     pub masters: Vec<String>,
     /// The time of the master's clock.
@@ -49,6 +57,29 @@ pub struct Join {
     pub node: Subject,
 }
 
+/// A node's request for another address, other names or another role.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "NodeChange")]
+pub struct Change {
+    /// The node as it is to be.
+    pub node: Subject,
+    /// Whether the sender has the node's directory on other hardware. It is then only reported.
+    #[serde(default)]
+    pub is_clone: bool,
+    /// The id and the secret of a join token. An agent needs one, except for the address that it connects from.
+    #[serde(default)]
+    pub token: Option<(String, String)>,
+}
+
+/// A node's request to be removed.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "NodeDeparture")]
+pub struct Leave {
+    /// Whether to remove it although it has tasks or volumes.
+    #[serde(default)]
+    pub force: bool,
+}
+
 /// A request for changes. The leader holds it while the certificate is current and the version is `seen`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -57,6 +88,8 @@ pub struct Renew {
     pub seen: String,
     /// Whether to return [`Cluster::node`].
     pub wants_node: bool,
+    /// The release of the node's daemon.
+    pub release: Option<String>,
 }
 
 /// The CA and all nodes.
@@ -91,6 +124,15 @@ pub struct NodeInfo {
     pub ca_generation: u64,
     /// The end of its certificate's validity.
     pub expires_ms: u64,
+    /// The release that it runs, if it has reported one.
+    #[serde(default)]
+    pub release: Option<String>,
+    /// Its broken links and its clones, each with the remedy.
+    #[serde(default)]
+    pub problems: Vec<String>,
+    /// Whether its agent has not completed the first test of its links.
+    #[serde(default)]
+    pub is_probing: bool,
 }
 
 /// A request to remove a node.

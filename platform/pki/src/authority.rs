@@ -21,7 +21,9 @@ const DAY_MS: u64 = 86_400_000;
 /// The validity of a CA.
 const AUTHORITY_LIFETIME_MS: u64 = 20 * 365 * DAY_MS;
 /// The number of rotations after which a client must have learned of a newer CA. Verifiers limit the length of a chain.
-const CROSS_CERTIFICATES_MAX: usize = 5;
+const PRESENTED_LINKS_MAX: usize = 5;
+/// The number of rotations that a node can miss, because it fetches the whole chain.
+const CROSS_CERTIFICATES_MAX: usize = 200;
 
 /// Checks the lifetime of certificates, and returns it in milliseconds.
 pub fn check_lifetime(lifetime: Duration) -> Result<u64, String> {
@@ -72,6 +74,15 @@ impl Subject {
         let (role, name) = leaf.peer.as_ref()?.as_node()?;
         let (ip, alt_names) = (leaf.names.first()?.parse().ok()?, leaf.names.get(2..)?.to_vec());
         Some(Self { name: name.clone(), role, ip, alt_names })
+    }
+
+    /// Returns whether both have the same certificate, which spells addresses in their canonical form.
+    pub fn matches(&self, other: &Self) -> bool {
+        let names = |of: &Self| -> Vec<_> {
+            of.alt_names.iter().map(|it| it.parse::<IpAddr>().map_err(|_| it.clone())).collect()
+        };
+        (&self.name, self.role, self.ip, names(self))
+            == (&other.name, other.role, other.ip, names(other))
     }
 }
 
@@ -136,7 +147,8 @@ impl Authority {
         params
             .extended_key_usages
             .extend(peer.as_node().map(|_| ExtendedKeyUsagePurpose::ServerAuth));
-        Ok(params.signed_by(key, &self.issuer()?)?.pem() + &self.chain)
+        let chain: String = pem_blocks(&self.chain).take(PRESENTED_LINKS_MAX).collect();
+        Ok(params.signed_by(key, &self.issuer()?)?.pem() + &chain)
     }
 
     fn issuer(&self) -> Result<Issuer<'static, KeyPair>, Error> {

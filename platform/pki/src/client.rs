@@ -22,7 +22,7 @@ use crate::certificate::{Leaf, Peer};
 use crate::clock::now;
 use crate::encoding::{pem_blocks, pem_certificates};
 use crate::token::JoinToken;
-use crate::{Error, NodeDir};
+use crate::{Error, NodeDir, lineage};
 
 /// Covers the TCP and TLS handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -32,6 +32,10 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const ATTEMPTS_MAX: usize = 16;
 /// The difference between the clocks of a joining host and a master.
 const CLOCK_SKEW_MAX_MS: u64 = 60_000;
+
+/// The remedy for a master whose certificate this node cannot verify.
+const UNTRUSTED: &str =
+    "if the masters were restored or have moved, run `mesolith join` with a new token";
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -57,8 +61,19 @@ pub async fn fetch_authority(address: &str) -> Result<Cluster, ClientError> {
     Ok(client.call(vec![address.to_owned()], &call, RESPONSE_TIMEOUT).await?.1)
 }
 
-/// Finds a master with the token's CA and a clock like this host's. Returns its address and that CA.
-pub async fn verify_cluster(token: &JoinToken) -> Result<(String, String), ClientError> {
+/// A master that has the CA of a join token.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    /// Its `host:port`.
+    pub master: String,
+    /// That CA in PEM.
+    pub trusted: String,
+    /// The unverified links to the CA's predecessors.
+    pub chain: String,
+}
+
+/// Finds a master with the token's CA and a clock like this host's.
+pub async fn verify_cluster(token: &JoinToken) -> Result<Verified, ClientError> {
     let (mut causes, mut mismatch) = (Vec::new(), None);
     for address in &token.masters {
         let cluster = match fetch_authority(address).await {
@@ -72,7 +87,8 @@ pub async fn verify_cluster(token: &JoinToken) -> Result<(String, String), Clien
             pem_blocks(&cluster.trusted).find(|it| Authority::hash(it) == token.authority)
         {
             check_clock(now().0, cluster.now_ms, address)?;
-            return Ok((address.clone(), trusted.to_owned()));
+            let (master, trusted) = (address.clone(), trusted.to_owned());
+            return Ok(Verified { master, trusted, chain: cluster.chain.clone() });
         }
         mismatch = Some(ClientError::Rejected(format!(
             "the CA of {address} does not match the token: the CA has been rotated, the token is for another \
@@ -98,7 +114,7 @@ pub(crate) fn check_clock(own_ms: u64, master_ms: u64, address: &str) -> Result<
 pub async fn join(
     dir: &NodeDir,
     token: &JoinToken,
-    (master, trusted): &(String, String),
+    Verified { master, trusted, .. }: &Verified,
     node: &Subject,
 ) -> Result<(), ClientError> {
     let key = dir.key()?;
@@ -113,22 +129,75 @@ pub async fn join(
 
 /// Asks the leader how far the node in `dir` has started.
 pub async fn status(dir: &NodeDir) -> Result<Cluster, ClientError> {
+    post_as(dir, api::RENEW, &api::Renew { wants_node: true, ..api::Renew::default() }).await
+}
+
+/// Finds the cluster again through the result of [`verify_cluster`], and stores its CAs and masters.
+pub async fn reconnect(
+    dir: &NodeDir,
+    verified: &Verified,
+    masters: &[String],
+) -> Result<(), ClientError> {
+    let client = Client::new(&verified.trusted, &dir.certificate()?, &dir.key()?)?;
+    let masters = std::iter::once(&verified.master).chain(masters).cloned().collect();
+    let (_, cluster) =
+        client.post(masters, api::RENEW, &api::Renew::default(), Duration::ZERO).await?;
+    Ok(dir.install(&cluster)?)
+}
+
+/// Changes the node in `dir`, and stores its new certificate there.
+pub async fn change(dir: &NodeDir, request: &api::Change) -> Result<(), ClientError> {
+    Ok(dir.install(&post_as(dir, api::CHANGE, request).await?)?)
+}
+
+/// Removes the node in `dir` from the cluster, unless it was removed already.
+pub async fn leave(dir: &NodeDir, force: bool) -> Result<(), ClientError> {
+    post_as(dir, api::LEAVE, &api::Leave { force }).await.map(drop)
+}
+
+async fn post_as(
+    dir: &NodeDir,
+    path: &'static str,
+    request: &impl serde::Serialize,
+) -> Result<Cluster, ClientError> {
     let client = Client::new(&dir.trusted()?, &dir.certificate()?, &dir.key()?)?;
-    let request = api::Renew { wants_node: true, ..api::Renew::default() };
-    Ok(client.post(dir.masters()?, api::RENEW, &request, Duration::ZERO).await?.1)
+    let result = client.post(dir.masters()?, path, request, Duration::ZERO).await;
+    if let Err(error) = &result {
+        follow_rotations(dir, error).await;
+    }
+    Ok(result?.1)
+}
+
+/// After an error that an unknown CA has caused, trusts the newest CA that descends from a trusted one.
+pub(crate) async fn follow_rotations(dir: &NodeDir, error: &ClientError) {
+    if !matches!(error, ClientError::Unavailable(cause) if cause.contains(UNTRUSTED)) {
+        return;
+    }
+    for master in dir.masters().unwrap_or_default() {
+        let (Ok(cluster), Ok(trusted)) = (fetch_authority(&master).await, dir.trusted()) else {
+            continue;
+        };
+        if let Some(Err(error)) = lineage::newest(&trusted, &cluster.chain).map(|it| dir.trust(it))
+        {
+            tracing::warn!(%error, "cannot store the cluster's new CA");
+        }
+    }
 }
 
 fn invalid(error: impl std::fmt::Display) -> Error {
     Error::Invalid(error.to_string())
 }
 
-/// Adds the likely cause if a master's certificate is outside its validity. A running master renews its own.
-fn blame_clock(error: io::Error) -> io::Error {
+/// Adds the remedy if a master's certificate is invalid. A running master renews its own, so it has not expired.
+fn add_remedy(error: io::Error) -> io::Error {
     use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
     match error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidCertificate(
             ExpiredContext { .. } | NotValidYetContext { .. },
         )) => io::Error::other(format!("{error}; synchronize the clocks of both hosts")),
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            io::Error::other(format!("{error}; {UNTRUSTED}"))
+        }
         _ => error,
     }
 }
@@ -215,7 +284,7 @@ impl Client {
     ) -> Result<http::Response<Bytes>, BoxError> {
         let connector = TlsConnector::from(self.0.clone());
         let stream = timeout(CONNECT_TIMEOUT, http_client::connect_tls(address, None, &connector));
-        let stream = stream.await.map_err(|_| "the connection timed out")?.map_err(blame_clock)?;
+        let stream = stream.await.map_err(|_| "the connection timed out")?.map_err(add_remedy)?;
         let leaf =
             stream.get_ref().1.peer_certificates().and_then(|chain| Leaf::parse(chain.first()?));
         if !matches!(leaf.and_then(|it| it.peer), Some(Peer::Master(_))) {

@@ -4,6 +4,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::Error;
 use crate::api::Cluster;
 use crate::authority::{Authority, Subject};
-use crate::certificate::Leaf;
+use crate::certificate::{Leaf, Role};
 use crate::clock::Time;
 use crate::encoding::{hex, random};
 
@@ -38,6 +39,12 @@ pub struct Profile {
     pub is_founder: bool,
     /// Whether the daemons listen only on the node's address.
     pub binds_ip: bool,
+    /// The host's own address, if the node's is that of a NAT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_ip: Option<IpAddr>,
+    /// Identifies the hardware on which the daemons last started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
     /// The master's port.
     pub port: u16,
     /// The agent's port, unless the host runs only a master.
@@ -126,6 +133,27 @@ impl NodeDir {
         self.read(TRUSTED)
     }
 
+    /// Also trusts a CA, until the leader sends the current ones.
+    pub(crate) fn trust(&self, certificate: &str) -> Result<(), Error> {
+        let trusted = self.trusted()?;
+        if trusted.contains(certificate) {
+            return Ok(());
+        }
+        self.write(TRUSTED, &(trusted + certificate))
+    }
+
+    /// Deletes what only a master may have.
+    pub fn forget_authority(&self) -> Result<(), Error> {
+        [AUTHORITY, ADMINISTRATOR].map(|it| self.0.join(it)).into_iter().try_for_each(|path| {
+            match fs::remove_file(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    Err(Error::Write(path, error))
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+
     /// Reads the node's certificate and its chain.
     pub fn certificate(&self) -> Result<String, Error> {
         self.read(CERTIFICATE)
@@ -172,17 +200,21 @@ impl NodeDir {
     }
 
     /// Renews a master's certificates with its own copy of the CA. It leaves the node's to the leader until that is
-    /// overdue: masters whose certificates have all expired could not elect one.
+    /// overdue or the profile has changed: masters whose certificates are all invalid could not elect one.
     pub fn renew_locally(&self, now: Time) -> Result<(), Error> {
         let Some(authority) = self.authority()? else { return Ok(()) };
         let leaf = |name| self.read(name).ok().and_then(|text| Leaf::from_pem(&text));
         if leaf(ADMINISTRATOR).is_none_or(|it| it.is_due(authority.generation, now)) {
             self.write(ADMINISTRATOR, &authority.issue_administrator(now)?)?;
         }
-        if leaf(CERTIFICATE)
-            .is_some_and(|it| it.is_past(3, now) && it.generation <= authority.generation)
-        {
-            self.issue(&authority, &self.subject()?, now)?;
+        let Some(own) = leaf(CERTIFICATE).filter(|it| it.generation <= authority.generation) else {
+            return Ok(());
+        };
+        let named = self.subject()?;
+        let changed = self.profile()?.map(|it| it.node);
+        let changed = changed.filter(|it| it.role == Role::Master && !it.matches(&named));
+        if named.role == Role::Master && (changed.is_some() || own.is_past(3, now)) {
+            self.issue(&authority, &changed.unwrap_or(named), now)?;
         }
         Ok(())
     }

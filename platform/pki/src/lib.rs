@@ -2,7 +2,7 @@
 //!
 //! A node is a name and a key. Its certificate only shows both to its peers, so a node that proves that it has its key
 //! can always get a new one. The layers, lowest first: `clock`, `encoding`, `certificate`, `authority`, `identify`,
-//! `stored`, `token`, `api`, `directory`, `client` and `renewal`.
+//! `lineage`, `stored`, `token`, `api`, `directory`, `client` and `renewal`.
 #![forbid(unsafe_code)]
 
 pub mod api;
@@ -14,6 +14,7 @@ mod directory;
 mod encoding;
 mod error;
 mod identify;
+mod lineage;
 pub mod renewal;
 #[cfg(feature = "state")]
 mod stored;
@@ -28,4 +29,5 @@ pub use directory::{NodeDir, Profile};
 pub use encoding::{fingerprint, pem_certificates};
 pub use error::Error;
 pub use identify::Presented;
+pub use lineage::are_related;
 pub use token::{JoinToken, TokenError};

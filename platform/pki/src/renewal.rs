@@ -9,7 +9,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::api::{self, Cluster};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, follow_rotations};
 use crate::clock::now;
 use crate::encoding::random;
 use crate::{Error, NodeDir};
@@ -76,6 +76,7 @@ impl Renewal {
                 Ok(true) => unsettled += 1,
                 Err(error) => {
                     unsettled += 1;
+                    follow_rotations(&self.dir, &error).await;
                     let is_due = unsettled > SILENT_FAILURES
                         || !matches!(error, ClientError::Unavailable(_));
                     if is_due && logged != error.to_string() {
@@ -94,7 +95,11 @@ impl Renewal {
         let client = self.synchronize(None).await?;
         let masters = self.leader.take().into_iter().chain(self.masters.borrow().clone()).collect();
         let (request, hold) = (
-            api::Renew { seen: self.seen.clone(), wants_node: false },
+            api::Renew {
+                seen: self.seen.clone(),
+                wants_node: false,
+                release: Some(env!("CARGO_PKG_VERSION").into()),
+            },
             Duration::from_millis(api::HOLD_MAX_MS),
         );
         let (leader, cluster) = client.post(masters, api::RENEW, &request, hold).await?;

@@ -29,6 +29,24 @@ fn authority() -> Authority {
     Authority::generate(LIFETIME_MS, NOW).expect("a CA")
 }
 
+#[test]
+fn a_node_follows_any_number_of_rotations_but_no_other_cluster() {
+    let first = authority();
+    let last = (0..12).fold(first.clone(), |it, _| it.rotate(LIFETIME_MS, NOW).expect("a CA"));
+    let leaf = issue(&last, &subject("m", Role::Master, "10.0.0.1"));
+    assert!(!verifies(&first, &leaf, "m", NOW));
+    let link = lineage::newest(&first.certificate, &last.chain).expect("a link");
+    assert!(verifies(&Authority { certificate: link.into(), ..first.clone() }, &leaf, "m", NOW));
+    assert!(are_related(&first.certificate, &last.chain));
+
+    let stranger = authority().certificate;
+    assert_eq!(lineage::newest(&stranger, &last.chain), None);
+    assert!(!are_related(&stranger, &last.chain));
+    // A node's certificate is signed by the CA too.
+    let node = issue(&first, &subject("a", Role::Agent, "10.0.0.2"));
+    assert_eq!(lineage::newest(&first.certificate, &node), None);
+}
+
 fn verifies(trusted: &Authority, chain: &str, name: &str, at: Time) -> bool {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem_certificates(&trusted.certificate));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::people::Addresses;
-use crate::{Event, Rejection, ingress, people};
+use crate::{Event, Rejection, ingress, network, nodes, people};
 
 impl Event {
     /// Returns what to record instead at feature level 5, which is what release 0.3.0 would have done.
@@ -33,6 +33,14 @@ impl Event {
             }
             Self::Ingress(ingress::Event::CertificateRetired { host }) => {
                 ingress::Event::CertificateDeleted { host }.into()
+            }
+            Self::Nodes(nodes::Event::NodeChanged { name, node }) => {
+                nodes::Event::NodeJoined { name, node, token: None }.into()
+            }
+            Self::Network(network::Event::NetworkConfigured { settings })
+                if settings.mtu.is_some() =>
+            {
+                return requires("an MTU");
             }
             other => other,
         }))

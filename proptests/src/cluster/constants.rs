@@ -13,3 +13,8 @@ pub const RECONNECT_TIMEOUT_MS: u64 = 5_000;
 
 /// Number of a master in the simulation. As text, it is also the master's address.
 pub type Node = u8;
+
+/// Returns whether an agent is a node of a managed cluster, whose changes of address the masters follow.
+pub(crate) fn is_node(agent: u8) -> bool {
+    agent % 2 == 1
+}

@@ -15,6 +15,9 @@ use super::process::Services;
 use crate::bug::Bug;
 use crate::sim_event::{Call, Request, ToClient};
 
+/// Marks the session of a clone, which no stream has.
+const CLONE: u64 = 1 << 31;
+
 /// A message from the leader to a client.
 #[derive(Clone, Debug)]
 pub enum Output {
@@ -86,7 +89,13 @@ impl Frontend {
     ) -> Result<(), String> {
         let command = match (message, self.agents.get(&session).copied()) {
             (from_agent::Message::Hello(hello), _) => {
-                wire::registration(&self.services.reader.state(), &hello, session)?
+                let number = hello.ip.rsplit('.').next().and_then(|it| it.parse().ok());
+                let is_node = number.is_some_and(super::constants::is_node);
+                let command =
+                    wire::registration(&self.services.reader.state(), &hello, session, is_node)?;
+                let is_cloned = is_node && !hello.agent_id.is_empty() && hello.inventory.is_none();
+                self.submit(Request { session, command, call: None });
+                return if is_cloned { self.register_clone(hello, session) } else { Ok(()) };
             }
             (from_agent::Message::Unregister(_), Some(agent)) => {
                 agent::Unregister { agent, session }.into()
@@ -98,6 +107,20 @@ impl Frontend {
             (_, None) => return Ok(()),
         };
         self.submit(Request { session, command, call: None });
+        Ok(())
+    }
+
+    /// Registers a copy of a node's disk that has booted at an address that is not the node's.
+    fn register_clone(&mut self, original: agents::Hello, session: Session) -> Result<(), String> {
+        let ip = "127.255.0.1".to_owned();
+        let hello = agents::Hello { ip, session_id: "clone".into(), tasks: Vec::new(), ..original };
+        let state = self.services.reader.state();
+        // The front end of a managed cluster rejects it in any case. The state machine does while the original is reachable.
+        let known = state.parse_agent(&hello.agent_id).and_then(|id| state.agents.get(&id));
+        if known.is_some_and(|it| it.unreachable_since.is_none()) {
+            let command = wire::registration(&state, &hello, Session(session.0 | CLONE), false)?;
+            self.notify(command);
+        }
         Ok(())
     }
 

@@ -9,6 +9,7 @@ mod quorum;
 mod replica;
 mod transport;
 
+pub(crate) use constants::is_node;
 pub use constants::{
     AGENT_TIMEOUT_MS, CLUSTER, EPOCH_MS, Node, OFFER_TIMEOUT_MS, RECONNECT_TIMEOUT_MS,
 };

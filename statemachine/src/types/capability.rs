@@ -37,6 +37,8 @@ pub mod agent {
     pub const AGENT_DRAINING: i32 = 7;
     /// Supports task resource limits above the request.
     pub const TASK_RESOURCE_LIMITS: i32 = 8;
+    /// Keeps its id and tasks at another address. It has no v1 number: the master grants it to a node at its recorded address.
+    pub const RELOCATES: i32 = 63;
 }
 
 /// The v1 `FrameworkInfo.Capability.Type` numbers that the state machine uses.

@@ -67,7 +67,6 @@ def run(mesolith: str, _: random.Random) -> None:
         key, inode = second.certificate[1].read_bytes(), copy.stat().st_ino
         assert add("host2").returncode == 0
         assert (second.certificate[1].read_bytes(), copy.stat().st_ino) == (key, inode)
-        assert "has joined as agent" in add("--role=master", "host2").stderr
 
         older.unlink()
         result = add("--role=master", "root@host3")

@@ -274,6 +274,8 @@ admin    DELETE /api/auth/sso/subjects?all=true
 public   GET    /enroll/authority
 public   POST   /enroll/join {}
 public   POST   /enroll/renew {}
+public   POST   /enroll/change {}
+public   POST   /enroll/leave {}
 member   GET    /api/network
 viewer   GET    /api/network/explain?from=zebra/web&to=pod
 admin    PUT    /api/network {}

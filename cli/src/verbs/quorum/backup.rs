@@ -176,11 +176,17 @@ impl FirstMaster {
         let value =
             json!({"cluster_id": cluster, "node": node, "last_index": last_index, "term": term});
         let code = print(json, &value, &text)?;
-        say(&format!("next, start a master with --work-dir {}", self.work_dir.display()));
-        say(
-            "then start the others with --join and empty directories, and run `mesolith quorum add`",
-        );
-        say("in a cluster of `mesolith init`, only delete the others' master/ and start them");
+        if self.work_dir.with_file_name("node").is_dir() {
+            say(
+                "next, run `mesolith join` here; on each other master that is left, move master/ aside and run it too",
+            );
+            say("then remove the lost masters with `mesolith node remove`");
+        } else {
+            say(&format!("next, start a master with --work-dir {}", self.work_dir.display()));
+            say(
+                "then start the others with --join and empty directories, and run `mesolith quorum add`",
+            );
+        }
         Ok(code)
     }
 }

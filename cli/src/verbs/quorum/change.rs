@@ -45,3 +45,17 @@ pub(super) async fn request(
     let status = reply.status.context("the leader's response has no status")?;
     show::print(&show::wait_for_leader(status).await?, json)
 }
+
+/// Transfers leadership to another voter, if there is one.
+pub(in crate::verbs) async fn hand_over(masters: &[Address]) -> anyhow::Result<()> {
+    let status = show::best(masters).await?;
+    let successor = status.members.iter().find(|it| it.voter && it.node_id != status.leader);
+    if let Some((leader, successor)) = show::leader(&status).zip(successor) {
+        connect(&leader)
+            .await?
+            .change(transfer(successor.node_id))
+            .await
+            .map_err(|status| super::to_error(&status))?;
+    }
+    Ok(())
+}

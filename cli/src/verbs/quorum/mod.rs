@@ -4,6 +4,7 @@ mod backup;
 mod change;
 mod show;
 
+pub(super) use change::hand_over;
 pub(super) use show::best;
 
 use std::process::ExitCode;

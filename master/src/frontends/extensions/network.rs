@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::Response;
 use network::directory::Directory;
 use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
+use network::links::Fault;
 use network::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Status, Workload};
 use platform_state::network::{Command, Settings};
 use scheduler_api::Context;
@@ -17,6 +18,7 @@ use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, serve};
 use crate::frontends::http::route;
 use crate::service::master::Master;
+use crate::service::network::links;
 
 /// How long the agents may take to test connections.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(7);
@@ -41,6 +43,16 @@ async fn explain(call: &Call<'_>) -> Result<Explanation, ApiError> {
         call.read(move |master, context| examine(master, context, &query)).await??;
     for (probe, findings) in run(call.master, probes).await? {
         explanation.conclude(&directory, &probe, findings.as_deref());
+        // The responses to a probe are small, so only the other host's own test finds these.
+        let is_on =
+            |name: &str, address| directory.host_of(address).is_some_and(|it| it.name == name);
+        for link in links::broken(call.master) {
+            let is_return =
+                is_on(&link.to, probe.from) && probe.to.iter().any(|it| is_on(&link.from, *it));
+            if is_return && matches!(link.fault, Fault::LargePackets(_)) {
+                explanation.push("tunnel", false, link.describe());
+            }
+        }
     }
     Ok(explanation)
 }
@@ -57,7 +69,7 @@ fn may_view(context: Context<'_>, service: &Workload) -> bool {
     service.path.parse::<Path>().is_ok_and(|id| context.any_service(&id).is_ok())
 }
 
-fn overview(master: &Master, context: Context<'_>, is_brief: bool) -> Overview {
+pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) -> Overview {
     let network = &context.state.platform.network;
     let mut overview = Overview {
         is_available: context.has_network(),
@@ -71,24 +83,31 @@ fn overview(master: &Master, context: Context<'_>, is_brief: bool) -> Overview {
     }
     let agents =
         context.view.cluster.agents.values().filter(|_| is_administrator(context.permissions));
+    let broken = links::broken(master);
     overview.hosts.extend(agents.map(|agent| {
         let silent = Status {
             error: Some("the agent is disconnected, or of an older release".into()),
             ..Status::default()
         };
         let responds = !master.feed.silent.borrow().contains(&agent.id);
-        let status = master
-            .feed
-            .report::<Status>(agent.id, STATUS_TOPIC)
-            .filter(|_| responds)
-            .unwrap_or(silent);
+        let status = master.feed.report::<Status>(agent.id, STATUS_TOPIC).filter(|_| responds);
+        let (is_silent, status) = (status.is_none(), status.unwrap_or(silent));
         let host = network.hosts.get(&agent.id);
+        let name = &*agent.description.hostname;
+        let own = broken.iter().filter(|it| it.from == name).map(links::Broken::describe);
         HostOverview {
-            name: agent.description.hostname.to_string(),
+            name: name.to_owned(),
             address: host.map(|it| it.address),
             subnet: host.map(|it| it.subnet),
             mtu: status.mtu,
-            problems: status.error.into_iter().chain(status.warnings).collect(),
+            is_silent,
+            problems: status
+                .error
+                .into_iter()
+                .chain(status.warnings)
+                .chain(own)
+                .chain(master.nodes.clone_of(name))
+                .collect(),
         }
     }));
     let (directory, statuses) = (directory(master), master.feed.reports::<Status>(STATUS_TOPIC));
@@ -120,7 +139,7 @@ fn service_overview(service: &Workload, statuses: &[(AgentId, Status)]) -> Servi
 }
 
 fn configuration(master: &Master, given: &Configuration) -> Result<Command, ApiError> {
-    let Configuration { range, subnet_prefix, encryption } = *given;
+    let Configuration { range, subnet_prefix, encryption, mtu } = *given;
     let current =
         master.committed.machines().scheduler.platform.network.settings.unwrap_or_default();
     let range = range.unwrap_or(current.range);
@@ -139,7 +158,8 @@ fn configuration(master: &Master, given: &Configuration) -> Result<Command, ApiE
         )));
     }
     let is_encrypted = encryption.unwrap_or(current.is_encrypted);
-    Ok(Command::Configure { settings: Settings { range, subnet_prefix, is_encrypted } })
+    let mtu = mtu.or(current.mtu).filter(|it| *it != 0);
+    Ok(Command::Configure { settings: Settings { range, subnet_prefix, is_encrypted, mtu } })
 }
 
 /// Checks everything that the masters know, and returns the probes for the rest.

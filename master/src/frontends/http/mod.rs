@@ -52,7 +52,11 @@ use crate::frontends::transport::Upload;
 use crate::frontends::ui;
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
+
+/// The header with which a client that cannot reach the leader asks a follower to forward its request.
+const FORWARD: &str = "mesolith-forward";
 
 /// Handles one HTTP request.
 pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Response<Body> {
@@ -199,6 +203,12 @@ async fn dispatch(
     parts: &Parts,
     body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
+    if let LeaderStatus::Following(address) = master.leadership.now()
+        && parts.headers.contains_key(FORWARD)
+        && !matches!(route, Route::Scheduler | Route::Declared(Feature::Enroll))
+    {
+        return Box::pin(ui::proxy::to_leader(master, &address, parts, body)).await;
+    }
     match route {
         Route::Scheduler => scheduler::handle(master, parts, body).await,
         // Boxed, so that the frequent scheduler calls do not pay for the size of these futures.

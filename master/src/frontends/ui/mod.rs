@@ -17,9 +17,13 @@ use http::request::Parts;
 use http::{Method, Response};
 use query::{Redactor, Viewer};
 
+use super::extensions::network::overview;
 use super::http::body::{ApiError, Body};
+use super::http::call::respond;
 use super::http::caller;
 use crate::auth::{Permissions, Realm};
+use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
 
 /// Returns whether a request is for the page itself, which contains nothing about the cluster.
@@ -40,6 +44,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
             status::unhealthy_agents(master, parts, request).await
         }
         (&Method::GET, "takeover") => status::takeover(master, parts).await,
+        (&Method::GET, "network") => network(master, parts).await,
         (&Method::GET, "ingress") => ingress(master, parts).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
@@ -62,6 +67,20 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
 async fn ingress(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, ApiError> {
     let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
     super::ingress::read(master, parts, master.access.permissions(principal.as_ref())).await
+}
+
+/// Serves the overview of the network in the same way. Only the leader has the agents' reports.
+async fn network(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, ApiError> {
+    let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
+    if let LeaderStatus::Following(address) = master.leadership.now() {
+        return proxy::to_leader(master, &address, parts, Bytes::new()).await;
+    }
+    let rights = master.access.permissions(principal.as_ref());
+    let render = move |master: &Master, snapshot: &Snapshot| {
+        respond(&routes::NETWORK, &overview(master, snapshot.context(master, &rights), false))
+    };
+    let response = builtin::read(master, render).await;
+    response.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
 }
 
 async fn viewer(master: &Master, parts: &Parts) -> Viewer {

@@ -2,4 +2,5 @@
 
 pub(crate) mod assign;
 pub(crate) mod endpoints;
+pub(crate) mod links;
 pub(crate) mod source;

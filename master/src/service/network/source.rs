@@ -41,10 +41,11 @@ impl Source for NetworkSource {
         let Some(settings) = network.settings else { return };
         let (range, services, is_encrypted) =
             (settings.range, settings.services(), settings.is_encrypted);
-        table.set(SETTINGS, &Settings { range, services, is_encrypted });
+        table.set(SETTINGS, &Settings { range, services, is_encrypted, mtu: settings.mtu });
         let has_other_hosts = !network.hosts.ptr_eq(&self.state.platform.network.hosts);
         if has_other_hosts || self.hosts_at.is_none_or(|it| it.elapsed() >= HOSTS_INTERVAL) {
             update_hosts(master, states, table);
+            replace(table, network::links::PREFIX, super::links::targets(master, machines));
             self.hosts_at = Some(Instant::now());
         }
         self.update_workloads(states, table);

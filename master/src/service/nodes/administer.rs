@@ -1,17 +1,23 @@
-//! Lists and removes nodes, creates and revokes join tokens, and rotates the CA. The caller is authorized.
+//! Lists nodes, creates and revokes join tokens, and rotates the CA. The caller is authorized.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use journal::MemberStatus;
-use pki::api::{NewToken, NodeInfo, Nodes, Remove, Rotate, TokenInfo};
+use network::links::Fault;
+use pki::api::{NewToken, NodeInfo, Nodes, Rotate, TokenInfo};
 use pki::{Authority, JoinToken};
 use platform_state::nodes::{self, Command, Node, State};
-use statemachine::agent::{Agent, MarkGone};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::{authority, decide, masters, state, unavailable};
 use crate::service::master::Master;
+use crate::service::network::links;
 use crate::service::operator::{Change, OperatorError};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn stored(master: &Master, state: &State) -> Result<nodes::Authority, OperatorError> {
     if !state.is_managed() {
@@ -22,7 +28,11 @@ fn stored(master: &Master, state: &State) -> Result<nodes::Authority, OperatorEr
 }
 
 /// Returns the member of the quorum that runs on a node.
-fn member<'a>(members: &'a [MemberStatus], name: &str, node: &Node) -> Option<&'a MemberStatus> {
+pub(super) fn member<'a>(
+    members: &'a [MemberStatus],
+    name: &str,
+    node: &Node,
+) -> Option<&'a MemberStatus> {
     let is_own = |host: &str| host == name || host.parse() == Ok(node.ip);
     let host = |member: &'a MemberStatus| {
         protocol::address::split(&member.address).map_or("", |(host, _)| host)
@@ -49,6 +59,13 @@ pub(crate) fn list(master: &Master) -> Result<Nodes, OperatorError> {
         _ if member.voter => "voter",
         _ => "learner",
     };
+    let broken = links::broken(master);
+    let problems = |name: &str| {
+        let own = broken.iter().filter(|it| it.from == name).map(links::Broken::describe);
+        master.nodes.clone_of(name).into_iter().chain(own).collect()
+    };
+    let agent_release =
+        |name: &str| Some(cluster.agents.get(agents.get(name)?)?.description.version.to_string());
     let nodes = state.nodes().map(|(name, node)| NodeInfo {
         name: name.to_string(),
         role: node.role.into(),
@@ -57,6 +74,10 @@ pub(crate) fn list(master: &Master) -> Result<Nodes, OperatorError> {
         agent: agents.get(&**name).map(|id| cluster.agent_text(*id)),
         ca_generation: node.generation,
         expires_ms: node.expires.0,
+        release: agent_release(name).or_else(|| master.nodes.release(name)),
+        problems: problems(name),
+        is_probing: agents.len() > 1
+            && agents.get(&**name).is_some_and(|it| links::is_probing(master, *it)),
     });
     Ok(Nodes {
         ca_hash: Authority::hash(&authority.certificate),
@@ -65,6 +86,37 @@ pub(crate) fn list(master: &Master) -> Result<Nodes, OperatorError> {
         certificate_lifetime_ms: authority.lifetime_ms,
         nodes: nodes.collect(),
     })
+}
+
+/// Describes one node for itself, with the links that lead to it, and after a test of its agent's port.
+pub(crate) async fn observe(
+    master: &Master,
+    name: &str,
+) -> Result<Option<NodeInfo>, OperatorError> {
+    let Some(mut node) = list(master)?.nodes.into_iter().find(|it| it.name == name) else {
+        return Ok(None);
+    };
+    node.problems.extend(
+        links::broken(master).iter().filter(|it| it.to == name).map(links::Broken::describe),
+    );
+    let address = node.agent.as_ref().and_then(|id| {
+        let cluster = master.committed.state();
+        cluster
+            .agents
+            .get(&cluster.parse_agent(id)?)?
+            .description
+            .address
+            .parse::<SocketAddr>()
+            .ok()
+    });
+    let is_remote = node.quorum.as_deref() != Some("leader");
+    if let Some(address) =
+        address.filter(|_| is_remote && !node.is_probing && node.problems.is_empty())
+        && !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
+    {
+        node.problems.push(Fault::Port(address).describe("the leader", name));
+    }
+    Ok(Some(node))
 }
 
 /// Lists the join tokens that a host can join with.
@@ -112,7 +164,7 @@ pub(crate) async fn revoke_token(
     decide(master, change.term, change.caller, Command::RevokeJoinToken { id: id.into() }).await
 }
 
-async fn next_authority(
+pub(super) async fn next_authority(
     master: &Master,
     term: u64,
     lifetime_ms: Option<u64>,
@@ -137,82 +189,4 @@ pub(crate) async fn rotate(
     }
     let authority = next_authority(master, change.term, lifetime_ms).await?;
     decide(master, change.term, change.caller, Command::InstallAuthority { authority }).await
-}
-
-/// Takes a node's master out of the quorum, locks the node out, and marks its agent gone.
-pub(crate) async fn remove(
-    master: &Master,
-    change: Change,
-    Remove { name, force }: Remove,
-) -> Result<(), OperatorError> {
-    let state = state(master);
-    let node = state
-        .node(&name)
-        .ok_or_else(|| OperatorError::NotFound(format!("node '{name}' does not exist")))?;
-    let agents = || {
-        let cluster = master.committed.state();
-        cluster
-            .agents
-            .values()
-            .filter(|it| *it.description.hostname == *name)
-            .cloned()
-            .collect::<Vec<_>>()
-    };
-    if !force {
-        agents().iter().try_for_each(|agent| check_empty(&name, agent))?;
-    }
-    let mut next = None;
-    if node.role == nodes::Role::Master {
-        leave_quorum(master, &name, node).await?;
-        next = Some(next_authority(master, change.term, None).await?);
-    }
-    let command = Command::RemoveNode { name: name.as_str().into(), next };
-    decide(master, change.term, change.caller.clone(), command).await?;
-    for agent in agents() {
-        // An agent that has left in the meantime is rejected, which is no error.
-        let gone =
-            master.execute(change.term, MarkGone { agent: agent.id }, 0, change.caller.clone());
-        let _ = gone.await.map_err(|_| OperatorError::LeadershipLost)?;
-    }
-    Ok(())
-}
-
-fn check_empty(name: &str, agent: &Agent) -> Result<(), OperatorError> {
-    let (tasks, volumes) =
-        (agent.tasks.len(), agent.total.iter().filter(|it| it.volume_id().is_some()).count());
-    if tasks + volumes == 0 {
-        return Ok(());
-    }
-    let remedy = if agent.connection.is_connected() {
-        format!("run `mesolith agent drain --wait {name}` and move the volumes first")
-    } else {
-        "its agent is disconnected and cannot be drained; start it".to_owned()
-    };
-    Err(OperatorError::Invalid(format!(
-        "node '{name}' has {tasks} tasks and {volumes} persistent volumes; {remedy}, or pass --force to lose them"
-    )))
-}
-
-async fn leave_quorum(master: &Master, name: &str, node: &Node) -> Result<(), OperatorError> {
-    let status = master.journal.status();
-    let Some(leaving) = member(&status.members, name, node) else { return Ok(()) };
-    let others: Vec<_> =
-        status.members.iter().filter(|it| it.voter && it.node != leaving.node).collect();
-    let is_up = |it: &&&MemberStatus| {
-        it.node == status.node || master.journal.unreachable_for(it.node).is_none()
-    };
-    let Some(successor) = others
-        .iter()
-        .find(is_up)
-        .filter(|_| others.iter().filter(is_up).count() > others.len() / 2)
-    else {
-        return Err(OperatorError::Invalid(format!(
-            "without '{name}', no majority of the masters would be running; join or start another master first"
-        )));
-    };
-    if leaving.node == status.node {
-        master.journal.transfer(successor.node).await.map_err(unavailable)?;
-        return Err(unavailable("this master has transferred its leadership; retry"));
-    }
-    master.journal.remove(leaving.node).await.map_err(unavailable)
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use pki::api::{Cluster, HOLD_MAX_MS, Join};
-use pki::{Leaf, Peer, Presented, Subject};
+use pki::{Leaf, Peer, Presented, Role, Subject};
 use platform_state::nodes::{Command, State};
 use tokio::time::{Instant, sleep};
 
+use super::registration::is_vacant;
 use super::{authority, decide, masters, now, state, unavailable};
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
@@ -28,6 +29,7 @@ pub(crate) fn cluster(master: &Master, state: &State) -> Result<Cluster, Operato
     let version = version(state, &masters);
     Ok(Cluster {
         trusted: state.trusted(),
+        chain: String::new(),
         masters,
         now_ms: now(master).0,
         version,
@@ -41,7 +43,7 @@ fn version(state: &State, masters: &[String]) -> String {
     format!("{generation} {} {}", state.oldest_generation(), masters.join(","))
 }
 
-fn as_node(caller: Caller, peer: &Peer) -> Caller {
+pub(crate) fn as_node(caller: Caller, peer: &Peer) -> Caller {
     Caller { principal: Some(peer.principal().as_str().into()), is_proven: true, ..caller }
 }
 
@@ -86,7 +88,7 @@ pub(crate) fn recognize(state: &State, presented: &Presented) -> Result<Subject,
         _ if presented.identify(state, pki::now()).is_some() => Ok(Subject::of(&name, &claimed)),
         _ => Err(OperatorError::Forbidden(format!(
             "this host is not a node of the cluster: it was removed, or the cluster was restored without it; to add \
-             it again, delete its --work-dir and run `mesolith join` (node {name:?})"
+             it again, run `mesolith join` with a new token (node {name:?})"
         ))),
     }
 }
@@ -105,24 +107,29 @@ pub(crate) async fn renew(
         presented.identify(&current, now(master)).zip(presented.leaf.node())
         && current.node(&name) != Some(&node)
     {
-        decide(master, term, as_node(caller, peer), Command::RecordCertificate { name, node })
-            .await?;
+        let (caller, known) = (as_node(caller, peer), current.node(&name));
+        let is_changed = known.is_some_and(|it| {
+            it.key == node.key
+                && it.expires < node.expires
+                && (it.ip, &it.alt_names) != (node.ip, &node.alt_names)
+        });
+        if is_changed && node.role == platform_state::nodes::Role::Master {
+            // A master issues its own certificate when it moves, because there may be no leader until it has.
+            let swaps = is_vacant(master, &current, &node).await;
+            let changed =
+                decide(master, term, caller, Command::ChangeNode { name, node, swaps, next: None });
+            changed.await.map_err(|error| {
+                unavailable(format!("cannot record this master's address: {error:?}"))
+            })?;
+        } else {
+            decide(master, term, caller, Command::RecordCertificate { name, node }).await?;
+        }
     }
     let deadline = Instant::now() + hold;
     loop {
         current = state(master);
-        let subject = recognize(&current, presented)?;
-        let generation = current.authority().map_or(0, |it| it.generation);
-        if !presented.is_trusted || presented.leaf.is_due(generation, now(master)) {
-            let issued = authority::current(master, &current)?.issue(
-                &subject,
-                &presented.leaf.public_key,
-                now(master),
-            );
-            return Ok(Cluster {
-                certificate: Some(issued.map_err(unavailable)?),
-                ..cluster(master, &current)?
-            });
+        if let Some(renewed) = issue_if_due(master, &current, presented)? {
+            return Ok(renewed);
         }
         if Instant::now() >= deadline || version(&current, &masters(master)) != seen {
             return cluster(master, &current);
@@ -132,4 +139,22 @@ pub(crate) async fn renew(
             return Err(unavailable("this master no longer leads"));
         }
     }
+}
+
+/// Issues a certificate if the presented one is untrusted, old, or no longer describes its node.
+pub(crate) fn issue_if_due(
+    master: &Master,
+    state: &State,
+    presented: &Presented,
+) -> Result<Option<Cluster>, OperatorError> {
+    let (subject, leaf) = (recognize(state, presented)?, &presented.leaf);
+    let is_outdated = leaf.node().map(|(name, it)| Subject::of(&name, &it)).is_some_and(|named| {
+        (named.role, subject.role) != (Role::Master, Role::Master) && !named.matches(&subject)
+    });
+    let generation = state.authority().map_or(0, |it| it.generation);
+    if presented.is_trusted && !is_outdated && !leaf.is_due(generation, now(master)) {
+        return Ok(None);
+    }
+    let issued = authority::current(master, state)?.issue(&subject, &leaf.public_key, now(master));
+    Ok(Some(Cluster { certificate: Some(issued.map_err(unavailable)?), ..cluster(master, state)? }))
 }

@@ -2,8 +2,10 @@
 
 pub(crate) mod administer;
 pub(crate) mod authority;
+pub(crate) mod change;
 pub(crate) mod enroll;
 pub(crate) mod registration;
+pub(crate) mod removal;
 
 use platform_state::nodes::{Command, State};
 use scheduler_core::services::Rejection;

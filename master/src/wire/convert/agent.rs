@@ -9,6 +9,7 @@ use statemachine::adoption::AdmitAgent;
 use statemachine::agent::{
     Agent, Attribute, Description, Domain, Drain, DrainState, ExecutorReport, Register, TaskReport,
 };
+use statemachine::agent_capability::RELOCATES;
 use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState};
 use task_preparation::Policy;
 
@@ -116,6 +117,11 @@ pub(crate) fn read(
     })
 }
 
+/// Marks the registration of a node, whose address the state of the nodes decides.
+pub(crate) fn allow_relocation(register: &mut Register) {
+    register.description.capabilities = register.description.capabilities.with(RELOCATES);
+}
+
 /// Builds the command for a validated Hello. An agent that already has an id may need to be adopted.
 pub(crate) fn command(
     state: &State,
@@ -140,10 +146,9 @@ pub(crate) fn command(
 
 fn describe(hello: &Hello) -> Result<Description, HelloError> {
     let info = hello.info.as_ref().ok_or(HelloError::NoInfo)?;
+    let bits = hello.capabilities.iter().map(|it| Policy::bit_of(it.r#type.unwrap_or(0)));
     let capabilities =
-        hello.capabilities.iter().fold(Capabilities::default(), |all, capability| {
-            all.with(Policy::bit_of(capability.r#type.unwrap_or(0)))
-        });
+        bits.filter(|it| *it != RELOCATES).fold(Capabilities::default(), Capabilities::with);
     let host = if hello.ip.is_empty() { &info.hostname } else { &hello.ip };
     let payload = AgentInfo { id: None, resources: Vec::new(), ..info.clone() };
     Ok(Description {

@@ -1,9 +1,9 @@
-// Answers "is anything wrong?" for services, jobs, agents, masters and certificates.
+// Answers "is anything wrong?" for services, jobs, agents, masters, links and certificates.
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { StatusContext, useApi, useCluster } from "../api";
 import { sentence } from "../format";
-import type { Deployment, Deployments, IngressOverview, JobSummary, Jobs, ServiceSummary, Services } from "../responses";
+import type { Deployment, Deployments, IngressOverview, JobSummary, Jobs, NetworkOverview, ServiceSummary, Services } from "../responses";
 import { link, route } from "../router";
 import type { Page } from "../types";
 import { health, plural, problem, relevantDeployment, serviceLink } from "../workloads";
@@ -53,6 +53,12 @@ function ofIngress({ hosts, proxies }: IngressOverview): Problem[] {
   ];
 }
 
+function ofNetwork({ hosts = [] }: NetworkOverview): Problem[] {
+  return hosts
+    .filter((it) => !it.isSilent && it.problems?.length)
+    .map((it) => ({ state: "network_error", name: it.name ?? "", detail: it.problems?.join("; ") }));
+}
+
 function useAgents(state: string): Problem[] {
   const agents = useCluster<Page<{ agent_id: string; hostname: string }>>("agents", { state, limit: PROBLEMS_MAX }).data?.items ?? [];
   return agents.map((it) => ({
@@ -89,6 +95,7 @@ function Checked({ now, members }: Props): VNode {
   const deployments = useWorkloads<Deployments>("deployments");
   const jobs = useWorkloads<Jobs>("jobs");
   const ingress = useApi<IngressOverview>("ingress", {}, !status?.read_only).data;
+  const network = useApi<NetworkOverview>("network", {}, !status?.read_only).data;
   const unhealthy = useCluster<{ agents: object[] }>("unhealthy-agents").data?.agents.length;
   const agents = [...useAgents("UNREACHABLE"), ...useAgents("DISCONNECTED"), ...useAgents("RECOVERED")];
   const error = services.error ?? jobs.error ?? deployments.error;
@@ -102,7 +109,7 @@ function Checked({ now, members }: Props): VNode {
     ...all.flatMap((it) => ofService(it, known, now)),
     ...jobs.data.jobs.flatMap(ofJob),
     ...agents,
-    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : [])]),
+    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : []), ...ofNetwork(network ?? {})]),
   ];
   const rank = ({ state }: Problem): number => (state === "down" ? 0 : tone(state) === "bad" ? 1 : 2);
   const counts = (

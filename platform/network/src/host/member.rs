@@ -1,6 +1,6 @@
 //! The agent's handle to the network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use super::containers::{self, Container};
 use super::plane::{Config, Plane};
-use super::{DIRECTORY, probe};
+use super::{DIRECTORY, monitor, probe};
 use crate::feed::Feed;
 use crate::kernel::{nft, veth};
 use crate::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Workload, gateway};
@@ -45,6 +45,8 @@ pub struct Member {
     /// Whether `containers` has changed since the plane read it. Concurrent launches share one update of the rules.
     has_other_containers: AtomicBool,
     detached: Notify,
+    /// The subnets behind broken tunnels.
+    avoided: Mutex<BTreeSet<Ipv4Net>>,
     last_address: Mutex<Option<Ipv4Addr>>,
     /// `None` for a probe that is running.
     findings: Mutex<BTreeMap<String, Option<Vec<Finding>>>>,
@@ -76,12 +78,17 @@ impl Member {
 
     /// Follows the feed. Never completes, and leaves the kernel as it is when it is dropped.
     pub async fn run(self: Arc<Self>, config: Config, feed: Feed) {
+        let monitoring = monitor::run(&feed, |subnets| *lock(&self.avoided) = subnets);
+        tokio::join!(self.follow(config, &feed), monitoring);
+    }
+
+    async fn follow(self: &Arc<Self>, config: Config, feed: &Feed) {
         let mut views = feed.subscribe();
         *lock(&self.plane) = Some(Plane::new(&self.work_dir, config, feed.subscribe()));
         let (mut changed_at, mut rules) = (Instant::now(), None);
         loop {
             views.mark_unchanged();
-            let (own, feed) = (Arc::clone(&self), feed.clone());
+            let (own, feed) = (Arc::clone(self), feed.clone());
             let is_on = tokio::task::spawn_blocking(move || own.step(&feed)).await.unwrap_or(true);
             let interval = if rules.is_some() { IDLE_INTERVAL } else { INSPECTION_INTERVAL };
             // A busy host does not subscribe, because the kernel would then describe each of its own changes.
@@ -125,6 +132,8 @@ impl Member {
 
     fn reconcile(&self, plane: &mut Plane) {
         plane.is_stale |= self.has_other_containers.swap(false, Ordering::AcqRel);
+        let avoided = lock(&self.avoided).clone();
+        plane.is_stale |= std::mem::replace(&mut plane.avoided, avoided) != plane.avoided;
         plane.reconcile(&|| lock(&self.containers).clone());
     }
 

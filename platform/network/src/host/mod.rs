@@ -4,6 +4,7 @@ mod containers;
 pub mod helper;
 mod lock;
 mod member;
+mod monitor;
 mod plane;
 mod ports;
 mod probe;

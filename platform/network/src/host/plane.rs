@@ -1,6 +1,6 @@
 //! Compares the feed and the containers with what the kernel has, and describes the result. Everything here blocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::DirBuilder;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
@@ -53,6 +53,8 @@ pub(super) struct Plane {
     pub(super) status: Status,
     /// Whether the kernel lags behind the directory or the containers.
     pub(super) is_stale: bool,
+    /// The subnets behind broken tunnels.
+    pub(super) avoided: BTreeSet<Ipv4Net>,
     lock: Option<UnixDatagram>,
     locked_out_at: Option<Instant>,
     kernel: Kernel,
@@ -81,6 +83,7 @@ impl Plane {
             agent: String::new(),
             directory: Directory::default(),
             is_stale: true,
+            avoided: BTreeSet::new(),
             lock: None,
             locked_out_at: None,
             is_serving_names: false,
@@ -174,6 +177,7 @@ impl Plane {
             own,
             containers: &containers,
             ports: &ports,
+            avoided: &self.avoided,
         };
         self.kernel.apply(&desired).map_err(|error| error.to_string())?;
         self.status.subnet = Some(own.subnet);

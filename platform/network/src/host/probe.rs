@@ -22,12 +22,8 @@ pub(super) fn run(
     gateway: Option<Ipv4Addr>,
     mtu: u32,
 ) -> Finding {
-    if let Some(gateway) = gateway {
-        if !echoes(gateway, DNS_HEADER_BYTES) {
-            return Finding::TunnelDown;
-        } else if !echoes(gateway, (mtu as usize).saturating_sub(HEADER_BYTES)) {
-            return Finding::TunnelLosesLargePackets(mtu);
-        }
+    if let Some(found) = gateway.map(|it| tunnel(it, mtu)).filter(|it| *it != Finding::Reachable) {
+        return found;
     }
     let Some(port) = port else { return Finding::Reachable };
     match in_network(namespace, || {
@@ -36,6 +32,17 @@ pub(super) fn run(
         Ok(_) => Finding::Reachable,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Finding::Refused,
         Err(error) => Finding::Failed(error.to_string()),
+    }
+}
+
+/// Tests the tunnel to another host's gateway with a small packet, and with one of `mtu` bytes.
+pub(super) fn tunnel(gateway: Ipv4Addr, mtu: u32) -> Finding {
+    if !echoes(gateway, DNS_HEADER_BYTES) {
+        Finding::TunnelDown
+    } else if !echoes(gateway, (mtu as usize).saturating_sub(HEADER_BYTES)) {
+        Finding::TunnelLosesLargePackets(mtu)
+    } else {
+        Finding::Reachable
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use ipnet::Ipv4Net;
 
+use super::ruleset::TABLE;
 use super::{nft, tool};
 use crate::model::DNS_PORT;
 
@@ -45,8 +46,9 @@ pub(super) fn open(range: Ipv4Net) -> Vec<String> {
         warnings
             .extend(added.err().map(|error| format!("cannot trust {range} in firewalld: {error}")));
     }
-    for table in dropping_tables(&chains) {
-        if !nft::list(&format!("table {table}")).is_ok_and(|it| it.contains("msl")) {
+    for table in filtering_tables(&chains) {
+        let listed = nft::list(&format!("table {table}")).unwrap_or_default();
+        if drops_by_default(&listed) && !listed.contains("msl") {
             warnings.push(format!(
                 "the nftables table '{table}' drops packets by default; accept `iifname \"msl*\"` in its input and \
                  forward chains, and `oifname \"msl*\"` in its forward chain"
@@ -71,18 +73,51 @@ pub(super) fn close() {
     }
 }
 
-/// Lists the IPv4 tables in the output of `nft list chains` whose input or forward policy is to drop.
-fn dropping_tables(chains: &str) -> Vec<&str> {
+fn is_filter(line: &str) -> bool {
+    line.contains("hook forward") || line.contains("hook input")
+}
+
+/// Lists the IPv4 tables of other programs in the output of `nft list chains` that have an input or forward chain.
+fn filtering_tables(chains: &str) -> Vec<&str> {
     let (mut table, mut found) = ("", Vec::new());
     for line in chains.lines() {
         if let Some(rest) = line.strip_prefix("table ") {
             table = rest.split(" {").next().unwrap_or_default();
         }
-        let is_concerned = line.contains("hook forward") || line.contains("hook input");
         let is_ipv4 = table.starts_with("ip ") || table.starts_with("inet ");
-        if is_concerned && is_ipv4 && line.contains("policy drop") && !found.contains(&table) {
+        let is_handled = table == "inet firewalld" || table.starts_with(TABLE);
+        if is_filter(line) && is_ipv4 && !is_handled && !found.contains(&table) {
             found.push(table);
         }
     }
     found
+}
+
+/// Returns whether an input or forward chain in the output of `nft list table` drops the packets that no rule accepts.
+fn drops_by_default(table: &str) -> bool {
+    table.split("\n\tchain ").filter(|it| is_filter(it)).any(|chain| {
+        let last = chain.lines().map(str::trim).rfind(|it| !matches!(*it, "" | "}"));
+        let is_counter =
+            |it: &&str| ["counter", "packets", "bytes"].contains(it) || it.parse::<u64>().is_ok();
+        let first_word = last.and_then(|it| it.split(' ').find(|it| !is_counter(it)));
+        chain.contains("policy drop") || matches!(first_word, Some("drop" | "reject"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_chain_drops_by_its_policy_or_by_its_last_rule() {
+        for (policy, rule, expected) in [
+            ("drop", "", true),
+            ("accept", "reject with icmp admin-prohibited", true),
+            ("accept", "counter packets 3 bytes 90 drop", true),
+            ("accept", "tcp dport 23 drop", false),
+        ] {
+            let table = format!(
+                "table inet x {{\n\tchain f {{\n\t\ttype filter hook forward priority 0; policy {policy};\n\t\t{rule}\n\t}}\n}}\n"
+            );
+            assert_eq!(super::drops_by_default(&table), expected, "{table}");
+        }
+    }
 }

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::Ipv4Addr;
 
+use ipnet::Ipv4Net;
+
 use super::ruleset::{Ruleset, Term};
 use crate::directory::Directory;
 use crate::model::{DNS_PORT, Host, HostPort, Settings, VXLAN_PORT, Workload, gateway};
@@ -31,6 +33,7 @@ pub(super) const DECLARATIONS: &str = "
     set internal { type ipv4_addr; }
     set hosts { type ipv4_addr; }
     set peers { type ipv4_addr; }
+    set avoided { type ipv4_addr; }
     chain verify { type filter hook prerouting priority -301; }
     chain untracked { type filter hook output priority -301; }
     chain prerouting { type nat hook prerouting priority -101; }
@@ -55,6 +58,8 @@ pub struct Desired<'a> {
     pub containers: &'a BTreeMap<Ipv4Addr, &'a Workload>,
     /// The published ports that this host has reserved.
     pub ports: &'a BTreeSet<HostPort>,
+    /// The subnets behind broken tunnels.
+    pub avoided: &'a BTreeSet<Ipv4Net>,
 }
 
 impl Desired<'_> {
@@ -86,8 +91,19 @@ impl Desired<'_> {
             }
         }
         for workload in self.directory.workloads.values() {
-            add_service(&mut ruleset, workload);
-            self.add_ports(&mut ruleset, workload);
+            let is_reachable =
+                |it: &Ipv4Addr| !self.avoided.iter().any(|subnet| subnet.contains(it));
+            let (mut endpoints, mut avoided): (Vec<_>, Vec<_>) =
+                workload.endpoints().partition(is_reachable);
+            // The test may be wrong, so it never takes a service's last endpoint.
+            if endpoints.is_empty() {
+                std::mem::swap(&mut endpoints, &mut avoided);
+            }
+            for address in avoided {
+                ruleset.add("avoided", Term::Address(address), None);
+            }
+            add_service(&mut ruleset, workload, &endpoints);
+            self.add_ports(&mut ruleset, workload, &endpoints);
         }
         self.add_policy(&mut ruleset);
         ruleset
@@ -171,16 +187,22 @@ impl Desired<'_> {
             ("input", input),
             ("forward", forward.to_owned()),
             ("from_container", from_container),
-            ("from_host", format!("ip daddr {services} ct state new goto refuse")),
+            // The ingress tries another instance at once if its connection is refused.
+            (
+                "from_host",
+                format!(
+                    "ip daddr {services} ct state new goto refuse\nip daddr @avoided ct state new goto refuse"
+                ),
+            ),
             ("approve", format!("ct mark set ct mark | {APPROVED}\naccept")),
             ("refuse", "meta l4proto tcp reject with tcp reset\nreject".to_owned()),
         ]
     }
 
-    fn add_ports(&self, ruleset: &mut Ruleset, workload: &Workload) {
+    fn add_ports(&self, ruleset: &mut Ruleset, workload: &Workload, endpoints: &[Ipv4Addr]) {
         for published in &workload.published {
             let (port, verdict) = (published.port, Term::Forward(published.port));
-            let endpoints = workload.endpoints().enumerate();
+            let endpoints = endpoints.iter().enumerate();
             let endpoints: Vec<_> =
                 endpoints.map(|(index, it)| format!("{index} : {it}")).collect();
             // Without a rule, the socket that reserves the port refuses connections.
@@ -245,10 +267,10 @@ pub(super) fn redirect_dns(gateway: Ipv4Addr) -> String {
 }
 
 /// Balances a service's address. All services with the same number of endpoints share one chain.
-fn add_service(ruleset: &mut Ruleset, workload: &Workload) {
+fn add_service(ruleset: &mut Ruleset, workload: &Workload, endpoints: &[Ipv4Addr]) {
     let Some(address) = workload.address else { return };
     let mut count = 0;
-    for endpoint in workload.endpoints() {
+    for &endpoint in endpoints {
         ruleset.add("endpoints", Term::Numbered(address, count), Some(Term::Address(endpoint)));
         count += 1;
     }

@@ -109,7 +109,7 @@ impl Cluster {
         let net = |text: String| text.parse().expect("a network");
         let (range, services) =
             (net(format!("10.{octet}.0.0/16")), net(format!("10.{octet}.0.0/20")));
-        directory.settings = Some(Settings { range, services, is_encrypted });
+        directory.settings = Some(Settings { range, services, is_encrypted, mtu: None });
         outside.sh(
             "ip link add lan type bridge; ip address add 192.0.2.254/24 dev lan; ip link set lan up",
         );
@@ -153,8 +153,14 @@ impl Cluster {
             let containers: BTreeMap<_, _> =
                 all.filter(|(it, _)| host.subnet.contains(it)).collect();
             let settings = directory.settings.expect("settings");
-            let desired =
-                Desired { directory, settings, own: host, containers: &containers, ports: &ports };
+            let desired = Desired {
+                directory,
+                settings,
+                own: host,
+                containers: &containers,
+                ports: &ports,
+                avoided: &std::collections::BTreeSet::new(),
+            };
             namespace.run(|| kernel.needs_repair());
             namespace.run(|| kernel.apply(&desired)).expect("a configured kernel");
         }

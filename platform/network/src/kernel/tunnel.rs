@@ -60,6 +60,7 @@ impl Tunnel {
         let uplink = interface_with(&links, self.address)?;
         let overhead = if self.settings.is_encrypted { WIREGUARD_BYTES } else { VXLAN_BYTES };
         let mtu = underlay_mtu(&links, uplink.filter(|_| !self.address.is_loopback()))
+            .min(self.settings.mtu.unwrap_or(u32::MAX))
             .saturating_sub(overhead);
         if Self::load(directory) != Some(*self) || links.index(&name).is_err() {
             remove(directory)?;

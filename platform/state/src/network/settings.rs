@@ -10,6 +10,7 @@ const SERVICE_BITS: u8 = 4;
 const RANGE_PREFIXES: std::ops::RangeInclusive<u8> = 8..=20;
 /// The smallest subnet has room for five containers.
 const SUBNET_PREFIX_MAX: u8 = 29;
+const MTUS: std::ops::RangeInclusive<u32> = 1000..=65_535;
 
 /// What all hosts of the network share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,12 +21,15 @@ pub struct Settings {
     pub subnet_prefix: u8,
     /// Selects `WireGuard` instead of VXLAN.
     pub is_encrypted: bool,
+    /// The MTU of the path between the hosts, if it is lower than that of their interfaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u32>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let range = Ipv4Net::new_assert(Ipv4Addr::new(10, 208, 0, 0), 12);
-        Self { range, subnet_prefix: Self::default_prefix(range), is_encrypted: false }
+        Self { range, subnet_prefix: Self::default_prefix(range), is_encrypted: false, mtu: None }
     }
 }
 
@@ -66,6 +70,8 @@ impl Settings {
             Err(format!(
                 "the subnets' prefix length must be from {shortest} to {SUBNET_PREFIX_MAX}"
             ))
+        } else if self.mtu.is_some_and(|it| !MTUS.contains(&it)) {
+            Err(format!("the MTU must be from {} to {}", MTUS.start(), MTUS.end()))
         } else {
             Ok(())
         }

@@ -6,7 +6,7 @@ use proptest::test_runner::RngSeed;
 use super::*;
 
 fn settings(range: &str, subnet_prefix: u8) -> Settings {
-    Settings { range: range.parse().expect("a range"), subnet_prefix, is_encrypted: false }
+    Settings { range: range.parse().expect("a range"), subnet_prefix, ..Settings::default() }
 }
 
 fn run(state: &mut crate::State, command: Command) -> Result<usize, Rejection> {

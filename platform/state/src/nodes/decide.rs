@@ -31,6 +31,9 @@ named! {
         JoinNode { token: Arc<str>, hash: Arc<str>, name: Arc<str>, node: Node },
         /// Records the certificate of an authenticated node, and adds the node if it is unknown, as after a restore.
         RecordCertificate { name: Arc<str>, node: Node },
+        /// Changes a node's address, further names or role. A master that becomes an agent requires the `next` CA. With
+        /// `swaps`, a node that is recorded at the new address gets the previous one, until it reports its own.
+        ChangeNode { name: Arc<str>, node: Node, swaps: bool, next: Option<Authority> },
         /// Removes a node. A master knows the CA's key, so its removal requires the `next` CA.
         RemoveNode { name: Arc<str>, next: Option<Authority> },
     }
@@ -73,6 +76,9 @@ pub(crate) fn decide(
             record(state, (name, node), Some(token))?
         }
         Command::RecordCertificate { name, node } => record(state, (name, node), None)?,
+        Command::ChangeNode { name, node, swaps, next } => {
+            return change(state, (name, node), *swaps, next.as_ref());
+        }
         Command::RemoveNode { name, next } => return remove(state, name, next.as_ref()),
     };
     Ok(event.into_iter().collect())
@@ -127,7 +133,7 @@ fn record(
 ) -> Result<Option<Event>, Rejection> {
     if state.is_removed(&node.key) {
         return Err(Rejection::Conflict(format!(
-            "node '{name}' was removed from the cluster; to add its host again, delete its --work-dir and join"
+            "node '{name}' was removed from the cluster; to add its host again, run `mesolith leave` and join"
         )));
     }
     match state.node(name) {
@@ -160,7 +166,7 @@ fn record(
 
 /// Ensures that the new certificate cannot pose as another node. Only masters share names, such as a load balancer's.
 fn check_new_node(state: &State, name: &str, node: &Node) -> Result<(), Rejection> {
-    if state.nodes.len() >= NODES_MAX {
+    if state.nodes.len() >= NODES_MAX && state.node(name).is_none() {
         return Err(Rejection::Conflict(format!("the cluster has {NODES_MAX} nodes, the maximum")));
     }
     if node.alt_names.len() > ALT_NAMES_MAX {
@@ -226,13 +232,48 @@ fn remove(
     let node = state.node(name).ok_or_else(|| Rejection::NotFound(format!("node '{name}'")))?;
     let mut events = vec![Event::NodeRemoved { name: name.clone() }];
     if node.role == Role::Master {
-        if state.nodes().filter(|(_, it)| it.role == Role::Master).count() == 1 {
-            return Err(Rejection::Conflict(format!(
-                "'{name}' is the only master; join another first"
-            )));
-        }
-        let missing = || Rejection::Invalid("the removal of a master requires a new CA".to_owned());
-        events.push(install(state, next.ok_or_else(missing)?)?);
+        events.push(retire_master(state, name, next)?);
+    }
+    Ok(events)
+}
+
+/// Replaces the CA, whose key the former master knows.
+fn retire_master(state: &State, name: &str, next: Option<&Authority>) -> Result<Event, Rejection> {
+    if state.nodes().filter(|(_, it)| it.role == Role::Master).count() == 1 {
+        return Err(Rejection::Conflict(format!(
+            "'{name}' is the only master; join another first"
+        )));
+    }
+    let missing = || Rejection::Invalid("the removal of a master requires a new CA".to_owned());
+    install(state, next.ok_or_else(missing)?)
+}
+
+fn change(
+    state: &State,
+    (name, node): (&Arc<str>, &Node),
+    swaps: bool,
+    next: Option<&Authority>,
+) -> Result<Vec<Event>, Rejection> {
+    let known = state.node(name).filter(|it| it.key == node.key);
+    let known = known.ok_or_else(|| Rejection::NotFound(format!("node '{name}'")))?;
+    if (known.role, known.ip, &known.alt_names) == (node.role, node.ip, &node.alt_names) {
+        return Ok(Vec::new());
+    }
+    let mut changes = vec![(name.clone(), Arc::new(node.clone()))];
+    let displaced = state.nodes().find(|(other, it)| swaps && it.ip == node.ip && *other != name);
+    // An agent at a master's address could pose as that master.
+    if let Some((other, it)) =
+        displaced.filter(|(_, it)| it.role == Role::Agent || known.role == Role::Master)
+    {
+        changes.push((other.clone(), Arc::new(Node { ip: known.ip, ..it.clone() })));
+    }
+    let mut after = state.clone();
+    after.nodes.extend(changes.iter().cloned());
+    changes.iter().try_for_each(|(name, node)| check_new_node(&after, name, node))?;
+    let mut events: Vec<_> =
+        changes.into_iter().map(|(name, node)| Event::NodeChanged { name, node }).collect();
+    if (known.role, node.role) == (Role::Master, Role::Agent) {
+        events.push(retire_master(state, name, next)?);
     }
     Ok(events)
 }

@@ -22,6 +22,8 @@ named! {
         JoinTokenRevoked { id: Arc<str> },
         /// A host became a node, with a join token or with a certificate that the state did not record.
         NodeJoined { name: Arc<str>, node: Arc<Node>, token: Option<Arc<str>> },
+        /// A node has another address, other names or another role.
+        NodeChanged { name: Arc<str>, node: Arc<Node> },
         /// A node has a newer certificate.
         NodeRenewed { name: Arc<str>, generation: u64, expires: Time },
         /// A node was removed, and its key is rejected.
@@ -55,7 +57,7 @@ impl State {
                     token.is_revoked = true;
                 }
             }
-            Event::NodeJoined { name, node, .. } => {
+            Event::NodeJoined { name, node, .. } | Event::NodeChanged { name, node } => {
                 self.nodes.insert(name.clone(), node.clone());
             }
             Event::NodeRenewed { name, generation, expires } => {
@@ -100,6 +102,12 @@ impl Event {
                 facts.extend(token.as_ref().map(|id| ("token", id.to_string())));
                 facts
             }
+            Self::NodeChanged { name, node } => vec![
+                ("node", name.to_string()),
+                ("role", node.role.to_string()),
+                ("ip", node.ip.to_string()),
+                ("names", node.alt_names.join(",")),
+            ],
             Self::NodeRenewed { name, generation, expires } => vec![
                 ("node", name.to_string()),
                 ("generation", generation.to_string()),

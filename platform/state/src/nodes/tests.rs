@@ -43,6 +43,31 @@ fn join(token: &str, name: &str, node: Node) -> Command {
     Command::JoinNode { token: token.into(), hash: "hash".into(), name: name.into(), node }
 }
 
+#[test]
+fn two_nodes_swap_their_addresses_but_no_agent_takes_that_of_a_master() {
+    let mut state = managed();
+    for (name, role, number) in
+        [("m", Role::Master, 1), ("a", Role::Agent, 2), ("b", Role::Agent, 3)]
+    {
+        let command =
+            Command::RecordCertificate { name: name.into(), node: node(role, number, number) };
+        run(&mut state, 0, &command).expect("a node");
+    }
+    let change = |name: &str, node, swaps| Command::ChangeNode {
+        name: name.into(),
+        node,
+        swaps,
+        next: None,
+    };
+    run(&mut state, 0, &change("a", node(Role::Agent, 2, 3), false)).expect_err("in use");
+    run(&mut state, 0, &change("a", node(Role::Agent, 2, 1), true)).expect_err("a master's");
+    run(&mut state, 0, &change("a", node(Role::Agent, 9, 9), true)).expect_err("another key");
+    run(&mut state, 0, &change("m", node(Role::Agent, 1, 1), true)).expect_err("the only master");
+    run(&mut state, 0, &change("a", node(Role::Agent, 2, 3), true)).expect("a swap");
+    let addresses: Vec<_> = state.nodes.nodes().map(|(_, it)| it.ip.to_string()).collect();
+    assert_eq!(addresses, ["10.0.0.3", "10.0.0.2", "10.0.0.1"]);
+}
+
 fn managed() -> crate::State {
     let mut state = crate::State::default();
     run(&mut state, 0, &Command::InstallAuthority { authority: authority(1) }).expect("a CA");

@@ -41,7 +41,7 @@ pub(super) fn node(state: &nodes::State, now: Time, rng: &mut Rng) -> Option<Ord
         generation,
         expires: now.after_ms(100 * DAY_MS),
     };
-    let (command, fact) = match if state.is_managed() { rng.below(10) } else { 0 } {
+    let (command, fact) = match if state.is_managed() { rng.below(12) } else { 0 } {
         0 => (
             nodes::Command::InstallAuthority { authority: next },
             Some(Fact::Authority(generation + 1)),
@@ -62,6 +62,14 @@ pub(super) fn node(state: &nodes::State, now: Time, rng: &mut Rng) -> Option<Ord
             (nodes::Command::JoinNode { token: id.clone(), hash, name, node }, None)
         }
         7 | 8 => (nodes::Command::RecordCertificate { name, node }, None),
+        10 | 11 => {
+            let (name, known) = *rng.pick(&known)?;
+            let (name, node) = (name.clone(), Node { key: known.key.clone(), ..node });
+            (
+                nodes::Command::ChangeNode { name, node, swaps: rng.chance(500), next: Some(next) },
+                None,
+            )
+        }
         _ => {
             let (name, node) = *rng.pick(&known)?;
             let command = nodes::Command::RemoveNode { name: name.clone(), next: Some(next) };

@@ -58,6 +58,10 @@ routes! {
     JOIN = POST "enroll/join", nodes::Join => nodes::Cluster, Public, SMALL, Safe;
     /// Wait for a new certificate or CA, with the node's key in the TLS handshake
     RENEW = POST "enroll/renew", nodes::Renew => nodes::Cluster, Public, SMALL, Safe;
+    /// Change a node's address, names or role, with its key in the TLS handshake
+    CHANGE_NODE = POST "enroll/change", nodes::Change => nodes::Cluster, Public, SMALL, Safe;
+    /// Remove a node, with its key in the TLS handshake
+    LEAVE = POST "enroll/leave", nodes::Leave => nodes::Cluster, Public, SMALL, Safe;
     /// List the nodes
     NODES = GET "nodes", () => nodes::Nodes, Acl(ChangeQuorum), SMALL, Safe;
     /// Remove a node

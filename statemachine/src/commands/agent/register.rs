@@ -17,6 +17,7 @@ use crate::model::agent::{Agent, Description};
 use crate::model::effect::{Directive, Effect};
 use crate::model::state::State;
 use crate::model::task::Task;
+use crate::types::capability::agent::RELOCATES;
 use crate::types::id::{AgentId, EventNumber, ExecutorId, ExecutorKey, Session, TaskId, TaskKey};
 use crate::types::rejection::Rejection;
 use crate::types::resources::{AGENT_BYTES_MAX, Resources};
@@ -183,6 +184,7 @@ impl Register {
         self.return_tasks(&agent, draft);
         self.reconcile_executors(&agent, draft);
         self.dismiss_unknown(id, draft);
+        self.kill_ended(id, draft);
         Ok(id)
     }
 
@@ -251,6 +253,25 @@ impl Register {
         }
     }
 
+    /// Kills the running tasks that the journal records as ended on this agent, as after a copy of the agent has registered.
+    fn kill_ended(&self, agent: AgentId, draft: &mut Draft<'_>) {
+        let state = draft.state();
+        let has_ended = |key: &TaskKey| {
+            let completed = || {
+                let completed = &state.frameworks.get(&key.framework)?.completed;
+                completed.iter().rev().find(|task| task.key == *key)
+            };
+            let task = state.tasks.get(key).or_else(completed);
+            task.is_some_and(|task| task.agent == agent && task.state.is_terminal())
+        };
+        let running = self.tasks.iter().filter(|report| !report.state.is_terminal());
+        let running = running.filter_map(|report| key(state, &report.framework, &report.task));
+        for TaskKey { framework, task } in running.filter(has_ended).collect::<Vec<_>>() {
+            let policy = bytes::Bytes::new();
+            draft.direct(agent, Directive::Kill { framework, task, policy, max_grace_ns: None });
+        }
+    }
+
     /// Shuts down removed frameworks that still run on the agent, and reconciles tasks that it did not report.
     fn dismiss_unknown(&self, agent: AgentId, draft: &mut Draft<'_>) {
         let frameworks = self.tasks.iter().map(|report| &report.framework);
@@ -310,5 +331,5 @@ pub(super) fn key(state: &State, framework: &Arc<str>, task: &TaskId) -> Option<
 fn has_moved(agent: &Agent, description: &Description) -> bool {
     let (known, now) = (agent.machine(), description.machine());
     let by_address = known.ip.parse::<IpAddr>().is_ok() && known.ip != now.ip;
-    known.hostname != now.hostname || by_address
+    known.hostname != now.hostname || (by_address && !description.capabilities.has(RELOCATES))
 }

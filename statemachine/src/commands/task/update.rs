@@ -306,6 +306,33 @@ mod tests {
     }
 
     #[test]
+    fn a_running_task_that_is_recorded_as_ended_is_killed() {
+        for (recorded, is_acknowledged, is_killed) in [
+            (TaskState::Running, true, false),
+            (TaskState::Failed, false, true),
+            (TaskState::Failed, true, true),
+        ] {
+            let (mut world, framework) = launched();
+            let mut back = world.hello(Some(AgentId(0)), "cpus:4;mem:4096");
+            back.last_launch = world.state.tasks[&key(framework)].launched;
+            back.tasks = vec![crate::agent::TaskReport {
+                framework: "c-0000".into(),
+                task: "t".into(),
+                state: TaskState::Running,
+            }];
+            world.update(framework, "t", recorded, 1).expect("accepted");
+            if is_acknowledged {
+                world.acknowledge(framework, "t", 1);
+            }
+            world.sent();
+            world.must(back);
+            let is_kill =
+                |it: &Effect| matches!(it, Effect::Agent { directive: Directive::Kill { .. }, .. });
+            assert_eq!(world.sent().iter().any(is_kill), is_killed, "{recorded:?}");
+        }
+    }
+
+    #[test]
     fn a_task_missing_on_the_agent_is_reconciled() {
         let (mut world, framework) = launched();
         let launched = world.state.tasks[&key(framework)].launched;

@@ -1,0 +1,75 @@
+//! Lists the targets of the agents' link tests, and describes their results.
+
+use std::net::SocketAddr;
+
+use network::links::{Fault, PREFIX, Report, TOPIC, Target};
+use network::model::{STATUS_TOPIC, Status};
+use statemachine::AgentId;
+
+use crate::quorum::replica::Machines;
+use crate::service::master::Master;
+
+/// Returns the reachable masters and the responding agents, by the rest of their keys.
+pub(super) fn targets(master: &Master, machines: &Machines) -> Vec<(String, Target)> {
+    let (silent, nodes) = (master.feed.silent.borrow().clone(), &machines.scheduler.platform.nodes);
+    let agent = |(id, status): (AgentId, Status)| {
+        let description = &machines.cluster.state.agents.get(&id)?.description;
+        let tunnel = status.subnet.zip(status.mtu);
+        // One that is about to get its subnet would report before it has tested its tunnels.
+        let is_settled = tunnel.is_some() || status.error.is_some();
+        let ports = Vec::from_iter(description.address.parse().ok());
+        let target = Target { name: description.hostname.to_string(), ports, tunnel };
+        (is_settled && !silent.contains(&id)).then(|| (id.0.to_string(), target))
+    };
+    let mut targets: Vec<_> =
+        master.feed.reports(STATUS_TOPIC).into_iter().filter_map(agent).collect();
+    let members = master.journal.status().members.into_iter();
+    for member in members.filter(|it| master.journal.unreachable_for(it.node).is_none()) {
+        let Ok(address) = member.address.parse::<SocketAddr>() else { continue };
+        // Only nodes are known to share their ports with agents, and to have the same DNS port.
+        let Some((name, _)) = nodes.nodes().find(|(_, it)| it.ip == address.ip()) else { continue };
+        let dns =
+            master.config.options.dns.dns_port.filter(|_| address.port() == master.config.port);
+        let ports = [address].into_iter().chain(dns.map(|it| (address.ip(), it).into())).collect();
+        targets.push((member.address, Target { name: name.to_string(), ports, tunnel: None }));
+    }
+    targets
+}
+
+/// A link that an agent has found broken.
+pub(crate) struct Broken {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) fault: Fault,
+}
+
+impl Broken {
+    pub(crate) fn describe(&self) -> String {
+        self.fault.describe(&self.from, &self.to)
+    }
+}
+
+/// Returns the broken links between the current targets.
+pub(crate) fn broken(master: &Master) -> Vec<Broken> {
+    let table = master.feed.published.borrow().table.clone();
+    let name = |key: &str| table.get::<Target>(key).map(|it| it.name);
+    let mut found = Vec::new();
+    for (agent, report) in master.feed.reports::<Report>(TOPIC) {
+        for (key, faults) in report.broken {
+            let Some((from, to)) = name(&format!("{PREFIX}{}", agent.0)).zip(name(&key)) else {
+                continue;
+            };
+            found.extend(faults.into_iter().map(|fault| Broken {
+                from: from.clone(),
+                to: to.clone(),
+                fault,
+            }));
+        }
+    }
+    found
+}
+
+/// Returns whether an agent has not completed its first round.
+pub(crate) fn is_probing(master: &Master, agent: AgentId) -> bool {
+    master.feed.report::<Report>(agent, TOPIC).is_none_or(|it| !it.is_complete)
+}

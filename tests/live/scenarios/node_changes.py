@@ -1,0 +1,174 @@
+"""Nodes change their addresses, names and roles in place, clones are rejected, broken links are named, and hosts leave."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from random import Random
+
+from daemons import require, wait
+from managed import GATEWAY, Host, Hosts, ip
+from web.clients import Load, Site, application
+
+RESOURCES = "--agent-flag=--resources=cpus:4;mem:4096"
+
+
+def deploy(hosts: Hosts, instances: int) -> Site:
+    """Runs one instance on each host, and returns the site at the first."""
+    flags = ["--network=cluster", "--port=http:8080", "--health-http=/", "--host=web.test", "--constraint=hostname:UNIQUE"]
+    hosts.cli("service", "run", "web", f"-n{instances}", *flags, "--", f"{application(hosts.directory)} 8080")
+    site = Site("web.test", hosts.all[0].ip)
+    wait("the route", lambda: site.get()[0] == 200)
+    return site
+
+
+def tasks(hosts: Hosts) -> list[str]:
+    listed = json.loads(hosts.request("GET", "/tasks")[1])["tasks"]
+    return sorted(task["id"] for task in listed if task["state"] == "TASK_RUNNING")
+
+
+def problems(hosts: Hosts) -> str:
+    return "\n".join(it["problem"] for it in json.loads(hosts.cli("status", "--json"))["problems"])
+
+
+def readdress(host: Host, address: str) -> None:
+    """Replaces the address of a host whose daemons are stopped."""
+    ip(f"address flush dev eth0; address add {address}/24 dev eth0; route replace default via {GATEWAY}", *host.enter)
+    host.ip, host.address = address, f"{address}:5050"
+
+
+def run(mesolith: str, _: Random) -> None:
+    require(nft="nftables")
+    with Hosts(mesolith, 4) as hosts:
+        first, second, third, spare = hosts
+        for_agents, for_masters = first.init(RESOURCES)
+        second.join(for_agents, RESOURCES)
+        third.join(for_agents, RESOURCES)
+        site = deploy(hosts, 3)
+        hosts.cli("service", "run", "db", "--volume=data=16", f"--constraint=hostname:IS:{third.name}", "--", "echo 1 >data/row; sleep 1d")
+        running = tasks(hosts)
+        with Load([site]) as load:
+            second.stop()
+            second.start(for_masters, "--alt-name=cluster.test")
+            assert hosts.nodes()[second.name]["quorum"] == "voter"
+            load.check("a promotion")
+            for host, address in ((second, "10.77.0.102"), (third, "10.77.0.103")):
+                host.stop()
+                readdress(host, address)
+                host.start()
+                node = hosts.nodes()[host.name]
+                assert (node["ip"], bool(node["agent"])) == (address, True), node
+                load.check(f"the change of {host.name}'s address")
+            check_clone(hosts, third, spare)
+            load.check("a clone")
+        assert tasks(hosts) == running
+        check_broken_link(hosts, site, third)
+        check_demotion(hosts, second)
+        check_leave(hosts, third)
+
+
+def check_clone(hosts: Hosts, original: Host, copy: Host) -> None:
+    shutil.copytree(original.work_dir / "node", copy.work_dir / "node")
+    join = [hosts.mesolith, "join", "--foreground", f"--work-dir={copy.work_dir}"]
+    for flags in ([], ["--replace"]):
+        result = copy.run(*join, *flags, check=False)
+        assert result.returncode == 1 and f"copy of node '{original.name}'" in result.stderr, result
+    assert f"the machine at {copy.ip} has a copy of node '{original.name}'" in problems(hosts)
+    copy.run(hosts.mesolith, "leave", "--force", f"--work-dir={copy.work_dir}")
+    assert not copy.work_dir.exists() and hosts.nodes()[original.name]["agent"]
+
+
+def check_broken_link(hosts: Hosts, site: Site, host: Host) -> None:
+    rules = "add table inet wall; add chain inet wall in { type filter hook input priority 5; }; add rule inet wall in udp dport 8473 drop"
+    host.run("nft", rules)
+    wait("the report", lambda: f"host1 cannot reach {host.name} through the tunnel; open UDP port 8473" in problems(hosts))
+    first = hosts.all[0]
+    wait("the avoidance", lambda: "elements" in first.run("nft", "list set ip mesolith avoided").stdout)
+    assert {site.get()[0] for _ in range(20)} == {200}
+    host.run("nft", "delete table inet wall")
+    wait("the repair", lambda: "tunnel" not in problems(hosts))
+
+
+def check_demotion(hosts: Hosts, host: Host) -> None:
+    generation = hosts.nodes()[host.name]["ca_generation"]
+    host.run(*host.command("join", "--demote", "--no-start"))
+    host.stop()
+    host.start()
+    node = hosts.nodes()[host.name]
+    assert (node["role"], node["quorum"]) == ("agent", None) and node["ca_generation"] > generation, node
+    assert not (host.work_dir / "node/authority.json").exists()
+
+
+def check_leave(hosts: Hosts, host: Host) -> None:
+    leave = [hosts.mesolith, "leave", f"--work-dir={host.work_dir}"]
+    result = host.run(*leave, check=False)
+    assert result.returncode == 1 and "persistent volumes" in result.stderr, result
+    host.run(*leave, "--force")
+    assert host.name not in hosts.nodes()
+    [kept] = host.work_dir.iterdir()
+    assert [row.read_text() for row in kept.glob("volumes/roles/*/*/row")] == ["1\n"]
+    assert "msl" not in host.run("ip", "link").stdout and str(host.work_dir) not in Path("/proc/mounts").read_text()
+    host.process.wait()
+    host.join(hosts.token(), RESOURCES)
+
+
+def run_all_at_once(mesolith: str, _: Random) -> None:
+    """All hosts move to other addresses, two of them swap theirs, and a master that has missed a rotation returns without a leader."""
+    require(nft="nftables")
+    with Hosts(mesolith, 4) as hosts:
+        first, second, third, agent = hosts
+        for_agents, for_masters = first.init(RESOURCES, "--certificate-lifetime=1hrs")
+        for host, token in ((second, for_masters), (third, for_masters), (agent, for_agents)):
+            host.join(token, RESOURCES)
+        deploy(hosts, 4)
+        running = tasks(hosts)
+        for host in hosts:
+            host.stop()
+        for host, last in zip(hosts, (101, 3, 2, 104), strict=True):
+            readdress(host, f"10.77.0.{last}")
+        masters = f"--masters={first.ip},{second.ip},{third.ip}"
+        for host in hosts:
+            host.start(masters, f"--ip={host.ip}", detach=True)
+        for host in hosts:
+            host.wait_ready()
+        assert {name: it["ip"] for name, it in hosts.nodes().items()} == {it.name: it.ip for it in hosts}
+        assert tasks(hosts) == running
+        wait("the site", lambda: all(Site("web.test", it.ip).get()[0] == 200 for it in hosts for _ in range(4)))
+
+        third.stop()
+        agent.stop()
+        hosts.request("POST", "/nodes/rotate-ca", {})
+        wait("the new CA", lambda: all(it["ca_generation"] == 2 for name, it in hosts.nodes().items() if name in ("host1", "host2")))
+        for host in (first, second):
+            host.stop()
+        # As after the ten minutes in which the previous CA is trusted.
+        current = json.loads((first.work_dir / "node/authority.json").read_text())["certificate"]
+        (first.work_dir / "node/ca.pem").write_text(current)
+        first.start(detach=True)
+        third.start()
+        agent.start()
+        assert hosts.nodes()[third.name]["ca_generation"] == 2
+
+
+def run_nat(mesolith: str, _: Random) -> None:
+    """A host behind 1:1 NAT names its problem, until it advertises its public address."""
+    require(nft="nftables")
+    with Hosts(mesolith, 2) as hosts:
+        first, second = hosts
+        token, _ = first.init(RESOURCES)
+        public, private = "10.77.0.50", "192.168.9.2"
+        ip(f"link set {second.name} nomaster; address add 192.168.9.1/24 dev {second.name}; address add {public}/24 dev lan")
+        ip(f"address flush dev eth0; address add {private}/24 dev eth0; route replace default via 192.168.9.1", *second.enter)
+        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+        subprocess.run(["nft", "-f-"], text=True, check=True, input=f"""table ip nat {{
+            chain in {{ type nat hook prerouting priority -100; ip daddr {public} dnat to {private}; }}
+            chain out {{ type nat hook postrouting priority 100; ip saddr {private} snat to {public}; }}
+            chain wall {{ type filter hook forward priority 0; ip daddr {private} ct status & dnat == 0 ct state new drop; }}
+        }}""")
+        second.join(token, RESOURCES)
+        assert "--advertise-ip" in second.log()
+        second.stop()
+        second.start(f"--advertise-ip={public}")
+        site = deploy(hosts, 2)
+        wait("the links", lambda: not problems(hosts))
+        assert {site.get()[0] for _ in range(10)} == {200}
