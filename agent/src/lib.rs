@@ -17,6 +17,7 @@ mod run;
 mod runtime;
 #[cfg(test)]
 mod testing;
+mod volumes;
 
 pub use self::checkpoint::log::CheckpointError;
 pub use self::compat::*;

@@ -99,6 +99,7 @@ pub(crate) struct Api {
     access: Access,
     /// The blobs of pushed images, and the session whose token signs the tickets for them.
     images: Option<(images::Node, task_secrets::Store)>,
+    volumes: Option<Arc<crate::volumes::Host>>,
 }
 
 impl Api {
@@ -121,12 +122,18 @@ impl Api {
             sandboxes: Arc::default(),
             access: Access::default(),
             images: None,
+            volumes: None,
         }
     }
 
     /// Sets the source of the metric `slave/healthy`.
     pub(crate) fn with_health(self, health: &Health) -> Self {
         Self { fault: health.subscribe(), ..self }
+    }
+
+    /// Serves volumes to the agents that they move to.
+    pub(crate) fn with_volumes(self, host: Arc<crate::volumes::Host>) -> Self {
+        Self { volumes: Some(host), ..self }
     }
 
     /// Serves the blobs of pushed images to the holders of tickets from the leader of `session`.
@@ -352,6 +359,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/api/v1") || is("/logging/toggle") || is("/volumes/import") => Realm::ReadWrite,
         () if is("/port-forward") => Realm::ReadWrite,
         () if is("/images") => return Box::pin(serve_images(api, request)).await,
+        () if is("/volumes/source") => return Box::pin(volumes::serve_move(api, request)).await,
         () if is("/health") => return reply::empty(),
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,

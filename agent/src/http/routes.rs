@@ -25,4 +25,5 @@ pub(super) const PREFIXES: &[&str] = &[
     "/version",
     "/volumes/export",
     "/volumes/import",
+    "/volumes/source",
 ];

@@ -1,4 +1,4 @@
-//! `/volumes/export` and `/volumes/import`: a persistent volume as a tar stream.
+//! `/volumes/export` and `/volumes/import`: a persistent volume as a tar stream. `/volumes/source` serves a move.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -22,7 +22,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use nix::unistd::{Uid, User};
 use protocol::access::Action;
-use task_launch::{GroupVolume, Mount};
+use task_launch::GroupVolume;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{block_in_place, spawn_blocking};
@@ -34,6 +34,8 @@ use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::{Query, pending_body};
 use crate::runtime::event_loop::SharedData;
+use crate::volumes::source;
+use crate::volumes::users::is_used;
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// The maximum pause of a client that sends or receives an archive.
@@ -76,19 +78,7 @@ impl Transfer {
     }
 
     fn is_used(&self, state: &State) -> bool {
-        let tasks = state.tasks.values().filter(|it| !it.is_terminal());
-        let mut replicas = tasks.clone().filter_map(|task| task.message(None).replica);
-        if replicas.any(|replica| replica.volume == self.volume.id) {
-            return true;
-        }
-        let mut mounts = tasks.clone().flat_map(|task| task.message(None).mounts.into_values());
-        if mounts.any(|mount| matches!(mount, Mount::Group(group) if group.id == self.volume.id)) {
-            return true;
-        }
-        let of_tasks = tasks.flat_map(|task| &task.info).flat_map(|info| &info.resources);
-        let executors = state.executors.values().filter(|it| !it.has_ended);
-        let mut resources = of_tasks.chain(executors.flat_map(|it| &it.info.resources));
-        resources.any(|it| it.disk.is_some() && Volume::of(it).as_ref() == Some(&self.volume))
+        is_used(state, &self.volume)
     }
 }
 
@@ -107,6 +97,41 @@ fn reject(status: StatusCode, text: &str) -> Box<Reply> {
 fn failed(error: &io::Error) -> Box<Reply> {
     let text = format!("Cannot access the volume: {}", error_chain(error));
     reject(StatusCode::INTERNAL_SERVER_ERROR, &text)
+}
+
+/// Serves a step of a move. The ticket of an order authorizes it, instead of credentials.
+pub(super) async fn serve_move(api: &Api, request: Request<Incoming>) -> Reply {
+    let query = Query::of(&request);
+    let ticket = request
+        .headers()
+        .get(backup::orders::TICKET_HEADER)
+        .and_then(|it| it.to_str().ok())
+        .unwrap_or_default()
+        .to_owned();
+    let admitted = api
+        .volumes
+        .clone()
+        .and_then(|host| Some((source::admit(&host, &ticket, query.get("volume")?)?, host)));
+    let Some((volume, host)) = admitted else {
+        return reply::text(
+            StatusCode::FORBIDDEN,
+            "The request has no ticket from the current leader",
+        );
+    };
+    pending_body(&request).received();
+    let responded = spawn_blocking(move || {
+        let since = query.get("since").and_then(|it| it.parse().ok()).unwrap_or(0);
+        source::respond(
+            &host,
+            (&volume, &ticket),
+            (query.get("step").unwrap_or_default(), since),
+            request.into_body(),
+        )
+    });
+    match responded.await.unwrap_or_else(|error| Err(error.into())) {
+        Ok(body) => reply::stream("application/octet-stream", body),
+        Err(error) => *failed(&error),
+    }
 }
 
 /// Streams a volume. The caller must be allowed to read the sandboxes of every user who owns a file in it.

@@ -117,7 +117,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             containerizer.clone(),
             inputs.clone(),
             &config.work_dir,
-            volumes,
+            Arc::clone(&volumes),
             Arc::clone(&health),
         ),
         parked: VecDeque::new(),
@@ -137,11 +137,22 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());
+    let volumes = Arc::new(crate::volumes::Host {
+        data: event_loop.data.clone(),
+        directories: volumes,
+        work_dir: config.work_dir.clone(),
+        runtime_dir: config.runtime_dir(),
+        tls: tls.clone(),
+        reserved_bytes: min_free.max(reserve),
+        served: std::sync::Mutex::default(),
+    });
+    let copied = Box::pin(crate::volumes::run(Arc::clone(&volumes), feed.clone()));
     let api =
         Api::new(config.clone(), address, event_loop.data.clone(), containerizer, inputs.clone())
             .recovered_in(began.elapsed())
             .with_health(&health)
             .with_images(pushed, secret_store.clone())
+            .with_volumes(volumes)
             .guarded_by(access);
     let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
@@ -179,6 +190,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = pruned => Ok(()),
         () = saved => Ok(()),
         () = proxied => Ok(()),
+        () = copied => Ok(()),
         () = saving_feed => Ok(()),
         () = networking => Ok(()),
         () = health.monitor() => Ok(()),

@@ -7,7 +7,7 @@ mod foreground;
 pub(crate) mod host;
 pub(crate) mod login;
 mod machine;
-mod packages;
+pub(crate) mod packages;
 pub(crate) mod setup;
 pub(crate) mod ssh;
 pub(crate) mod start;

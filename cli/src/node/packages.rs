@@ -1,4 +1,4 @@
-//! Installs the distribution's packages that an agent needs for the cluster network and for image pulls.
+//! Installs the distribution's packages that an agent needs for the cluster network, image pulls and backups.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -16,7 +16,8 @@ const CA_BUNDLES: [&str; 3] =
 const APT_FLAGS: [&str; 4] = ["-qq", "-y", "--no-install-recommends", "-oDPkg::Lock::Timeout=120"];
 
 /// Installs the missing packages. A host can do without public CAs, if it uses only pushed images.
-pub(super) fn install_missing() -> anyhow::Result<()> {
+pub(crate) fn install_missing() -> anyhow::Result<()> {
+    install_for_backups();
     if !has_program("nft") {
         install("nftables").context(
             "cannot install nftables, which the cluster network needs; install it, and run this again",
@@ -29,6 +30,18 @@ pub(super) fn install_missing() -> anyhow::Result<()> {
         say(&format!("warning: cannot install ca-certificates, which image pulls need: {cause}"));
     }
     Ok(())
+}
+
+/// Installs what backups and moves need. A host can do without, until one runs.
+pub(super) fn install_for_backups() {
+    for program in ["restic", "rsync"].into_iter().filter(|it| !has_program(it)) {
+        if let Err(error) = install(program) {
+            say(&format!(
+                "warning: cannot install {program}, which backups need: {}",
+                chain(&error)
+            ));
+        }
+    }
 }
 
 fn has_program(name: &str) -> bool {

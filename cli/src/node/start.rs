@@ -51,8 +51,7 @@ pub(crate) async fn run(
     (mode, occasion): (Mode, Occasion),
     announce: impl AsyncFnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let ready = async {
-        let cluster = wait(host).await?;
+    let conclude = async |cluster: Cluster| {
         describe(host, &cluster);
         announce().await?;
         let has_problems = cluster.node.is_some_and(|it| !it.problems.is_empty());
@@ -75,22 +74,25 @@ pub(crate) async fn run(
             say(
                 "the daemons are already running; they use another address or role only after a restart",
             );
-            ready.await
+            conclude(wait(host).await?).await
         }
-        Mode::Foreground => in_foreground(host, ready).await,
+        Mode::Foreground => in_foreground(host, async { conclude(wait(host).await?).await }).await,
         Mode::Systemd => {
             if host.profile.agent_port.is_some() {
                 packages::install_missing()?;
+            } else {
+                packages::install_for_backups();
             }
             let outdated: Vec<_> = Daemon::of(host)
                 .filter(|it| occasion == Occasion::Upgrade && units::is_outdated(*it))
                 .collect();
             units::install(host)?;
             units::restart(outdated)?;
-            tokio::select! {
-                ready = ready => ready,
-                failed = watch_units(host) => failed,
-            }
+            let cluster = tokio::select! {
+                cluster = wait(host) => cluster?,
+                failed = watch_units(host) => return failed,
+            };
+            conclude(cluster).await
         }
     }
 }

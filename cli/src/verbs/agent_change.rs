@@ -153,6 +153,18 @@ async fn predict(leader: &Leader, agent_id: &str) -> anyhow::Result<ExitCode> {
 }
 
 impl Drain {
+    pub(super) fn new(masters: Masters, agent_id: String, wait: bool) -> Self {
+        let change = Change { masters, agent_id, json: crate::table::JsonFlag { is_set: false } };
+        Self {
+            change,
+            max_grace_period: None,
+            mark_gone: false,
+            wait,
+            dry_run: false,
+            cancel: false,
+        }
+    }
+
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         if self.cancel {
             return self.change.run(AgentAction::Reactivate);

@@ -10,6 +10,7 @@ use clap::Args;
 use pki::api::NewToken;
 use pki::{Authority, Role};
 
+use super::backups::cluster::{self, RecoveryFlags};
 use super::connection::block_on;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
@@ -20,6 +21,9 @@ use crate::say::{chain, say};
 const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
 const CERTIFICATE_LIFETIME_MS: u64 = 90 * 24 * 3_600_000;
 
+/// The file that marks a host on which `--restore` may be repeated.
+const RESTORED: &str = "node/restored-from";
+
 const EXAMPLES: &str = "\
 The cluster has TLS, authentication and authorization. Running this again changes nothing.
 
@@ -27,6 +31,7 @@ Examples:
   sudo mesolith init                  # prints the commands for the other hosts
   sudo mesolith init --ip 10.0.0.1 --alt-name cluster.example.org
   sudo mesolith init --foreground --work-dir /srv/mesolith
+  sudo -E mesolith init --restore s3:https://s3.example.org/backups --key-file recovery.key
   sudo mesolith init --no-start       # for an existing cluster; then restart its daemons with --node-dir";
 
 /// Create a secure cluster, with this host as its first master and agent
@@ -48,6 +53,9 @@ pub(crate) struct Init {
         requires = "no_start"
     )]
     authority: Option<PathBuf>,
+
+    #[command(flatten)]
+    recovery: RecoveryFlags,
 }
 
 /// Parses the lifetime of certificates into milliseconds.
@@ -64,21 +72,41 @@ impl Init {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let mode = self.host.mode().context("cannot create a cluster")?;
         block_on(async {
-            let host = self.prepare().await.context("cannot create a cluster")?;
+            let began = pki::now();
+            let host = self.prepare(mode).await.context("cannot create a cluster")?;
             start::run(&host, (mode, start::Occasion::Repetition), async || {
-                announce(host.clone()).await
+                announce(host.clone()).await?;
+                if self.recovery.repository.is_none() {
+                    return Ok(());
+                }
+                let restored = login::as_administrator(&host, async |leader| {
+                    cluster::follow(leader, began.0).await
+                })
+                .await;
+                match restored
+                    .context("the cluster runs, but lacks volumes; see `mesolith backup status`")
+                {
+                    // An error would stop the daemons.
+                    Err(error) if mode == start::Mode::Foreground => say(&chain(&error)),
+                    result => result?,
+                }
+                Ok(())
             })
             .await
         })?;
         Ok(ExitCode::SUCCESS)
     }
 
-    async fn prepare(&self) -> anyhow::Result<Host> {
+    async fn prepare(&self, mode: start::Mode) -> anyhow::Result<Host> {
         if let Some(host) = self.host.existing()? {
             let name = &host.profile.node.name;
             ensure!(
                 host.profile.is_founder,
                 "this host has joined one as node '{name}'; run `mesolith leave` first"
+            );
+            ensure!(
+                self.recovery.repository.is_none() || host.work_dir.join(RESTORED).exists(),
+                "this host is node '{name}' of a cluster; restore on a new host, or with another --work-dir"
             );
             let lifetime = host.dir().authority()?.map(|it| it.lifetime_ms);
             if self.certificate_lifetime.is_some_and(|it| Some(it) != lifetime) {
@@ -89,13 +117,22 @@ impl Init {
             return self.host.update(&host, Role::Master, None).await;
         }
         let (host, now) = (self.host.plan(Role::Master, None)?, pki::now());
-        let authority = match &self.authority {
-            Some(path) => {
+        let authority = match (&self.recovery.repository, &self.authority) {
+            (Some(location), _) => {
+                if mode == start::Mode::Systemd {
+                    crate::node::packages::install_missing()?;
+                }
+                let authority =
+                    self.recovery.download(location, &host).context("cannot restore the backup")?;
+                std::fs::write(host.work_dir.join(RESTORED), location)?;
+                authority
+            }
+            (None, Some(path)) => {
                 let read =
                     || anyhow::Ok(serde_json::from_slice::<Authority>(&std::fs::read(path)?)?);
                 read().with_context(|| format!("cannot read a CA from {}", path.display()))?
             }
-            None => Authority::generate(
+            (None, None) => Authority::generate(
                 self.certificate_lifetime.unwrap_or(CERTIFICATE_LIFETIME_MS),
                 now,
             )?,

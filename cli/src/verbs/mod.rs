@@ -8,6 +8,7 @@ mod agent_list;
 mod agent_load_images;
 mod agent_show;
 mod agent_stop_containers;
+mod backups;
 mod completions;
 mod compose;
 mod connection;

@@ -29,7 +29,7 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
 const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Add, list, upgrade and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
+/// Add, list, upgrade, drain and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
 #[derive(Debug, Args)]
 pub(crate) struct Node {
     #[command(subcommand)]
@@ -40,6 +40,7 @@ pub(crate) struct Node {
 enum Action {
     Add(Add),
     Upgrade(Upgrade),
+    Drain(super::backups::drain::Drain),
     /// List the nodes and their certificates
     #[command(visible_alias = "ls")]
     List(Output),
@@ -120,6 +121,7 @@ impl Node {
         match self.action {
             Action::Add(add) => block_on(add.run())?,
             Action::Upgrade(upgrade) => block_on(upgrade.run())?,
+            Action::Drain(drain) => return drain.run(),
             Action::List(output) => block_on(list(&output)).context("cannot list the nodes")?,
             Action::Remove { name, force, masters } => {
                 let removal = remove(masters.leader(), Remove { name: name.clone(), force });

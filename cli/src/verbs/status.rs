@@ -49,7 +49,7 @@ struct Report {
     completed_tasks: Counts,
     resources: Vec<Usage>,
     unhealthy_agents: Vec<UnhealthyAgent>,
-    /// Broken links, clones and other faults of hosts, as far as the principal may see them.
+    /// Faults of hosts and data without a recent backup, as far as the principal may see them.
     problems: Vec<Problem>,
     /// The built-in scheduler's tasks and volumes that no definition covers.
     undefined: Vec<Undefined>,
@@ -189,7 +189,11 @@ async fn problems(leader: &Leader) -> Vec<Problem> {
         let problems = it.problems.into_iter().skip(usize::from(it.is_silent));
         problems.map(move |problem| Problem { host: it.name.clone(), problem })
     };
-    hosts.flat_map(of).collect()
+    let unprotected = super::backups::problems(leader)
+        .await
+        .into_iter()
+        .map(|(host, problem)| Problem { host, problem });
+    hosts.flat_map(of).chain(unprotected).collect()
 }
 
 /// No metric counts unhealthy tasks, so this queries the task table.

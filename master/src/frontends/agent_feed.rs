@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::orders::{self, Orders};
 use futures::Stream;
 use network::feed::{REPORT_BYTES_MAX, TOKEN_HEADER, TOPICS_MAX, Table};
 use statemachine::{AgentId, Session};
@@ -14,7 +15,7 @@ use tonic_prost::ProstCodec;
 
 use super::agent_health;
 use super::transport::GrpcUpload;
-use crate::service::feed::Published;
+use crate::service::feed::{Assignments, Published};
 use crate::service::master::Master;
 
 /// How often an idle feed checks that its session is open.
@@ -47,7 +48,18 @@ fn open(
     let mut published = master.feed.published.subscribe();
     published.mark_changed();
     let (number, reports) = (master.feed.open(agent), request.into_inner());
-    let feed = OpenFeed { master, session, agent, number, reports, published, sent: None };
+    let assignments = master.feed.assignments.subscribe();
+    let feed = OpenFeed {
+        master,
+        session,
+        agent,
+        number,
+        reports,
+        published,
+        assignments,
+        orders: None,
+        sent: None,
+    };
     let messages = futures::stream::unfold(feed, |mut feed| async move {
         let message = feed.next().await?;
         Some((Ok(message), feed))
@@ -62,15 +74,25 @@ struct OpenFeed {
     number: u64,
     reports: Streaming<Vec<u8>>,
     published: watch::Receiver<Published>,
+    assignments: watch::Receiver<Arc<Assignments>>,
+    /// The orders in `sent`.
+    orders: Option<Orders>,
     sent: Option<Table>,
 }
 
 impl OpenFeed {
+    fn current_orders(&self) -> Option<Orders> {
+        let all = self.assignments.borrow();
+        (all.term == self.session.0 >> 32)
+            .then(|| all.orders.get(&self.agent).cloned().unwrap_or_default())
+    }
+
     /// Receives reports until there is a message to send. Returns `None` once the session has ended.
     async fn next(&mut self) -> Option<Vec<u8>> {
         loop {
             let has_changed = tokio::select! {
                 changed = self.published.changed() => changed.ok().map(|()| true)?,
+                changed = self.assignments.changed() => changed.ok().map(|()| self.current_orders() != self.orders)?,
                 message = self.reports.message() => {
                     let reports = serde_json::from_slice(&message.ok()??).ok()?;
                     self.master.feed.receive(self.agent, self.number, reports);
@@ -85,7 +107,11 @@ impl OpenFeed {
                 let published = self.published.borrow_and_update().clone();
                 // A session belongs to one term. Until that term's table is complete, the agent keeps its own.
                 if published.term == self.session.0 >> 32 {
-                    let view = published.view(self.agent);
+                    let mut view = published.view(self.agent);
+                    self.orders = self.current_orders();
+                    if let Some(own) = &self.orders {
+                        view.table.set(orders::KEY, own);
+                    }
                     let message = view.encode_since(self.sent.as_ref());
                     self.sent = Some(view.table);
                     return Some(message);

@@ -6,6 +6,7 @@ pub(crate) mod agent_secrets;
 pub(crate) mod agent_stream;
 pub(crate) mod agents;
 pub(crate) mod auth;
+mod backups;
 pub(crate) mod classic;
 mod compose;
 pub(crate) mod dns;

@@ -70,6 +70,9 @@ async fn renew(
     presented: &Presented,
     request: Renew,
 ) -> Result<Cluster, ApiError> {
+    if crate::service::backups::recovery::is_pending(call.master) {
+        return Err(ApiError::Unavailable("The restore of the cluster is being completed".into()));
+    }
     let term = match call.term() {
         Err(error @ ApiError::Unavailable(_)) => {
             return renew_without_leader(call, presented).ok_or(error);

@@ -358,5 +358,6 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         crate::service::nodes::authority::spawn(master.clone()),
         crate::service::ingress::spawn(master.clone()),
         crate::service::webhooks::spawn(master.clone()),
+        crate::service::backups::spawn(master.clone()),
     )
 }

@@ -47,11 +47,24 @@ impl Published {
     }
 }
 
+/// The orders about volumes of one leadership, and their progress.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Assignments {
+    /// 0 until the leader has evaluated the state.
+    pub(crate) term: u64,
+    pub(crate) orders: BTreeMap<AgentId, backup::orders::Orders>,
+    /// By the subject of a backup, or the number of a transfer.
+    pub(crate) progress: BTreeMap<String, String>,
+}
+
 /// The published table, and the reports of the agents whose feed is open.
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
     pub(crate) published: watch::Sender<Published>,
     pub(crate) woken: Notify,
+    pub(crate) assignments: watch::Sender<Arc<Assignments>>,
+    /// Has the assignments evaluated at once.
+    pub(crate) assignments_due: Notify,
     /// The connection tests that clients wait for, by their ids.
     pub(crate) probes: watch::Sender<BTreeMap<String, network::model::Probe>>,
     /// The agents whose feed may be open, but that do not respond to probes.

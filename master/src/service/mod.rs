@@ -1,5 +1,6 @@
 //! Handles calls and delivers effects, independently of the transport.
 
+pub(crate) mod backups;
 pub(crate) mod builtin;
 pub(crate) mod caller;
 pub(crate) mod documents;

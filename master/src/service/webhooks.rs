@@ -37,6 +37,7 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
         loop {
             if let LeaderStatus::Leading(term) = master.leadership.now()
                 && !state(&master).webhooks.is_empty()
+                && !super::backups::recovery::is_rehearsal(&master)
             {
                 let Ok(sender) = tokio::task::spawn_blocking(Sender::load).await else { return };
                 let (master, requests) = (master.clone(), Semaphore::new(REQUESTS_MAX));

@@ -171,6 +171,20 @@ impl Coordinator {
         sources
     }
 
+    /// Reads a blob from the first agent that has it and responds.
+    pub async fn read(&self, key: &Key) -> Result<hyper::body::Incoming, Error> {
+        let mut result = Err(Error::Unavailable(format!("no connected agent has {key}")));
+        for source in self.sources(key, 0) {
+            result = Call::Read(key.clone())
+                .send_within(PROMPT_TIMEOUT, (&source, self.tls.as_ref()), Vec::new())
+                .await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        Ok(result?.into_body())
+    }
+
     /// Returns what the blobs and the running uploads of a namespace count for with a further blob.
     pub fn usage_with(&self, namespace: &str, bytes: u64) -> u64 {
         let reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);

@@ -42,6 +42,7 @@ impl Event {
             {
                 return requires("an MTU");
             }
+            Self::Backups(_) => return requires("a backup or a move of volumes"),
             other => other,
         }))
     }

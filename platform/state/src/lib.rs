@@ -1,5 +1,5 @@
 //! The replicated state of everything around the workloads: nodes, people, namespaces, secrets, the network, the
-//! ingress, pushed images and webhooks. It is pure, and part of the built-in scheduler's state, so the journal,
+//! ingress, pushed images, webhooks and backups. It is pure, and part of the built-in scheduler's state, so the journal,
 //! snapshots, backups and `replay` include it.
 //!
 //! Each subject is a module with its own `State`, `Command` and `Event`. The types of those names here combine them.
@@ -7,6 +7,7 @@
 
 #[macro_use]
 mod events;
+pub mod backups;
 pub mod images;
 pub mod ingress;
 mod level;

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use crate::{
-    Facts, Rejection, images, ingress, namespaces, network, nodes, people, secrets, webhooks,
+    Facts, Rejection, backups, images, ingress, namespaces, network, nodes, people, secrets,
+    webhooks,
 };
 
 macro_rules! subjects {
@@ -106,7 +107,8 @@ subjects! {
     Network: network,
     Ingress: ingress,
     Images: images,
-    Webhooks: webhooks
+    Webhooks: webhooks,
+    Backups: backups
 }
 
 impl State {

@@ -13,7 +13,10 @@ const UNTYPED: &[(&str, &str)] = &[
     ("*", "/v2/apps/** /v2/pods/** /v2/groups/** /v2/tasks/** /v2/deployments/** /v2/queue/**"),
     ("GET", "/v2/events /v2/info /v2/leader"),
     ("*", "/v2/mesolith/** /scheduler/** /v1/scheduler/**"),
-    ("GET", "/ui/api/workloads/** /ui/api/files/* /ui/api/containers /ui/api/ingress"),
+    (
+        "GET",
+        "/ui/api/workloads/** /ui/api/files/* /ui/api/containers /ui/api/ingress /ui/api/network",
+    ),
     ("GET", "/ui/api/status /ui/api/quorum /ui/api/takeover /ui/api/summary /ui/api/timeline"),
     ("GET", "/ui/api/frameworks /ui/api/offers /ui/api/tasks /ui/api/task /ui/api/agents"),
     ("GET", "/ui/api/unhealthy-agents /ui/api/reservations /ui/api/roles"),

@@ -279,6 +279,15 @@ public   POST   /enroll/leave {}
 member   GET    /api/network
 viewer   GET    /api/network/explain?from=zebra/web&to=pod
 admin    PUT    /api/network {}
+member   GET    /api/backups
+admin    PUT    /api/backups/settings {"repository": "none"}
+admin    DELETE /api/backups/settings
+admin    POST   /api/backups/requests {}
+operator POST   /api/backups/requests {"path": "zebra"}
+operator POST   /api/backups/restores {"path": "zebra"}
+admin    POST   /api/backups/moves {"host": "none"}
+member   DELETE /api/backups/transfers/1
+member   GET    /ui/api/network
 member   GET    /api/images
 operator PUT    /api/images/names/zebra/web:1 {"id": "sha256:$digest", "layers": []}
 operator PUT    /api/images/blobs/zebra/sha256:$digest file
@@ -360,6 +369,7 @@ admin    GET    /files/read?path=/frameworks/$framework/executors/$task/runs/lat
 admin    GET    /files/download?path=/frameworks/$framework/executors/$task/runs/latest/stdout
 admin    GET    /volumes/export?role=zebra&id=$volume&live=true
 admin    POST   /volumes/import?role=zebra&id=$volume&replace=true
+admin    POST   /volumes/source?volume=0&step=begin
 admin    POST   /port-forward?port=80
 admin    POST   /api/v1 {"type": "GET_STATE"}
 admin    POST   /api/v1 $session

@@ -7,7 +7,7 @@ use crate::tree::{check, files, lines, root, shown};
 
 /// The top-level modules of each layered crate, lowest first.
 const LAYERS: &[(&str, &str)] = &[
-    ("agent", "checkpoint runtime http run"),
+    ("agent", "checkpoint runtime volumes http run"),
     (
         "agent/containers",
         "download launcher storage fetcher images replicas volume_archive container checks isolators containerizer",
@@ -33,6 +33,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers released dispatch change"),
+    ("platform/backup", "program restic orders api"),
     ("platform/compose", "node yaml syntax model load translate"),
     ("platform/identity", "token session api oidc contexts"),
     (

@@ -4,6 +4,7 @@ mod connect;
 mod docker;
 mod http;
 mod output;
+mod pauses;
 mod probe;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use task_checks::Probe;
 use tokio::time::{Instant, sleep};
 
 pub use self::connect::connect;
+pub use self::pauses::excuse_until;
 pub(crate) use self::probe::run_hook;
 use crate::container::CheckContext;
 

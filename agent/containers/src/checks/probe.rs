@@ -18,7 +18,8 @@ use tokio::time::timeout;
 
 use super::connect::Target;
 use super::output::OutputTail;
-use super::{Attempt, described, http, timed_out};
+use super::pauses::is_excused;
+use super::{Attempt, INTERVAL_MIN, described, http, timed_out};
 use crate::container::base_spec::command_line;
 use crate::container::{CheckContext, secrets};
 
@@ -113,8 +114,18 @@ async fn run_connect(target: Target, limit: Duration) -> Attempt {
     described(result, description)
 }
 
-/// Runs one attempt.
+/// Runs one attempt, and repeats it if it fails while the container is paused.
 pub(super) async fn attempt(check: &Check, context: &CheckContext) -> Attempt {
+    loop {
+        let (began, attempt) = (Instant::now(), attempt_once(check, context).await);
+        if attempt.0.is_healthy() || !is_excused(&context.directory, began) {
+            return attempt;
+        }
+        tokio::time::sleep(INTERVAL_MIN).await;
+    }
+}
+
+async fn attempt_once(check: &Check, context: &CheckContext) -> Attempt {
     // As in Mesos, a zero timeout is unlimited.
     let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
     let target = |address, port| Target::new(context.network.clone(), check.ip, address, port);

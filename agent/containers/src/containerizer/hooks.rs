@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_model::launch::Process;
+use agent_shim::container::spec::Spec;
 use agent_shim::executable::Executable;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::process::ProcessExt;
@@ -68,22 +69,37 @@ pub async fn kill(containerizer: Arc<dyn Containerizer>, container: Container, g
     containerizer.kill(&container.id, grace);
 }
 
+/// Runs a hook in the container with this runtime directory. Dropping the future kills it.
+pub async fn run_in(directory: &Path, hook: &Hook) -> std::io::Result<()> {
+    let (context, _executable) =
+        standalone_context(directory, &RuntimeDirectory(directory.to_owned()).read_spec()?)?;
+    run_hook(hook, &context).await.map_err(std::io::Error::other)
+}
+
+/// The context is valid while the executable is not dropped.
+fn standalone_context(
+    directory: &Path,
+    spec: &Spec,
+) -> std::io::Result<(CheckContext, Executable)> {
+    let executable = Executable::new(std::env::current_exe()?);
+    let context = CheckContext {
+        directory: directory.to_owned(),
+        environment: spec.environment.clone(),
+        beside: vec![executable.path().into(), "shim".into(), directory.into()],
+        network: spec.network.clone(),
+        secrets: resolver(None)?.into(),
+        image_check: None,
+    };
+    Ok((context, executable))
+}
+
 /// Runs the pre-stop hooks of a container without its agent, for at most its grace period and `limit`. Blocks.
 pub fn run_at_shutdown(directory: &Path, limit: Duration) {
     let Ok(spec) = RuntimeDirectory(directory.to_owned()).read_spec() else { return };
     if spec.pre_stop.is_empty() {
         return;
     }
-    let context = resolver(None).and_then(|secrets| {
-        let executable = Executable::new(std::env::current_exe()?);
-        let context = CheckContext {
-            directory: directory.to_owned(),
-            environment: spec.environment,
-            beside: vec![executable.path().into(), "shim".into(), directory.into()],
-            network: spec.network,
-            secrets: secrets.into(),
-            image_check: None,
-        };
+    let context = standalone_context(directory, &spec).and_then(|(context, executable)| {
         Ok((context, executable, Builder::new_current_thread().enable_all().build()?))
     });
     let id = directory.file_name().unwrap_or_default().to_string_lossy();

@@ -29,7 +29,7 @@ use agent_model::container_id;
 use agent_sys::directory_id;
 
 pub use self::systemd::leave as leave_service;
-use self::tree::Tree;
+pub use self::tree::Tree;
 
 /// A cgroup subsystem (controller).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

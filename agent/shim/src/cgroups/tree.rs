@@ -47,6 +47,30 @@ impl Tree {
         files::all_processes(&self.directory).is_ok_and(|processes| processes.is_empty())
     }
 
+    /// Lists the processes, including those of nested containers.
+    pub fn processes(&self) -> io::Result<Vec<i32>> {
+        Ok(files::all_processes(&self.directory)?.into_iter().collect())
+    }
+
+    /// Returns the file that controls the freezer, with its values for freezing and for thawing.
+    pub fn freezer(&self) -> (PathBuf, &'static str, &'static str) {
+        if self.is_unified {
+            (self.directory.join("cgroup.freeze"), "1", "0")
+        } else {
+            (self.directory.join("freezer.state"), "FROZEN", "THAWED")
+        }
+    }
+
+    /// Returns whether every process has stopped for the freezer.
+    pub fn is_frozen(&self) -> io::Result<bool> {
+        let (file, line) = if self.is_unified {
+            ("cgroup.events", "frozen 1")
+        } else {
+            ("freezer.state", "FROZEN")
+        };
+        Ok(fs::read_to_string(self.directory.join(file))?.lines().any(|it| it == line))
+    }
+
     /// Moves the processes of a nested cgroup to its parent, whose container they then belong to.
     pub(crate) fn release(&self) {
         let entry_file = self.directory.with_file_name("cgroup.procs");

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::Args;
 use scheduler_api::types::{ControlAction, ControlGroup, ServiceState};
 
@@ -11,6 +11,7 @@ use super::seeds::volumes_of;
 use super::up::Timeout;
 use crate::client::Leader;
 use crate::say::say;
+use crate::verbs::backups::{restore, transfers};
 use crate::verbs::service::{DeployFlags, Submission};
 
 /// The services that a command acts on.
@@ -196,6 +197,10 @@ pub(super) struct Rollback {
     #[arg(long)]
     dry_run: bool,
 
+    /// Also return the volumes to the backup of `up --snapshot`. The project is stopped meanwhile
+    #[arg(long)]
+    with_data: bool,
+
     #[command(flatten)]
     timeout: Timeout,
 }
@@ -206,8 +211,57 @@ impl Rollback {
         leader: &Leader,
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
-        let route = routes::ROLL_BACK_GROUP.at(&flags.names()?.0.group());
+        let group = flags.names()?.0.group();
+        if !self.with_data {
+            return self.deploy(leader, &group).await;
+        }
+        let mut selection = backup::api::Selection {
+            path: Some(group.clone()),
+            before_release: true,
+            dry_run: true,
+            at_ms: None,
+        };
+        restore::start(leader, &selection).await?;
+        let predicted = Self { dry_run: true, ..self }.deploy(leader, &group).await?;
+        if self.dry_run || predicted != ExitCode::SUCCESS {
+            return Ok(predicted);
+        }
+        // Neither release may run on the other's data.
+        let running = flags
+            .deployed(leader)
+            .await?
+            .services
+            .into_iter()
+            .filter(|it| !it.step && it.desired > 0);
+        let mut running: Vec<String> = running.map(|it| it.id).collect();
+        let all = Selection { services: Vec::new(), timeout: self.timeout };
+        let (_, stop) = all.request(leader, flags, ControlAction::Stop).await?;
+        ensure!(
+            control(leader, &group, &stop, self.timeout).await? == ExitCode::SUCCESS,
+            "the project has not stopped"
+        );
+        selection.dry_run = false;
+        let restored = async {
+            transfers::follow(
+                leader,
+                &leader.call(routes::RESTORE_VOLUMES.with(&selection)).await?.transfers,
+            )
+            .await
+        };
+        restored
+            .await
+            .context("the project stays stopped; run this again, or `mesolith compose start`")?;
+        let code = self.deploy(leader, &group).await?;
+        let (_, start) = all.request(leader, flags, ControlAction::Start).await?;
+        running.retain(|it| code == ExitCode::SUCCESS && start.services.contains(it));
+        let started =
+            control(leader, &group, &ControlGroup { services: running, ..start }, self.timeout)
+                .await?;
+        Ok(if code == ExitCode::SUCCESS { started } else { code })
+    }
+
+    async fn deploy(&self, leader: &Leader, group: &str) -> anyhow::Result<ExitCode> {
         let flags = DeployFlags { dry_run: self.dry_run, force: false, wait: self.timeout.flags() };
-        flags.deploy(leader, &[Submission::new(route)]).await
+        flags.deploy(leader, &[Submission::new(routes::ROLL_BACK_GROUP.at(group))]).await
     }
 }

@@ -68,6 +68,8 @@ enum Verb {
     Restart(control::Restart),
     Kill(control::Kill),
     Rollback(control::Rollback),
+    /// Replace the project's volumes by a backup, on another host if theirs is lost
+    Restore(super::backups::restore::RestoreFlags),
     Config(config::Config),
     Build(images::Build),
     Pull(images::Pull),
@@ -110,6 +112,10 @@ impl Compose {
                     verb.run(leader, project).await.context("cannot restart the services")
                 }
                 Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
+                Verb::Restore(flags) => flags
+                    .run(leader, project.names()?.0.group())
+                    .await
+                    .context("cannot restore the volumes"),
                 Verb::Config(verb) => verb.run(project).context("cannot load the project"),
                 Verb::Pull(verb) => verb.run(leader, project).await,
                 Verb::Cp(verb) => verb.run(leader, project).await.context("cannot copy the files"),

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::Args;
 use compose::{Names, Target, Workload};
 use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
@@ -20,6 +20,7 @@ use super::stack::{Stack, delete_job};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
+use crate::verbs::backups::snapshot;
 use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
 
@@ -63,6 +64,10 @@ pub(super) struct Up {
     /// Create the external volumes that the project lacks; `down -v` keeps them
     #[arg(long)]
     create_external: bool,
+
+    /// Back up the project's volumes first, for `rollback --with-data`
+    #[arg(long)]
+    snapshot: bool,
 
     /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
@@ -124,6 +129,11 @@ impl Up {
         if self.dry_run {
             print_plan(&stack, &plan, &changes, &old_jobs)?;
             return Ok(ExitCode::SUCCESS);
+        }
+        if self.snapshot {
+            snapshot(leader, &deployed.names.group())
+                .await
+                .context("cannot take the snapshot, so nothing was deployed")?;
         }
         stack.store(leader).await?;
         if !stack.secrets.is_empty() {

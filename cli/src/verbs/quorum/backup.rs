@@ -18,19 +18,23 @@ use crate::table;
 use crate::verbs::{Masters, block_on, key_file};
 
 const EXAMPLES: &str = "\
-A backup contains environment variables and configuration files in plaintext. Stored secrets are
-encrypted with keys that it lacks; save those with `mesolith secret key export`. Every `mesolith
-replay` command can read it.
+`mesolith service restore` and `mesolith init --restore` read the scheduled backups.
+
+`create` saves only the journal, with environment variables and configuration files in plaintext.
+Stored secrets are encrypted with keys that it lacks; save those with `mesolith secret key export`.
+Every `mesolith replay` command can read it.
 
 Examples:
+  mesolith backup enable s3:https://s3.example.org/backups
+  mesolith backup now
   mesolith backup create /backups/monday
   mesolith backup restore /backups/monday --work-dir /var/lib/mesolith --address 10.0.0.1:5050";
 
-/// Back up the masters' journal, or restore it
+/// Back up the cluster and its volumes on a schedule, or save and restore only the masters' journal
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Backup {
-    /// Copy only the current state: the newest snapshot and the entries after it
+    /// With create and restore, copy only the current state: the newest snapshot and the entries after it
     #[arg(long, global = true)]
     without_history: bool,
 
@@ -44,7 +48,9 @@ pub(crate) struct Backup {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Download a consistent backup from a running master and verify it
+    #[command(flatten)]
+    Repository(crate::verbs::backups::Verb),
+    /// Download a consistent copy of the journal from a running master and verify it
     Create {
         /// New or empty directory for the backup
         dir: PathBuf,
@@ -120,6 +126,9 @@ impl Backup {
         let scope =
             if self.without_history { BackupScope::WithoutHistory } else { BackupScope::Full };
         match self.verb {
+            Verb::Repository(verb) => {
+                block_on(Box::pin(verb.run(self.json))).map(|()| ExitCode::SUCCESS)
+            }
             Verb::Create { dir, any_master, masters } => {
                 let source =
                     if any_master { masters.leader().any_master() } else { masters.leader() };

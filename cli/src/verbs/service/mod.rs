@@ -70,6 +70,14 @@ enum Verb {
     #[command(visible_alias = "rm")]
     Remove(change::Remove),
     Volumes(volumes::List),
+    /// Replace the volumes of a service or group by a backup, on another host if theirs is lost
+    Restore {
+        /// Service id, or the path of a group
+        #[arg(value_name = "SERVICE")]
+        id: target::ServiceId,
+        #[command(flatten)]
+        flags: super::backups::restore::RestoreFlags,
+    },
     Wipe(volumes::Wipe),
     MoveVolumes(volumes::Move),
     ExportVolume(archive::Export),
@@ -105,6 +113,9 @@ impl Service {
                 Verb::Exec(verb) => verb.run(leader).await.context("cannot run the command"),
                 Verb::Remove(verb) => verb.run(leader).await.context("cannot remove the service"),
                 Verb::Volumes(verb) => verb.run(leader).await.context("cannot list volumes"),
+                Verb::Restore { id, flags } => {
+                    flags.run(leader, id.0).await.context("cannot restore the volumes")
+                }
                 Verb::Wipe(verb) => verb.run(leader).await.context("cannot destroy the volumes"),
                 Verb::MoveVolumes(verb) => {
                     verb.run(leader).await.context("cannot move the volumes")

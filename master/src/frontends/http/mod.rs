@@ -192,6 +192,7 @@ async fn dispatch_declared(feature: Feature, call: Call<'_>) -> Result<Response<
         Feature::Keys => Box::pin(keys::handle(&call)).await,
         Feature::Network => Box::pin(super::extensions::network::handle(&call)).await,
         Feature::Ingress => Box::pin(super::ingress::handle(&call)).await,
+        Feature::Backups => Box::pin(super::backups::handle(&call)).await,
         Feature::Images => Box::pin(super::images::handle(&call)).await,
     }
 }

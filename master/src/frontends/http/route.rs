@@ -51,6 +51,7 @@ pub(crate) enum Feature {
     Network,
     Ingress,
     Images,
+    Backups,
 }
 
 /// A `/files/*` endpoint.
@@ -103,6 +104,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/network", Route::Declared(Feature::Network)),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("api/ingress", Route::Declared(Feature::Ingress)),
+    ("api/backups", Route::Declared(Feature::Backups)),
     ("api/images", Route::Declared(Feature::Images)),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
@@ -191,7 +193,11 @@ impl Route {
             | Self::Ready
             | Self::Ping => return None,
             Self::Declared(
-                Feature::Description | Feature::Network | Feature::Ingress | Feature::Images,
+                Feature::Description
+                | Feature::Network
+                | Feature::Ingress
+                | Feature::Images
+                | Feature::Backups,
             )
             | Self::Workloads(_)
             | Self::Tasks

@@ -51,6 +51,7 @@ pub(super) async fn maintain(master: &Arc<Master>, term: u64) {
                 if needs_order(state, host, now)
                     && !state.failures.get(*host).is_some_and(is_delayed)
                     && running.len() < maximum
+                    && !crate::service::backups::recovery::is_rehearsal(master)
                     && !running.contains_key(*host)
                 {
                     let task = tokio::spawn(orders::run(master.clone(), term, Arc::from(*host)));

@@ -1,6 +1,7 @@
 //! Collects the master's metrics, which are listed in `docs/reference/metrics.md`. Those derived from
 //! replicated state survive failover; the others are per process.
 
+mod backups;
 mod cluster;
 mod frameworks;
 mod host;
@@ -38,6 +39,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     let builtin = Snapshot::latest(master);
     services::add(&mut metrics, &builtin);
     ingress::add(&mut metrics, master, &builtin);
+    backups::add(&mut metrics, master, &builtin);
     jobs::add(&mut metrics, &builtin.machines.scheduler);
     let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
     if !leads {

@@ -34,6 +34,8 @@ named! {
         /// Changes a node's address, further names or role. A master that becomes an agent requires the `next` CA. With
         /// `swaps`, a node that is recorded at the new address gets the previous one, until it reports its own.
         ChangeNode { name: Arc<str>, node: Node, swaps: bool, next: Option<Authority> },
+        /// Removes all nodes except the one with this key, after the cluster was restored on other hosts.
+        RemoveOtherNodes { key: Arc<str> },
         /// Removes a node. A master knows the CA's key, so its removal requires the `next` CA.
         RemoveNode { name: Arc<str>, next: Option<Authority> },
     }
@@ -78,6 +80,10 @@ pub(crate) fn decide(
         Command::RecordCertificate { name, node } => record(state, (name, node), None)?,
         Command::ChangeNode { name, node, swaps, next } => {
             return change(state, (name, node), *swaps, next.as_ref());
+        }
+        Command::RemoveOtherNodes { key } => {
+            let others = state.nodes().filter(|(_, it)| it.key != *key);
+            return Ok(others.map(|(name, _)| Event::NodeRemoved { name: name.clone() }).collect());
         }
         Command::RemoveNode { name, next } => return remove(state, name, next.as_ref()),
     };

@@ -52,6 +52,7 @@ impl State {
         self.nodes.visit_sealed(visit);
         self.people.visit_sealed(visit);
         self.ingress.visit_sealed(visit);
+        self.backups.visit_sealed(visit);
         let secrets = &mut self.secrets.secrets;
         for name in secrets.keys().cloned().collect::<Vec<_>>() {
             let Some(secret) = secrets.get_mut(&name) else { continue };

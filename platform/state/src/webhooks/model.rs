@@ -60,6 +60,8 @@ pub enum Kind {
     Test,
     /// Only a webhook that selects it receives it. Requires feature level 6.
     RunSucceeded,
+    /// A volume or the cluster has no new backup. Requires feature level 6.
+    BackupFailed,
 }
 
 /// One message to webhooks.
@@ -89,12 +91,13 @@ pub struct Notification {
 
 impl Kind {
     /// The kinds that a webhook can select.
-    pub const SELECTABLE: [Self; 5] = [
+    pub const SELECTABLE: [Self; 6] = [
         Self::RunFailed,
         Self::RunMissed,
         Self::RunSkipped,
         Self::DeploymentFailed,
         Self::RunSucceeded,
+        Self::BackupFailed,
     ];
 
     /// Returns its name in requests and notifications.
@@ -105,6 +108,7 @@ impl Kind {
             Self::RunSkipped => "run-skipped",
             Self::DeploymentFailed => "deployment-failed",
             Self::RunSucceeded => "run-succeeded",
+            Self::BackupFailed => "backup-failed",
             Self::Test => "test",
         }
     }

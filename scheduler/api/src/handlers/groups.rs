@@ -71,8 +71,8 @@ fn control(
     containers::control(reader, request, &group, body)
 }
 
-fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
-    let (context, group) = (reader.context, group(reader.context, id)?);
+/// Returns the deployment that a rollback of a group undoes.
+pub fn latest_release<'a>(context: Context<'a>, group: &Path) -> Option<&'a Arc<Deployment>> {
     let all = || context.state.deployments.values().chain(context.state.finished.iter());
     // A deployment and its reversal cancel out, so each rollback goes one deployment further back.
     let reversals = all().filter(|it| matches!(it.outcome, None | Some((_, Outcome::Succeeded))));
@@ -85,12 +85,16 @@ fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Int
         !is_reversed
             && !undone.contains(&it.id)
             && it.rollback_of.is_none()
-            && it.actions().any(|it| it.service.parent().as_ref() == Some(&group))
+            && it.actions().any(|it| it.service.parent().as_ref() == Some(group))
             && (it.outcome.is_none() || has_changed(context, it))
             && context.may_view_deployment(it)
     };
-    let latest = all().filter(|it| counts(it)).max_by_key(|it| it.version);
-    let latest = latest
+    all().filter(|it| counts(it)).max_by_key(|it| it.version)
+}
+
+fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
+    let (context, group) = (reader.context, group(reader.context, id)?);
+    let latest = latest_release(context, &group)
         .ok_or_else(|| Error::NotFound(format!("Group '{group}' has no deployment on record")))?;
     if let Some(it) = latest.actions().find(|it| it.service.parent().as_ref() != Some(&group)) {
         return Err(Error::Conflict(format!(

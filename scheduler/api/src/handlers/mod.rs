@@ -5,7 +5,7 @@ mod containers;
 mod deployments;
 mod drains;
 mod grants;
-mod groups;
+pub(crate) mod groups;
 mod jobs;
 mod namespaces;
 mod preemption;

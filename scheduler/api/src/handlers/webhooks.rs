@@ -46,7 +46,7 @@ fn set(
         kinds: body.kinds.iter().map(kind).collect::<Result<_, _>>()?,
         workloads: body.workloads.into_iter().map(Into::into).collect(),
     };
-    if subscription.kinds.contains(&Kind::RunSucceeded) {
+    if subscription.kinds.iter().any(|it| matches!(it, Kind::RunSucceeded | Kind::BackupFailed)) {
         reader.context.require_level_6("The kind run-succeeded")?;
     }
     Ok(intent(Command::SetWebhook { webhook: name.into(), subscription }))

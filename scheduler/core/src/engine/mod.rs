@@ -29,6 +29,7 @@ mod supervise;
 mod survey;
 mod takeover;
 mod task_slots;
+mod transfers;
 mod unclaimed;
 mod unsurveyed;
 mod updates;
@@ -151,6 +152,9 @@ impl Scheduler {
         }
         services::keep_writers(&self.state, view.cluster, &mut decision.events);
         let mut step = Step { scheduler: self, host };
+        if let Command::Platform(platform_state::Command::Backups(command)) = command {
+            step.prepare_transfer(command)?;
+        }
         if let Command::Adopt(adoption) = command {
             step.adopt(adoption.framework, &decision.events)?;
         } else {

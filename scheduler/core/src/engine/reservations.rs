@@ -118,7 +118,7 @@ impl Step<'_> {
     }
 
     /// Returns whether the reservation is gone. It needs no offer, so it also works on a deactivated agent.
-    fn release(&mut self, release: &Release) -> bool {
+    pub(super) fn release(&mut self, release: &Release) -> bool {
         let Some(agent) = self.host.view().cluster.agents.get(&release.agent) else { return true };
         // What an agent had before an election may be older than a restore.
         if !agent.connection.is_connected()

@@ -39,6 +39,22 @@ pub(crate) fn notice(state: &State, now: Time, event: &Event) -> Option<Event> {
                 ..Notification::default()
             }
         }
+        Event::Platform(platform_state::Event::Backups(
+            platform_state::backups::Event::BackupFailed { subjects, failure },
+        )) => {
+            // Only the first of consecutive failures is reported.
+            let subject =
+                subjects.iter().find(|it| !state.platform.backups.failures.contains_key(*it))?;
+            Notification {
+                kind: Kind::BackupFailed,
+                workload: crate::volumes::named_owner(subject)
+                    .map(|it| it.as_str().into())
+                    .unwrap_or_default(),
+                summary: "A backup has failed; see `mesolith backup status`.".into(),
+                message: Some(failure.cause.clone()),
+                ..Notification::default()
+            }
+        }
         _ => return None,
     };
     let recipients = webhooks.recipients(notification.kind, &notification.workload);

@@ -22,6 +22,10 @@ pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
     match (&job.spec.trigger, job.next) {
         _ if job.is_removed || job.spec.is_suspended => Vec::new(),
         (Trigger::Schedule(schedule), Some(slot)) if slot <= now => match Calendar::new(schedule) {
+            Ok(calendar) if state.platform.backups.is_rehearsal() => {
+                let skip = Skip { first: slot, count: 1, is_overlap: false, at: now };
+                vec![skipped(job, skip, calendar.after(now))]
+            }
             Ok(calendar) => handle_slot(job, &calendar, slot, view),
             // A later release no longer knows the time zone.
             Err(_) => {

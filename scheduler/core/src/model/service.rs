@@ -124,6 +124,9 @@ pub struct Instance {
     /// Whether its volumes are new, and its agent starts no task before the journal has an update of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_gated: bool,
+    /// The host that its volumes were last moved or restored to. Copies on other hosts are outdated, and all are if it is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<Arc<str>>,
 }
 
 /// The treatment of an instance whose agent is out of contact, and which may or may not be alive.
@@ -352,6 +355,7 @@ impl Instance {
             network_of: None,
             replica: None,
             is_gated: false,
+            home: None,
         }
     }
 

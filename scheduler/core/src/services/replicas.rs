@@ -14,6 +14,7 @@ use crate::host::View;
 use crate::model::{Instance, Replica, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, available};
 use crate::volumes::anonymous::home;
+use crate::volumes::users::is_held;
 
 /// `REASON_CONTAINER_LAUNCH_FAILED`.
 const LAUNCH_FAILED: Reason = Reason(21);
@@ -117,6 +118,11 @@ pub(super) fn send_home(
     let mut occupied: Vec<AgentId> = members.iter().map(|it| it.instance.agent).collect();
     for (instance, replica) in returning(service, version, members).into_iter().take(trial.count) {
         occupied.push(instance.agent);
+        if is_held(state, service, instance) {
+            demand.count -= 1;
+            hold = Some(DataHold::Transfer);
+            continue;
+        }
         let agent = home(state, view.cluster, instance).and_then(|id| view.cluster.agents.get(&id));
         let agent = agent.filter(|it| it.is_active() && keeps_containers(view, it.id));
         let suitable = agent.filter(|agent| {

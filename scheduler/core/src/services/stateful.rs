@@ -10,6 +10,7 @@ use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
 use crate::volumes::group::{former_writer, lost_writer};
+use crate::volumes::users::is_held;
 use crate::volumes::{
     Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays, unreported,
 };
@@ -38,6 +39,8 @@ pub enum DataHold {
     Home(Option<AgentId>),
     /// This agent has not confirmed that it keeps the anonymous volumes of a running instance.
     Unkept(AgentId),
+    /// Its volumes are being moved or restored.
+    Transfer,
 }
 
 impl DataHold {
@@ -53,7 +56,7 @@ impl DataHold {
         match self {
             Self::Lost { instance, index, agent } => format!(
                 "the volume of instance {label} is lost: it was on {}; start that agent with its \
-                 work directory, or start the instance empty with `mesolith service wipe SERVICE \
+                 work directory, restore a backup, or start the instance empty with `mesolith service wipe SERVICE \
                  {label}`",
                 name(agent),
                 label = label(instance, index),
@@ -89,6 +92,9 @@ impl DataHold {
                  that it cannot, copy their files and run `mesolith task kill`",
                 name(agent)
             ),
+            Self::Transfer => {
+                "its volumes are being moved or restored; see `mesolith backup status`".into()
+            }
             Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(
                 "an instance on {} may still write to the volume; once it cannot, mark the agent \
@@ -112,7 +118,8 @@ impl DataHold {
 pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instance) -> bool {
     service.is_removed && instance.reservation.is_some()
         || instance.is_stopped_for(StopCause::Wiped)
-        || view.cluster.gone_agents.contains_key(&instance.agent)
+        // A restored cluster has given up the agent, and expects the data from a backup.
+        || view.cluster.gone_agents.contains_key(&instance.agent) && instance.home.as_deref() != Some("")
         || crate::planted("UnreachableDataReplaced") && instance.silence.is_some()
 }
 
@@ -239,6 +246,7 @@ pub(super) fn launches(
     for instance in return_order(view, service).into_iter().take(missing) {
         launches.fresh -= 1;
         match pin(view, service, version, instance) {
+            _ if is_held(state, service, instance) => launches.hold = Some(DataHold::Transfer),
             Ok(pinned) => launches.pinned.push(pinned),
             Err(hold) => launches.hold = launches.hold.or(Some(hold)),
         }

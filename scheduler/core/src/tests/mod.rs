@@ -30,6 +30,7 @@ mod stateful;
 mod supervision;
 mod takeover;
 mod task_slots;
+mod transfers;
 
 use std::sync::Arc;
 

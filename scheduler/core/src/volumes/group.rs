@@ -200,6 +200,9 @@ fn decide(state: &State, view: View<'_>, group: &Path, spec: &Spec) -> Result<Si
     let mut home: Option<(&Agent, &str)> = None;
     for name in spec.template.group_volumes().map(|it| it.name.as_str()) {
         let Some(volume) = find(state, group, name) else { continue };
+        if volume.instance.reservation.as_ref().is_some_and(|it| state.platform.backups.holds(it)) {
+            return Err(format!("the volume '{name}' is being moved or restored"));
+        }
         let agent = holder(state, view, (volume, name), &spec.needs)?;
         if let Some((other, first)) = home.filter(|(it, _)| it.id != agent.id) {
             return Err(format!(
@@ -275,7 +278,7 @@ fn holder<'a>(
     let agent = agent.ok_or_else(|| {
         format!(
             "the volume '{name}' is lost: it was on agent {}; start that agent with its work \
-             directory, or start with an empty one after `mesolith service wipe {group} {name}`",
+             directory, run `mesolith service restore {group}`, or start with an empty one after `mesolith service wipe {group} {name}`",
             view.cluster.agent_text(volume.instance.agent)
         )
     })?;

@@ -73,6 +73,8 @@ pub(crate) fn locate<'a>(
                 || it.is_used()
         })
     };
+    let later = later
+        .filter(|it| instance.home.as_ref().is_none_or(|home| *home == it.description.hostname));
     later.filter_map(|it| Holding::on(it, labels)).find(succeeds).or(recorded)
 }
 

@@ -13,6 +13,9 @@ mod listing;
 mod name;
 mod resize;
 mod restore;
+pub mod transfers;
+pub mod units;
+pub(crate) mod users;
 
 pub(crate) use adopt::{adoptions, found_on, retention, strays};
 pub use anonymous::replica_launch;
@@ -21,7 +24,7 @@ pub(crate) use former::{former_frameworks, former_tasks, resembles};
 pub use group::{group_volume_on, site};
 pub(crate) use holding::{Holding, free_index, is_lost, locate};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
-pub(crate) use name::{instance_of_task, volume_id};
+pub(crate) use name::{instance_of_task, named_owner, volume_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
 pub(crate) use restore::{doubtful_until, unreported};

@@ -43,6 +43,11 @@ pub(super) fn instance_of_volume(id: &str) -> Option<(Path, Uuid, Option<u32>)> 
     Some((service, instance, index))
 }
 
+/// Returns the service or group that a volume was created for.
+pub(crate) fn named_owner(id: &str) -> Option<Path> {
+    instance_of_volume(id).map(|it| it.0)
+}
+
 /// Parses a task id into the service, the instance, the container's name and the incarnation.
 pub(crate) fn instance_of_task(id: &str) -> Option<(Path, Uuid, &str, u32)> {
     let (service, instance, rest) = split(id)?;

@@ -1,5 +1,6 @@
-//! The routes of tokens, nodes, keys, the network, the ingress, images, and the relays to agents.
+//! The routes of tokens, nodes, keys, the network, the ingress, backups, images, and the relays to agents.
 
+use backup::api as backups;
 use identity::api as auth;
 use images::api::{Images, Push, Pushed};
 use ingress::api::{Acme, Assignment, Overview, Settings, Upload};
@@ -107,6 +108,21 @@ routes! {
     DELETE_CERTIFICATE = DELETE "api/ingress/certificates/{host}", () => (), Member, SMALL, Safe;
     /// Order the certificate of a host name now
     RENEW_CERTIFICATE = POST "api/ingress/renewals/{host}", () => (), Member, SMALL, Repeated;
+
+    /// Show the backups of volumes, and the moves and restores
+    BACKUPS = GET "api/backups" [path], () => backups::Overview, Member, SMALL, Safe;
+    /// Turn backups on, or change their settings
+    ENABLE_BACKUPS = PUT "api/backups/settings", backups::Settings => (), Administrator, SMALL, Safe;
+    /// Take no further backups
+    DISABLE_BACKUPS = DELETE "api/backups/settings", () => (), Administrator, SMALL, Safe;
+    /// Back up volumes or the whole cluster now
+    REQUEST_BACKUP = POST "api/backups/requests", backups::Selection => backups::Started, Member, SMALL, Repeated;
+    /// Restore volumes from their backups
+    RESTORE_VOLUMES = POST "api/backups/restores", backups::Selection => backups::Started, Member, SMALL, Repeated;
+    /// Start to move the next volumes away from a host
+    MOVE_VOLUMES_AWAY = POST "api/backups/moves", backups::Move => backups::Started, Administrator, SMALL, Safe;
+    /// Cancel a move or a restore that has not changed its volumes yet
+    CANCEL_TRANSFER = DELETE "api/backups/transfers/{number}", () => (), Member, SMALL, Safe;
 
     /// List the pushed images
     IMAGES = GET "api/images", () => Images, Member, SMALL, Safe;

@@ -32,7 +32,7 @@ use super::volume_paths::{DiskPath, VolumePath};
 /// Path of the volume list in the work directory.
 const FILE: &str = "meta/volumes";
 /// The attribute of a volume's directory that holds its generation. Only root can change it (xattr(7)).
-const GENERATION_XATTR: &str = "trusted.mesolith.began";
+pub const GENERATION_XATTR: &str = "trusted.mesolith.began";
 
 /// An existing volume.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ impl VolumeDirectories {
     }
 
     /// Returns the path of the record of the uploaded files that a volume has received.
-    pub(crate) fn merge_record(&self, volume: &Volume) -> PathBuf {
+    pub fn merge_record(&self, volume: &Volume) -> PathBuf {
         self.work_dir.join("meta/merges").join(volume.role.replace('/', " ")).join(&*volume.id)
     }
 

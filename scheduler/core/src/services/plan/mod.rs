@@ -25,6 +25,7 @@ use super::versions::{is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, is_eligible, policy};
+use crate::volumes::users::is_held;
 use crate::volumes::{doubtful_until, site};
 
 /// The next steps for one service.
@@ -119,6 +120,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         }
     } else {
         planner.follow_network_owner();
+        planner.stop_for_transfers();
         planner.converge();
     }
     planner.hold_for(stateful::writer_hold(view, service, &planner.members));
@@ -198,6 +200,18 @@ impl<'a> Planner<'a> {
             self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
             let cut_off = self.select(|it| is_cut_off(self.state, it.instance));
             self.withdraw(&cut_off, StopCause::TaskFailed);
+        }
+    }
+
+    /// Stops the instances whose volumes are about to change their agent or their content.
+    fn stop_for_transfers(&mut self) {
+        if self.state.platform.backups.active().next().is_some() {
+            let held = self.select(|it| {
+                it.instance.stopping.is_none()
+                    && !it.instance.is_stopped()
+                    && is_held(self.state, self.service, it.instance)
+            });
+            self.withdraw(&held, StopCause::Requested);
         }
     }
 

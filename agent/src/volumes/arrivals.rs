@@ -1,0 +1,172 @@
+//! The data of a move or a restore until it is installed, and the data that it replaces.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use agent_containers::storage::volume_directories::GENERATION_XATTR;
+use agent_model::volume::Volume;
+use backup::orders;
+use backup::restic::{Repository, Snapshot};
+
+use super::host::{Host, RECORDS, component, flush, optional};
+use super::work::Work;
+use super::{changes, users};
+
+const ARRIVALS: &str = ".arrivals";
+const REPLACED: &str = ".replaced";
+/// How long replaced data is retained.
+const RETENTION: Duration = Duration::from_secs(7 * 86_400);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A directory with one subdirectory for each volume.
+pub(super) struct Arrival(pub(super) PathBuf);
+
+impl Arrival {
+    pub(super) fn open(host: &Host, name: &str) -> io::Result<Self> {
+        let directory = host.create(&format!("{ARRIVALS}/{}", component(name)?))?;
+        fs::create_dir_all(directory.join("data").join(RECORDS)).map(|()| Self(directory))
+    }
+
+    pub(super) fn volume(&self, id: &str) -> io::Result<PathBuf> {
+        Ok(self.0.join("data").join(component(id)?))
+    }
+
+    pub(super) fn record(&self, id: &str) -> io::Result<PathBuf> {
+        Ok(self.0.join("data").join(RECORDS).join(component(id)?))
+    }
+
+    fn is_sealed(&self) -> bool {
+        self.0.join("sealed").exists()
+    }
+
+    /// Marks the data as complete, once it is durable.
+    pub(super) fn seal(&self) -> io::Result<()> {
+        flush(&self.0)?;
+        File::create(self.0.join("sealed"))?;
+        File::open(&self.0)?.sync_all()
+    }
+
+    pub(super) fn unseal(&self) -> io::Result<()> {
+        optional(fs::remove_file(self.0.join("sealed")))?;
+        File::open(&self.0)?.sync_all()
+    }
+}
+
+pub(super) fn restore(
+    host: &Host,
+    (name, volumes): (&str, &[(orders::Volume, String)]),
+    (repository, snapshot): (&Repository, &Snapshot),
+    work: &Work,
+) -> io::Result<()> {
+    let arrival = Arrival::open(host, name)?;
+    if arrival.is_sealed() {
+        return Ok(());
+    }
+    // The restic of an earlier agent may still be writing, so each attempt has a directory of its own.
+    for entry in fs::read_dir(&arrival.0)? {
+        host.discard(&entry?.path());
+    }
+    let (arrival, repository) = (Arrival::open(host, name)?, host.open(repository)?);
+    let extracted = arrival.0.join(uuid::Uuid::new_v4().to_string());
+    host.check_space(snapshot.bytes)?;
+    let mut shown = Instant::now();
+    let mut watch = || {
+        if shown.elapsed() > PROGRESS_INTERVAL {
+            let bytes = changes::bytes(&extracted).unwrap_or(0);
+            work.say(format!("extracted {} of {}MB", bytes >> 20, snapshot.bytes >> 20));
+            shown = Instant::now();
+        }
+        work.check().and_then(|()| host.check_space(0))
+    };
+    repository.open()?;
+    repository.restore(&snapshot.id, &extracted, &mut watch)?;
+    for (volume, saved) in volumes {
+        let renamed = fs::rename(extracted.join(component(saved)?), arrival.volume(&volume.id)?);
+        renamed.map_err(|error| io::Error::other(format!("the backup lacks {saved}: {error}")))?;
+        optional(fs::rename(extracted.join(RECORDS).join(saved), arrival.record(&volume.id)?))?;
+    }
+    arrival.seal()
+}
+
+/// Puts the data in place. It continues an attempt that was interrupted at any point.
+pub(super) fn install(host: &Host, name: &str, wanted: &[orders::Volume]) -> io::Result<()> {
+    let arrival = Arrival::open(host, name)?;
+    if !arrival.is_sealed() {
+        return Err(io::Error::other(
+            "the copied data has disappeared from the agent; remove its node, and restore a backup",
+        ));
+    }
+    while_unused(host, wanted, |volume, directory| {
+        let (data, record) = (arrival.volume(&volume.id)?, host.directories.merge_record(volume));
+        if !data.exists() {
+            return Ok(());
+        }
+        set_aside(host, directory)?;
+        optional(fs::remove_file(&record))?;
+        record.parent().map_or(Ok(()), fs::create_dir_all)?;
+        optional(fs::copy(arrival.record(&volume.id)?, record))?;
+        // It is the source's, and may be absent.
+        let _ = rustix::fs::removexattr(&data, GENERATION_XATTR);
+        fs::rename(data, directory)
+    })
+}
+
+pub(super) fn retire(host: &Host, wanted: &[orders::Volume]) -> io::Result<()> {
+    while_unused(host, wanted, |_, directory| set_aside(host, directory))
+}
+
+/// Changes the directories of volumes durably, if no task uses any of them.
+fn while_unused(
+    host: &Host,
+    wanted: &[orders::Volume],
+    change: impl Fn(&Volume, &Path) -> io::Result<()>,
+) -> io::Result<()> {
+    let volumes = host.find_all(wanted)?;
+    {
+        // No task is launched while the state is locked.
+        let data = host.data.read();
+        if let Some((volume, _)) = volumes.iter().find(|(it, _)| users::is_used(&data.state, it)) {
+            return Err(io::Error::other(format!(
+                "waiting for the tasks that use {} to end",
+                volume.id
+            )));
+        }
+        volumes.iter().try_for_each(|(volume, directory)| change(volume, directory))?;
+    }
+    volumes.iter().filter_map(|(_, it)| it.parent()).try_for_each(|it| File::open(it)?.sync_all())
+}
+
+fn set_aside(host: &Host, directory: &Path) -> io::Result<()> {
+    if optional(fs::remove_dir(directory)).is_ok() {
+        return Ok(());
+    }
+    let kept = host
+        .create(&format!("{REPLACED}/{}", uuid::Uuid::new_v4()))?
+        .join(directory.file_name().unwrap_or_default());
+    fs::rename(directory, &kept)?;
+    tracing::info!(kept = %kept.display(), "the replaced data of a volume is retained for seven days");
+    Ok(())
+}
+
+/// Deletes the arrivals that no order names.
+pub(super) fn keep_only(host: &Host, names: &BTreeSet<&str>) {
+    for entry in fs::read_dir(host.path(ARRIVALS)).into_iter().flatten().flatten() {
+        if !names.contains(&*entry.file_name().to_string_lossy()) {
+            host.discard(&entry.path());
+        }
+    }
+}
+
+/// Deletes the replaced data whose retention has ended.
+pub(super) fn expire(host: &Host) {
+    for entry in fs::read_dir(host.path(REPLACED)).into_iter().flatten().flatten() {
+        let age =
+            entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
+        if age.is_some_and(|it| it > RETENTION) {
+            host.discard(&entry.path());
+        }
+    }
+}

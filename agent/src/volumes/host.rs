@@ -1,0 +1,129 @@
+//! What the work on volumes needs of the agent, and its directories beside the volumes.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use agent_containers::storage::volume_directories::VolumeDirectories;
+use agent_containers::storage::volume_paths::DiskPath;
+use agent_model::volume::{DiskSource, Volume};
+use backup::orders::{self, Order};
+use backup::restic::{Repository, sha256};
+use protocol::tls::Tls;
+
+use crate::runtime::event_loop::SharedData;
+
+/// The directory, beside the copies of volumes, with their records of uploaded files.
+pub(super) const RECORDS: &str = ".merges";
+const TRASH: &str = ".trash";
+
+/// An agent's volumes and containers.
+#[derive(Debug)]
+pub(crate) struct Host {
+    pub(crate) data: SharedData,
+    pub(crate) directories: Arc<VolumeDirectories>,
+    pub(crate) work_dir: PathBuf,
+    pub(crate) runtime_dir: PathBuf,
+    pub(crate) tls: Option<Tls>,
+    /// The space that copies leave free.
+    pub(crate) reserved_bytes: u64,
+    /// The volumes that other agents may read, by the hash of their ticket.
+    pub(crate) served: Mutex<BTreeMap<String, Vec<orders::Volume>>>,
+}
+
+impl Host {
+    /// Returns a volume that the agent has, with its directory.
+    pub(super) fn find(&self, wanted: &orders::Volume) -> io::Result<(Volume, PathBuf)> {
+        let is_wanted = |it: &Volume| it.role == wanted.role && it.id == wanted.id;
+        let volume =
+            self.data.read().state.total.iter().filter_map(|it| Volume::of(it)).find(is_wanted);
+        let volume = volume
+            .ok_or_else(|| io::Error::other(format!("the agent has no volume {}", wanted.id)))?;
+        let (directory, _) = self.directories.find(&volume)?;
+        Ok((volume, directory))
+    }
+
+    pub(super) fn find_all(&self, wanted: &[orders::Volume]) -> io::Result<Vec<(Volume, PathBuf)>> {
+        wanted.iter().map(|it| self.find(it)).collect()
+    }
+
+    /// Returns the path of a directory beside the volumes of the work directory.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        DiskSource::Shared(PathBuf::new()).volumes(&self.work_dir).join(name)
+    }
+
+    /// Creates such a directory, for the agent's user only.
+    pub(super) fn create(&self, name: &str) -> io::Result<PathBuf> {
+        fs::create_dir_all(self.path(""))?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(self.path(name))
+            .map(|()| self.path(name))
+    }
+
+    /// Removes a directory from its place at once, and deletes it in the background.
+    pub(super) fn discard(&self, directory: &Path) {
+        let discarded = self.create(TRASH).and_then(|trash| {
+            let name = trash.join(uuid::Uuid::new_v4().to_string());
+            fs::rename(directory, &name)?;
+            std::thread::Builder::new().spawn(move || agent_sys::remove::remove(&name))
+        });
+        if let Err(error) = discarded {
+            tracing::warn!(directory = %directory.display(), %error, "cannot delete a copy of volumes");
+        }
+    }
+
+    /// Fails unless `bytes` more fit on the disk without the eviction of a task.
+    pub(super) fn check_space(&self, bytes: u64) -> io::Result<()> {
+        let disk = rustix::fs::statvfs(&self.work_dir)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.reserved_bytes);
+        if bytes < free {
+            return Ok(());
+        }
+        let cause = format!(
+            "too little space for a copy: it needs {}MB more, and {}MB are free",
+            bytes >> 20,
+            free >> 20
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, cause))
+    }
+
+    /// Opens a repository, with a cache on this host.
+    pub(super) fn open(&self, repository: &Repository) -> io::Result<Repository> {
+        let mut repository = repository.clone();
+        repository.cache = Some(self.create(".cache")?);
+        Ok(repository)
+    }
+
+    /// Replaces the volumes that other agents may read.
+    pub(super) fn serve<'a>(&self, orders: impl Iterator<Item = &'a Order>) {
+        let served = orders.filter_map(|it| match it {
+            Order::Serve { volumes, ticket } => Some((sha256(ticket), volumes.clone())),
+            _ => None,
+        });
+        *self.served.lock().unwrap_or_else(PoisonError::into_inner) = served.collect();
+    }
+}
+
+/// Rejects an id that is not a single path component.
+pub(super) fn component(id: &str) -> io::Result<&str> {
+    let is_name = agent_model::container_id::is_name(id) && id != RECORDS;
+    is_name.then_some(id).ok_or_else(|| io::Error::other(format!("{id:?} is not a valid name")))
+}
+
+/// Writes everything on the filesystem of `path` to its disk.
+pub(super) fn flush(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+}
+
+/// Turns a missing file into `None`.
+pub(super) fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,125 @@
+//! Carries out the leader's [orders](backup::orders) about volumes: backups, moves and restores.
+//!
+//! Each order has a blocking thread. rsync, cp and restic copy the data, so it never passes through the agent's memory as a whole.
+
+mod arrivals;
+mod changes;
+mod fetch;
+mod host;
+mod pause;
+mod rsync;
+mod snapshot;
+pub(crate) mod source;
+pub(crate) mod users;
+mod work;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::orders::{KEY, Order, Orders, Report, Status, TOPIC};
+use backup::restic::Snapshot;
+use network::feed::Feed;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+pub(crate) use self::host::Host;
+use self::work::Work;
+
+/// How often replaced data is checked for its expiry.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
+const REPORT_INTERVAL: Duration = Duration::from_millis(20);
+
+struct Job {
+    order: Order,
+    work: Arc<Work>,
+    thread: JoinHandle<()>,
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.work.cancel();
+    }
+}
+
+/// Never completes. The view that the feed has stored is ignored, because its orders may have been withdrawn.
+pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use<> {
+    let mut views = feed.subscribe();
+    async move {
+        let (mut orders, mut jobs) = (None::<Orders>, BTreeMap::<String, Job>::new());
+        let cleaned = host.clone();
+        let _ = spawn_blocking(move || snapshot::clean_up(&cleaned)).await;
+        let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
+        loop {
+            let is_busy = jobs.values().any(|it| !it.thread.is_finished());
+            if let Some(orders) = &orders {
+                follow(&host, orders, &mut jobs);
+                let ordered = jobs.iter().filter(|(name, _)| orders.contains_key(*name));
+                feed.report(
+                    TOPIC,
+                    &ordered
+                        .map(|(name, job)| (name.clone(), job.work.status()))
+                        .collect::<Report>(),
+                );
+            }
+            let is_busy = is_busy || jobs.values().any(|it| !it.thread.is_finished());
+            tokio::select! {
+                Ok(()) = views.changed() => orders = views.borrow_and_update().table.get(KEY).or(orders),
+                () = tokio::time::sleep(REPORT_INTERVAL), if is_busy => {}
+                _ = expiry.tick() => arrivals::expire(&host),
+            }
+        }
+    }
+}
+
+/// Cancels the withdrawn orders, and starts the new ones. No two threads work on one arrival.
+fn follow(host: &Arc<Host>, orders: &Orders, jobs: &mut BTreeMap<String, Job>) {
+    jobs.retain(|name, job| {
+        if !orders.contains_key(name) {
+            job.work.cancel();
+        }
+        !job.work.is_cancelled() || !job.thread.is_finished()
+    });
+    for (name, order) in orders {
+        let is_rival =
+            |it: &Job| order.arrival().is_some() && it.order.arrival() == order.arrival();
+        if jobs.contains_key(name) || jobs.values().any(is_rival) {
+            continue;
+        }
+        let work = Arc::new(Work::default());
+        let (host, own, shared, logged) = (host.clone(), order.clone(), work.clone(), name.clone());
+        let thread = spawn_blocking(move || {
+            let result = execute(&host, &own, &shared);
+            if let (Err(error), false) = (&result, shared.is_cancelled()) {
+                tracing::warn!(order = logged, %error, "cannot copy volumes");
+            }
+            shared.finish(
+                result.map_or_else(|error| Status::Failed(error.to_string()), Status::Done),
+            );
+        });
+        jobs.insert(name.clone(), Job { order: order.clone(), work, thread });
+    }
+    let current = || orders.values().chain(jobs.values().map(|it| &it.order));
+    host.serve(orders.values());
+    arrivals::keep_only(host, &current().filter_map(Order::arrival).collect());
+}
+
+fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Snapshot>> {
+    match order {
+        Order::Backup { volumes, dumps, repository } => {
+            return snapshot::back_up(host, (volumes, dumps), repository, work).map(Some);
+        }
+        Order::Serve { .. } => rsync::check()?,
+        Order::Fetch { arrival, volumes, source, is_final } => {
+            fetch::fetch(host, (arrival, volumes), (source, *is_final), work)?
+        }
+        Order::Restore { arrival, volumes, snapshot, repository } => {
+            arrivals::restore(host, (arrival, volumes), (repository, snapshot), work)?;
+        }
+        Order::Install { arrival, volumes } => {
+            work.insist(|| arrivals::install(host, arrival, volumes))?
+        }
+        Order::Retire { volumes } => work.insist(|| arrivals::retire(host, volumes))?,
+    }
+    Ok(None)
+}

@@ -1,0 +1,113 @@
+//! Runs rsync. The sender is always a daemon that is confined to the volume, because a running task can replace any directory
+//! in it by a symbolic link.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use backup::program::{Running, Watch};
+use nix::unistd::geteuid;
+use tempfile::TempDir;
+
+/// The name of the daemon's only module and user.
+const NAME: &str = "volume";
+/// The exit codes for files that have vanished or changed while they were read.
+const CHANGED: [i32; 2] = [23, 24];
+const FLAGS: [&str; 8] = [
+    "-aHAXS",
+    "--numeric-ids",
+    "--delete",
+    "--inplace",
+    "--modify-window=-1",
+    "--quiet",
+    "--timeout=600",
+    "--no-motd",
+];
+
+/// Fails if rsync is not installed.
+pub(super) fn check() -> io::Result<()> {
+    Running::start("rsync", Command::new("rsync").arg("--version").stdout(Stdio::null()))?
+        .finish(&[], &mut || Ok(()))
+}
+
+/// The files that configure a daemon.
+pub(super) struct Daemon(TempDir);
+
+impl Daemon {
+    /// Describes a daemon that lets a client with the password read `directory`.
+    pub(super) fn new(directory: &Path, password: &str) -> io::Result<Self> {
+        let files =
+            tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir()?;
+        let [link, secrets] = [NAME, "secrets"].map(|it| files.path().join(it));
+        // The link keeps the volume's id, which a framework chooses, out of the configuration.
+        std::os::unix::fs::symlink(directory, &link)?;
+        fs::write(&secrets, format!("{NAME}:{password}\n"))?;
+        let confinement = if geteuid().is_root() {
+            "use chroot = yes\nuid = 0\ngid = 0"
+        } else {
+            "use chroot = no"
+        };
+        let configuration = format!(
+            "log file = /dev/null\nreverse lookup = no\n[{NAME}]\npath = {}\n{confinement}\nnumeric ids = yes\nmunge symlinks = no\n\
+             auth users = {NAME}\nsecrets file = {}\nstrict modes = no\n",
+            link.display(),
+            secrets.display()
+        );
+        fs::write(files.path().join("configuration"), configuration)?;
+        Ok(Self(files))
+    }
+
+    /// Returns the command that serves one client on its standard input, which must be a socket.
+    pub(super) fn command(&self) -> Command {
+        let mut command = Command::new("rsync");
+        command.args(["--daemon", "--config"]).arg(self.0.path().join("configuration"));
+        command
+    }
+}
+
+fn client(host: &str, password: &str, target: &Path) -> Command {
+    let mut command = Command::new("rsync");
+    command
+        .args(FLAGS)
+        .arg(format!("rsync://{NAME}@{host}/{NAME}/"))
+        .arg(target)
+        .env("RSYNC_PASSWORD", password);
+    command
+        .env_remove("RSYNC_PROXY")
+        .env_remove("RSYNC_CONNECT_PROG")
+        .stdin(Stdio::null())
+        .stdout(Stdio::null());
+    command
+}
+
+fn finish(command: &mut Command, is_final: bool, watch: Watch<'_>) -> io::Result<()> {
+    Running::start("rsync", command)?.finish(if is_final { &[] } else { &CHANGED }, watch)
+}
+
+/// Makes `target` a copy of a directory of this host. Only the final copy must be complete.
+pub(super) fn copy(
+    directory: &Path,
+    target: &Path,
+    is_final: bool,
+    watch: Watch<'_>,
+) -> io::Result<()> {
+    let password = uuid::Uuid::new_v4().to_string();
+    let daemon = Daemon::new(directory, &password)?;
+    let mut command = client("localhost", &password, target);
+    command
+        .env("RSYNC_CONNECT_PROG", r#"exec rsync --daemon --config "$CONFIGURATION""#)
+        .arg("--whole-file");
+    finish(command.env("CONFIGURATION", daemon.0.path().join("configuration")), is_final, watch)
+}
+
+/// Like [`copy`], from the daemon behind a port of the loopback interface.
+pub(super) fn pull(
+    (port, password): (u16, &str),
+    target: &Path,
+    is_final: bool,
+    watch: Watch<'_>,
+) -> io::Result<()> {
+    finish(&mut client(&format!("127.0.0.1:{port}"), password, target), is_final, watch)
+}

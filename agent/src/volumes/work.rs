@@ -1,0 +1,67 @@
+//! The status of one order, which its thread shares with the loop that reports and cancels it.
+
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use backup::orders::Status;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(super) struct Work {
+    status: Mutex<Option<Status>>,
+    cancellation: CancellationToken,
+}
+
+impl Work {
+    pub(super) fn status(&self) -> Status {
+        let status = self.status.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        status.unwrap_or_else(|| Status::Running("starting".into()))
+    }
+
+    pub(super) fn finish(&self, status: Status) {
+        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
+    }
+
+    /// Describes the progress.
+    pub(super) fn say(&self, progress: impl Into<String>) {
+        self.finish(Status::Running(progress.into()));
+    }
+
+    pub(super) fn cancel(&self) {
+        self.cancellation.cancel();
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancellation.is_cancelled()
+    }
+
+    /// Fails once the order is withdrawn.
+    pub(super) fn check(&self) -> io::Result<()> {
+        if self.is_cancelled() { Err(cancelled()) } else { Ok(()) }
+    }
+
+    /// Blocks on a future until the order is withdrawn.
+    pub(super) fn wait<T>(&self, future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        Handle::current()
+            .block_on(self.cancellation.run_until_cancelled(future))
+            .ok_or_else(cancelled)?
+    }
+
+    /// Repeats a step until it succeeds, and shows its error meanwhile.
+    pub(super) fn insist(&self, mut step: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+        while let Err(error) = step() {
+            self.say(error.to_string());
+            std::thread::sleep(RETRY_INTERVAL);
+            self.check()?;
+        }
+        Ok(())
+    }
+}
+
+fn cancelled() -> io::Error {
+    io::Error::other("the order was withdrawn")
+}

@@ -1,0 +1,113 @@
+//! `mesolith init --restore`: prepares a host as the first master of a cluster from a repository.
+
+use std::fs::{self, File};
+use std::io::{BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt;
+
+use anyhow::{Context, ensure};
+use backup::api::{Keys, RECOVERY_FILE, Recovery, Settings, Started, Transfer};
+use backup::restic::{JOURNAL, KEYS, Repository, Secrets, check_location};
+use clap::Args;
+use journal::BackupScope;
+use keyring::Keyring;
+use pki::Authority;
+
+use super::report::{span, time};
+use super::secrets::{self, KeyFlag};
+use super::{read, restore, transfers};
+use crate::client::Leader;
+use crate::node::host::Host;
+use crate::node::setup;
+use crate::say::say;
+
+#[derive(Debug, Args)]
+pub(in crate::verbs) struct RecoveryFlags {
+    /// Bring back the cluster in this repository, with its volumes. All of its former hosts must be off
+    #[arg(long = "restore", value_name = "REPOSITORY", conflicts_with_all = ["authority", "certificate_lifetime"])]
+    pub(in crate::verbs) repository: Option<String>,
+
+    /// Restore beside the running original: write no backup, send no webhook, order no certificate and start no scheduled job
+    #[arg(long, requires = "repository")]
+    rehearsal: bool,
+
+    #[command(flatten)]
+    key: KeyFlag,
+}
+
+impl RecoveryFlags {
+    /// Creates the master's directory from the latest backup, and returns the cluster's CA.
+    pub(in crate::verbs) fn download(
+        &self,
+        location: &str,
+        host: &Host,
+    ) -> anyhow::Result<Authority> {
+        check_location(location).map_err(anyhow::Error::msg)?;
+        let key = self
+            .key
+            .read()?
+            .context("pass the recovery key in MESOLITH_RECOVERY_KEY or with --key-file")?;
+        let secrets = Secrets { key, environment: secrets::environment() };
+        let mut repository = Repository::of_cluster(location, &secrets);
+        repository.is_read_only = true;
+        repository.open()?;
+        setup::create(host)?;
+        // A failure leaves no master's directory, so the command can be repeated.
+        let staging = tempfile::tempdir_in(&host.work_dir)?;
+        let (saved, restored) = (staging.path().join("backup"), staging.path().join("master"));
+        say("downloading the journal");
+        repository
+            .dump(JOURNAL, None, |it| Ok(journal::save_backup(it, &saved, BackupScope::Full)))??;
+        let keys: Keys =
+            repository.dump(KEYS, None, |it| Ok(serde_json::from_reader(BufReader::new(it))?))?;
+        let age = span(pki::now().0.saturating_sub(keys.at_ms));
+        say(&format!("the cluster's backup is from {}, {age} ago", time(keys.at_ms)));
+        let authority = keys.authority.context(
+            "`mesolith init` did not create that cluster; see the manual on restores with restic",
+        )?;
+        journal::restore(&saved, &restored, &host.master_address(), BackupScope::Full)?;
+        Keyring::load(&restored)?.import(&keys.keyring)?;
+        let Secrets { key, environment } = secrets;
+        let settings = Settings {
+            repository: location.to_owned(),
+            key: Some(key),
+            environment,
+            ..Settings::default()
+        };
+        let mut file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(host.dir().path().join(RECOVERY_FILE))?;
+        file.write_all(&serde_json::to_vec(&Recovery { settings, is_rehearsal: self.rehearsal })?)?;
+        file.sync_all()?;
+        fs::rename(restored, host.work_dir.join("master"))?;
+        Ok(serde_json::from_value(authority)?)
+    }
+}
+
+/// Follows the restores of a cluster's volumes, and fails if a volume is still missing.
+pub(in crate::verbs) async fn follow(leader: &Leader, since_ms: u64) -> anyhow::Result<()> {
+    let overview = read(leader, None).await?;
+    let transfers = overview
+        .transfers
+        .into_iter()
+        .filter(|it: &Transfer| it.is_active() || it.at_ms >= since_ms)
+        .collect();
+    let started = Started { at_ms: overview.now_ms, transfers, skipped: Vec::new() };
+    restore::announce(&started);
+    transfers::follow(leader, &started.transfers).await?;
+    let subjects = read(leader, None).await?.subjects;
+    let lost: Vec<_> = subjects
+        .iter()
+        .filter(|it| it.host.is_none() && it.name.starts_with('/'))
+        .map(|it| it.name.as_str())
+        .collect();
+    ensure!(
+        lost.is_empty(),
+        "no backup has {}; `mesolith service wipe` starts a service without its data",
+        lost.join(", ")
+    );
+    say("all volumes are restored");
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! `mesolith service restore` and `mesolith compose restore`.
+
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use backup::api::{Selection, Started};
+use clap::Args;
+
+use super::report::{span, time};
+use super::transfers::follow;
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::init::parse_duration;
+
+/// Which backup to restore.
+#[derive(Debug, Args)]
+pub(in crate::verbs) struct RestoreFlags {
+    /// Use the newest backup up to this time: 2030-01-31T12:00:00Z, or an age such as 2hrs. Default: now
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<u64>,
+
+    /// Show which backups would be used, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// A time includes its whole second, because `backup list` shows seconds.
+fn parse_time(text: &str) -> Result<u64, &'static str> {
+    let stated = humantime::parse_rfc3339(text)
+        .ok()
+        .map(|it| it + Duration::from_millis(if text.contains('.') { 0 } else { 999 }));
+    let time = stated.or_else(|| SystemTime::now().checked_sub(parse_duration(text).ok()?));
+    let since = time.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    since
+        .map(|it| it.as_millis() as u64)
+        .ok_or("expected a time in UTC such as 2030-01-31T12:00:00Z, or an age such as 2hrs")
+}
+
+impl RestoreFlags {
+    pub(in crate::verbs) async fn run(
+        &self,
+        leader: &Leader,
+        path: String,
+    ) -> anyhow::Result<ExitCode> {
+        let started = start(
+            leader,
+            &Selection {
+                path: Some(path),
+                at_ms: self.at,
+                dry_run: self.dry_run,
+                before_release: false,
+            },
+        )
+        .await?;
+        if !self.dry_run {
+            follow(leader, &started.transfers).await?;
+            say(
+                "restored; the replaced data stays in volumes/.replaced of its agent for seven days",
+            );
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Requests a restore, and says how old its data is.
+pub(in crate::verbs) async fn start(
+    leader: &Leader,
+    selection: &Selection,
+) -> anyhow::Result<Started> {
+    let started = leader.call(routes::RESTORE_VOLUMES.with(selection)).await?;
+    announce(&started);
+    Ok(started)
+}
+
+pub(super) fn announce(started: &Started) {
+    for (transfer, at) in started.transfers.iter().filter_map(|it| Some((it, it.backup_ms?))) {
+        say(&format!(
+            "{}: the backup is from {}, {} ago",
+            transfer.volumes.join(", "),
+            time(at),
+            span(started.at_ms.saturating_sub(at))
+        ));
+    }
+    started.skipped.iter().for_each(|it| say(&format!("warning: {it}, so it is not restored")));
+}

@@ -1,0 +1,225 @@
+//! Backs up the journal, the keys and the pushed images from the leader, and verifies and prunes the repositories.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use backup::api::Keys;
+use backup::restic::{self, JOURNAL, KEYS, Repository};
+use journal::BackupScope;
+use pki::NodeDir;
+use platform_state::backups::{Backup, CLUSTER, Command, Content, Failure, REPOSITORY};
+use scheduler_core::volumes::units::{Part, units};
+use statemachine::Time;
+use tokio::runtime::Handle;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::round::Round;
+use super::settings::{self, Repositories};
+use crate::leader::Caller;
+use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::decide_platform;
+use crate::service::images::wanted;
+use crate::service::master::Master;
+
+/// Each verification reads one of this many parts of the content.
+const VERIFIED_PARTS: u64 = 7;
+
+/// The running backup of the cluster, or the maintenance. It ends by itself with the leadership.
+#[derive(Default)]
+pub(super) struct Task(Option<(&'static str, JoinHandle<()>)>);
+
+impl Task {
+    pub(super) fn is_maintaining(&self) -> bool {
+        self.0.as_ref().is_some_and(|it| it.0 == REPOSITORY)
+    }
+
+    pub(super) fn advance(&mut self, round: &mut Round<'_>, term: u64, are_volumes_done: bool) {
+        // This round's state may lack the result of a task that has just ended.
+        if self.0.take_if(|it| it.1.is_finished()).is_some() {
+            return round.master.feed.assignments_due.notify_one();
+        }
+        let state = round.state;
+        // Only the journal tells which snapshot has which volume.
+        let is_behind = state
+            .catalog
+            .get_max()
+            .filter(|it| it.1.content != Content::Journal)
+            .map(|it| Time(it.1.at.0 + 1));
+        let last = state.journal().map(|it| it.at);
+        let requested = state.requests.get("").copied().max(is_behind);
+        let subject = if state.is_due(CLUSTER, (last, requested), round.now) {
+            Some(CLUSTER)
+        } else {
+            let is_due = state.is_due(REPOSITORY, (Some(state.verified_at), None), round.now);
+            (is_due && last.is_some() && state.active().next().is_none()).then_some(REPOSITORY)
+        };
+        if let Some(subject) = subject.filter(|_| self.0.is_none() && are_volumes_done) {
+            let job = Job { master: round.master.clone(), term, at: round.now };
+            self.0 = Some((subject, spawn_blocking(move || job.run(subject))));
+        }
+        round.progress.extend(self.0.as_ref().map(|it| (it.0.to_owned(), "running".to_owned())));
+    }
+}
+
+struct Job {
+    master: Arc<Master>,
+    term: u64,
+    at: Time,
+}
+
+impl Job {
+    fn run(&self, subject: &str) {
+        let repositories = settings::repositories(
+            &self.master,
+            &self.master.committed.machines().scheduler.platform.backups,
+        );
+        let result = repositories.map_err(io::Error::other).and_then(|it| {
+            it.cluster.open()?;
+            if subject == CLUSTER { self.back_up(&it.cluster) } else { self.maintain(&it) }
+        });
+        if let Err(error) = result {
+            tracing::warn!(subject, %error, "a backup or its verification has failed");
+            let failure = Failure { at: self.at, cause: error.to_string().into() };
+            // The next leader tries again.
+            let _ = self
+                .commit(Command::RecordBackupFailure { subjects: vec![subject.into()], failure });
+        }
+        self.master.feed.assignments_due.notify_one();
+    }
+
+    /// Fails once the leadership has ended, or the settings have changed.
+    fn watch(&self) -> impl FnMut() -> io::Result<()> {
+        let policy = || {
+            self.master
+                .committed
+                .machines()
+                .scheduler
+                .platform
+                .backups
+                .policy
+                .as_ref()
+                .map(|it| it.repository.clone())
+        };
+        let before = policy();
+        move || {
+            let is_current = self.master.leadership.now() == LeaderStatus::Leading(self.term)
+                && policy() == before;
+            is_current
+                .then_some(())
+                .ok_or_else(|| io::Error::other("the leader or the repository has changed"))
+        }
+    }
+
+    fn commit(&self, command: Command) -> io::Result<()> {
+        let decided = Handle::current().block_on(decide_platform(
+            &self.master,
+            self.term,
+            Caller::default(),
+            command.into(),
+        ));
+        decided.map_err(|_| io::Error::other("the leader has changed"))?.map_err(io::Error::other)
+    }
+
+    fn record(&self, snapshot: restic::Snapshot, content: Content) -> io::Result<()> {
+        let backup = Arc::new(Backup {
+            at: self.at,
+            snapshot: snapshot.id.into(),
+            bytes: snapshot.bytes,
+            content,
+        });
+        self.commit(Command::RecordBackup { backup })
+    }
+
+    fn back_up(&self, repository: &Repository) -> io::Result<()> {
+        let (master, watch) = (&self.master, &mut self.watch());
+        let saved = super::images::saved(master);
+        // An image that no host can supply does not hold back the journal.
+        let mut images = Ok(());
+        for key in wanted(master).into_iter().filter(|it| !saved.contains_key(&it.to_string())) {
+            let stored = super::images::store(master, repository, &key, watch);
+            images = images
+                .and(stored.and_then(|it| self.record(it, Content::Blob(key.to_string().into()))));
+        }
+        // The keys are read after the journal and stored before it, so the latest keys open every journal.
+        let open = || {
+            Handle::current()
+                .block_on(master.journal.backup(BackupScope::Full))
+                .map_err(io::Error::other)
+        };
+        let mut source = Some(open()?);
+        let authority = master
+            .config
+            .options
+            .node_dir
+            .as_ref()
+            .map(|it| NodeDir::new(it).authority())
+            .transpose()
+            .map_err(io::Error::other)?;
+        let authority = authority.flatten().map(serde_json::to_value).transpose()?;
+        let keys = Keys {
+            keyring: master.keyring.export(&BTreeSet::new()).to_string(),
+            authority,
+            at_ms: self.at.0,
+        };
+        let keys =
+            repository.backup_stream(KEYS, watch, |it| Ok(serde_json::to_writer(it, &keys)?))?;
+        let journal = repository.backup_stream(JOURNAL, watch, |it: &mut dyn Write| {
+            source.take().map_or_else(open, Ok)?.write_to(BufWriter::with_capacity(1 << 20, it))
+        })?;
+        watch()?;
+        self.record(keys, Content::Keys)?;
+        images.and_then(|()| self.record(journal, Content::Journal))
+    }
+
+    /// Nothing expires unless both repositories are intact.
+    fn maintain(&self, Repositories { cluster, volumes }: &Repositories) -> io::Result<()> {
+        let watch = &mut self.watch();
+        let interval_ms = self
+            .master
+            .committed
+            .machines()
+            .scheduler
+            .platform
+            .backups
+            .policy
+            .as_ref()
+            .map_or(1, |it| it.interval_ms);
+        [cluster, volumes]
+            .into_iter()
+            .try_for_each(|it| it.verify((self.at.0 / interval_ms, VERIFIED_PARTS), watch))?;
+        let machines = self.master.committed.machines();
+        let (state, units) = (
+            &machines.scheduler.platform.backups,
+            units(&machines.scheduler, &machines.cluster.state),
+        );
+        let parts: Vec<&Part> = units.iter().flat_map(|it| &it.parts).collect();
+        let mut existing: BTreeSet<String> =
+            wanted(&self.master).iter().map(ToString::to_string).collect();
+        existing.extend(parts.iter().flat_map(|it| it.volumes()).map(|it| it.id().to_owned()));
+        // A volume whose host is lost needs its backup most.
+        let lost: BTreeSet<&[u8]> =
+            parts.iter().filter(|it| it.agent.is_none()).map(|it| &*it.labels).collect();
+        existing.extend(
+            state
+                .catalog
+                .values()
+                .flat_map(|it| it.volumes())
+                .filter(|it| lost.contains(it.labels()))
+                .map(|it| it.id().to_owned()),
+        );
+        let expired = if state.active().next().is_some() {
+            Vec::new()
+        } else {
+            state.expired(self.at, |it| existing.contains(it))
+        };
+        for (repository, has_volumes) in [(volumes, true), (cluster, false)] {
+            let own = expired
+                .iter()
+                .filter_map(|it| state.catalog.get(it))
+                .filter(|it| it.volumes().is_empty() != has_volumes);
+            repository.forget(&own.map(|it| &*it.snapshot).collect::<Vec<_>>(), watch)?;
+        }
+        self.commit(Command::RecordVerification { at: self.at, expired })
+    }
+}

@@ -1,0 +1,173 @@
+//! Describes the backups and transfers that a client may see.
+
+use backup::api::{self, Overview, Subject};
+use platform_state::backups::{CLUSTER, Phase, REPOSITORY, Source, State, Transfer, Volume};
+use platform_state::namespaces::prefix_of;
+use scheduler_api::Context;
+use scheduler_api::permissions::{is_administrator, may_view_path};
+use scheduler_core::volumes::units::{Part, Unit, units};
+use statemachine::{AgentId, Time};
+
+use super::volumes::latest;
+use crate::service::feed::Assignments;
+use crate::service::master::Master;
+
+/// Returns the earliest time of the backups under `path` that the client may use. A namespace inherits none from an earlier
+/// one of its name.
+pub(crate) fn earliest(context: Context<'_>, path: &str) -> Time {
+    let created_at = context.state.platform.namespaces.created_at(prefix_of(path));
+    created_at.filter(|_| !is_administrator(context.permissions)).unwrap_or(Time(0))
+}
+
+fn hostname(cluster: &statemachine::State, agent: Option<AgentId>) -> Option<String> {
+    Some(cluster.agents.get(&agent?)?.description.hostname.to_string())
+}
+
+pub(crate) fn transfer(
+    cluster: &statemachine::State,
+    (number, transfer): (u64, &Transfer),
+    progress: Option<&String>,
+) -> api::Transfer {
+    api::Transfer {
+        number,
+        at_ms: transfer.at.0,
+        volumes: transfer.volumes.iter().map(|(it, _)| it.describe()).collect(),
+        backup_ms: if let Source::Backup { at, .. } = transfer.source { Some(at.0) } else { None },
+        host: hostname(cluster, transfer.phase.target()),
+        phase: transfer.phase.name().to_owned(),
+        detail: if let Phase::Failed(cause) = &transfer.phase {
+            Some(cause.to_string())
+        } else {
+            progress.cloned()
+        },
+    }
+}
+
+struct Subjects<'a> {
+    state: &'a State,
+    assignments: &'a Assignments,
+    now: Time,
+}
+
+impl Subjects<'_> {
+    fn describe(&self, (id, name): (&str, String), last: Option<Time>) -> Subject {
+        let (failure, policy) =
+            (self.state.failures.get(id), self.state.policy.as_ref().filter(|it| !it.is_rehearsal));
+        let is_old = last.zip(policy).is_some_and(|(last, policy)| {
+            self.now.since_ms(last) > policy.interval_ms.saturating_mul(2)
+        });
+        Subject {
+            name,
+            last_ms: last.map(|it| it.0),
+            is_overdue: failure.is_some() || is_old,
+            failed_ms: failure.map(|it| it.at.0),
+            failure: failure.map(|it| it.cause.to_string()),
+            progress: self.assignments.progress.get(id).cloned(),
+            ..Subject::default()
+        }
+    }
+}
+
+/// Lists the volumes that `is_shown` selects, and then the cluster and the repository if it selects the empty path.
+pub(crate) fn subjects(
+    master: &Master,
+    (scheduler, view): (&scheduler_core::State, scheduler_core::View<'_>),
+    is_shown: impl Fn(&Part) -> bool,
+) -> Vec<Subject> {
+    let (state, assignments) =
+        (&scheduler.platform.backups, master.feed.assignments.borrow().clone());
+    let (all, latest, mut subjects) =
+        (Subjects { state, assignments: &assignments, now: view.now }, latest(state), Vec::new());
+    let mut add = |unit: &Unit, part: &Part| {
+        let is_excluded = unit.is_excluded(part);
+        for volume in part.volumes() {
+            let subject =
+                all.describe((volume.id(), volume.describe()), latest.get(volume.id()).copied());
+            subjects.push(Subject {
+                host: hostname(view.cluster, part.agent),
+                is_excluded,
+                is_overdue: subject.is_overdue && !is_excluded,
+                ..subject
+            });
+        }
+        for name in part.names.iter().filter(|_| part.agent.is_none()) {
+            let has_it = |it: &Volume| it.labels() == part.labels && it.name == *name;
+            let last_ms = state
+                .catalog
+                .values()
+                .rev()
+                .find(|it| it.volumes().iter().any(has_it))
+                .map(|it| it.at.0);
+            let failure =
+                Some(format!("no agent has it; see `mesolith service volumes {}`", part.owner));
+            subjects.push(Subject {
+                name: format!("{}/{name}", part.owner),
+                last_ms,
+                is_excluded,
+                is_overdue: state.policy.is_some(),
+                failure,
+                ..Subject::default()
+            });
+        }
+    };
+    for unit in &units(scheduler, view.cluster) {
+        unit.parts.iter().filter(|it| is_shown(it)).for_each(|it| add(unit, it));
+    }
+    subjects.sort_by(|a, b| a.name.cmp(&b.name));
+    if is_shown(&Part::default()) {
+        subjects
+            .push(all.describe((CLUSTER, api::CLUSTER.into()), state.journal().map(|it| it.at)));
+        subjects.push(all.describe(
+            (REPOSITORY, api::VERIFICATION.into()),
+            Some(state.verified_at).filter(|it| it.0 > 0),
+        ));
+    }
+    subjects
+}
+
+/// Describes what is under `path`, or everything for the empty path.
+pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Overview {
+    let (state, assignments) =
+        (&context.state.platform.backups, master.feed.assignments.borrow().clone());
+    let (policy, may_view) =
+        (state.policy.as_ref(), |owner: &str| may_view_path(context.permissions, owner));
+    let is_shown = |it: &Volume, at: Time| {
+        it.is_under(path) && may_view(&it.owner) && at >= earliest(context, &it.owner)
+    };
+    let backups = state.catalog.values().filter_map(|it| {
+        let volumes: Vec<_> = it
+            .volumes()
+            .iter()
+            .filter(|volume| is_shown(volume, it.at))
+            .map(Volume::describe)
+            .collect();
+        (!volumes.is_empty()).then(|| api::Backup {
+            at_ms: it.at.0,
+            snapshot: it.snapshot.to_string(),
+            bytes: it.bytes,
+            volumes,
+        })
+    });
+    let transfers = state
+        .transfers
+        .iter()
+        .filter(|(_, it)| it.volumes.iter().any(|(volume, _)| is_shown(volume, it.at)));
+    let describe = |(number, it): (&u64, &std::sync::Arc<Transfer>)| {
+        transfer(context.view.cluster, (*number, it), assignments.progress.get(&number.to_string()))
+    };
+    Overview {
+        now_ms: context.view.now.0,
+        is_enabled: policy.is_some_and(|it| !it.is_paused && !it.is_rehearsal),
+        is_rehearsal: state.is_rehearsal(),
+        repository: policy
+            .filter(|_| is_administrator(context.permissions))
+            .map(|it| it.repository.to_string()),
+        interval_ms: policy.map_or(0, |it| it.interval_ms),
+        retention_ms: policy.map_or(0, |it| it.retention_ms),
+        subjects: subjects(master, (context.state, context.view), |it| {
+            it.is_under(path) && may_view(&it.owner)
+        }),
+        backups: backups.collect(),
+        transfers: transfers.map(describe).collect(),
+    }
+}

@@ -1,0 +1,164 @@
+//! The JSON bodies of `/api/backups`. Times are milliseconds since the epoch.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The file in a node's directory that makes its master complete the restore of a cluster. It holds a [`Recovery`].
+pub const RECOVERY_FILE: &str = "recovery.json";
+
+/// The names of the subjects that are not volumes.
+pub const CLUSTER: &str = "(cluster)";
+pub const VERIFICATION: &str = "(verification)";
+
+/// A request that turns backups on, or changes their settings.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "BackupSettings")]
+pub struct Settings {
+    /// A location of restic.
+    pub repository: String,
+    /// The recovery key. Without it, the stored one is kept.
+    pub key: Option<String>,
+    /// The credentials of the storage, as restic's environment variables. Without any, the stored ones are kept.
+    pub environment: BTreeMap<String, String>,
+    pub interval_ms: Option<u64>,
+    pub retention_ms: Option<u64>,
+}
+
+impl std::fmt::Debug for Settings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Settings").field("repository", &self.repository).finish_non_exhaustive()
+    }
+}
+
+/// Where a cluster was restored from.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Recovery {
+    pub settings: Settings,
+    pub is_rehearsal: bool,
+}
+
+/// What a restore needs besides the journal.
+#[derive(Clone, Serialize, Deserialize)]
+#[expect(missing_debug_implementations, reason = "it holds keys")]
+pub struct Keys {
+    /// The export of the encryption keys.
+    pub keyring: String,
+    /// The CA of a managed cluster, as in `node/authority.json`.
+    pub authority: Option<serde_json::Value>,
+    /// When the backup began.
+    pub at_ms: u64,
+}
+
+/// Selects the volumes of a service, or of everything in a group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "BackupSelection")]
+pub struct Selection {
+    /// Without a path, a backup includes the whole cluster.
+    pub path: Option<String>,
+    /// A restore uses the newest backups up to this time.
+    pub at_ms: Option<u64>,
+    /// Whether a restore uses the backups from just before the deployment that a rollback of the group undoes.
+    pub before_release: bool,
+    /// Whether a restore is only planned.
+    pub dry_run: bool,
+}
+
+/// A request to move the next volumes away from a host.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "VolumeMove")]
+pub struct Move {
+    pub host: String,
+}
+
+/// What a request has started.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "StartedTransfers")]
+pub struct Started {
+    /// The time of the request.
+    pub at_ms: u64,
+    pub transfers: Vec<Transfer>,
+    /// The volumes that it leaves as they are, each with the cause.
+    pub skipped: Vec<String>,
+}
+
+/// The state of the backups, as far as the client may see it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "BackupOverview")]
+pub struct Overview {
+    pub now_ms: u64,
+    pub is_enabled: bool,
+    pub is_rehearsal: bool,
+    /// Only administrators see it.
+    pub repository: Option<String>,
+    pub interval_ms: u64,
+    pub retention_ms: u64,
+    /// Each volume and, for administrators, the cluster and the verification of the repository.
+    pub subjects: Vec<Subject>,
+    /// The backups of volumes, oldest first.
+    pub backups: Vec<Backup>,
+    pub transfers: Vec<Transfer>,
+}
+
+/// Something that backups protect.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "BackupSubject")]
+pub struct Subject {
+    pub name: String,
+    pub host: Option<String>,
+    /// The time of its latest backup.
+    pub last_ms: Option<u64>,
+    /// Whether its services have opted out.
+    pub is_excluded: bool,
+    /// Whether its latest attempt has failed, or its latest backup is older than two intervals.
+    pub is_overdue: bool,
+    pub failed_ms: Option<u64>,
+    pub failure: Option<String>,
+    /// Set while a backup runs.
+    pub progress: Option<String>,
+}
+
+/// One instant of volumes.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "VolumeBackup")]
+pub struct Backup {
+    pub at_ms: u64,
+    /// The id of restic's snapshot.
+    pub snapshot: String,
+    pub bytes: u64,
+    pub volumes: Vec<String>,
+}
+
+/// A move or a restore.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "VolumeTransfer")]
+pub struct Transfer {
+    pub number: u64,
+    /// When it was requested.
+    pub at_ms: u64,
+    pub volumes: Vec<String>,
+    /// The time of the backup that a restore uses.
+    pub backup_ms: Option<u64>,
+    /// The host of the target.
+    pub host: Option<String>,
+    /// `waiting`, `copying`, `stopping`, `installing`, `done` or `failed`.
+    pub phase: String,
+    /// The progress, what it waits for, or why it has failed.
+    pub detail: Option<String>,
+}
+
+impl Transfer {
+    /// Returns whether it has not ended.
+    pub fn is_active(&self) -> bool {
+        !["done", "failed"].contains(&self.phase.as_str())
+    }
+}

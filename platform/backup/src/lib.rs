@@ -1,0 +1,9 @@
+//! What masters, agents and the CLI share about backups and moves of volumes.
+//!
+//! Clients use the bodies in [`api`]. The leader sends [`orders`] to agents, and both run [`restic`] as a [`program`].
+#![forbid(unsafe_code)]
+
+pub mod api;
+pub mod orders;
+pub mod program;
+pub mod restic;

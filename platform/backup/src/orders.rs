@@ -1,0 +1,83 @@
+//! What the leader asks of one agent through its feed, and the agent's reports.
+//!
+//! The feed has all current orders, so each can be repeated, and an agent cancels one that is no longer there.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::restic::{Repository, Snapshot};
+
+/// The key of the [`Orders`]. While it is absent, an agent keeps those that it has.
+pub const KEY: &str = "volume-orders";
+/// The topic of the [`Report`].
+pub const TOPIC: &str = "volumes";
+/// The path at which an agent serves the volumes of an [`Order::Serve`].
+pub const SOURCE_PATH: &str = "/volumes/source";
+/// The request header with the ticket.
+pub const TICKET_HEADER: &str = "mesolith-ticket";
+
+/// The orders, by names that are never reused.
+pub type Orders = BTreeMap<String, Order>;
+/// The status of each order.
+pub type Report = BTreeMap<String, Status>;
+
+/// A persistent volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    pub role: String,
+    pub id: String,
+}
+
+/// The agent that a move copies from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    pub address: String,
+    pub hostname: String,
+    pub uses_tls: bool,
+    pub ticket: String,
+}
+
+/// One piece of work. An `arrival` names the directory in which a transfer's data waits for its installation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// Stores one instant of volumes. Each dump command first runs in the tasks whose ids have its prefix.
+    Backup { volumes: Vec<Volume>, dumps: Vec<(String, String)>, repository: Repository },
+    /// Lets the holder of the ticket read volumes.
+    Serve { volumes: Vec<Volume>, ticket: String },
+    /// Copies volumes from another agent. The final copy requires that no task uses them, and is durable.
+    Fetch { arrival: String, volumes: Vec<Volume>, source: Source, is_final: bool },
+    /// Extracts a backup durably. Each volume has its id in the backup.
+    Restore {
+        arrival: String,
+        volumes: Vec<(Volume, String)>,
+        snapshot: Snapshot,
+        repository: Repository,
+    },
+    /// Puts the data in place, and sets aside what it replaces.
+    Install { arrival: String, volumes: Vec<Volume> },
+    /// Sets aside outdated copies, before they are destroyed.
+    Retire { volumes: Vec<Volume> },
+}
+
+impl Order {
+    /// Returns the directory that its data waits in.
+    pub fn arrival(&self) -> Option<&str> {
+        match self {
+            Self::Fetch { arrival, .. }
+            | Self::Restore { arrival, .. }
+            | Self::Install { arrival, .. } => Some(arrival),
+            Self::Backup { .. } | Self::Serve { .. } | Self::Retire { .. } => None,
+        }
+    }
+}
+
+/// How far an order is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Status {
+    /// The text describes the progress.
+    Running(String),
+    /// A backup has its snapshot.
+    Done(Option<Snapshot>),
+    Failed(String),
+}

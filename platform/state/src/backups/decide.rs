@@ -1,0 +1,173 @@
+//! The commands about backups and transfers, and their validation.
+
+use std::sync::Arc;
+
+use statemachine::{AgentId, Time};
+
+use super::{Backup, Event, Failure, Phase, Policy, State, Transfer};
+use crate::Rejection;
+
+const INTERVAL_MIN_MS: u64 = 60_000;
+const CAUSE_CHARS_MAX: usize = 500;
+
+named! {
+    /// A request that changes the [`State`].
+    #[derive(Clone, Debug)]
+    pub enum Command {
+        /// Sets the policy. Another repository starts with an empty catalog, unless it `is_copy` of the previous one.
+        ConfigureBackups { policy: Arc<Policy>, is_copy: bool },
+        /// Asks for new backups of the volumes under a path. The empty path includes the cluster.
+        RequestBackup { path: Arc<str> },
+        RecordBackup { backup: Arc<Backup> },
+        RecordBackupFailure { subjects: Vec<Arc<str>>, failure: Failure },
+        /// Records a verification of the repository, and drops backups from the catalog.
+        RecordVerification { at: Time, expired: Vec<u64> },
+        /// Starts all of the transfers or none. A restore takes the place of an earlier one of the same volumes.
+        StartTransfers { transfers: Vec<Transfer> },
+        /// Ends the current phase of a transfer. The scheduler changes the owner of the volumes with [`Phase::Installing`].
+        AdvanceTransfer { number: u64, phase: Phase },
+        /// Fails a transfer, unless its target already owns the volumes.
+        CancelTransfer { number: u64 },
+        /// Releases the reservation that an agent has kept of volumes that another agent now owns.
+        ReleaseFormerCopy { agent: AgentId, labels: Vec<u8> },
+        /// Gives up all disconnected agents of a restored cluster, without replacing their volumes by empty ones.
+        AbandonAgents {},
+    }
+}
+
+pub(crate) fn decide(
+    state: &crate::State,
+    now: Time,
+    command: &Command,
+) -> Result<Vec<Event>, Rejection> {
+    let state = &state.backups;
+    let event = match command {
+        Command::ConfigureBackups { policy, is_copy } => {
+            policy.check().map_err(Rejection::Invalid)?;
+            let is_same =
+                state.policy.as_ref().is_some_and(|it| it.repository == policy.repository);
+            Event::BackupsConfigured { policy: policy.clone(), keeps_catalog: is_same || *is_copy }
+        }
+        Command::RequestBackup { path } => {
+            let cause = match &state.policy {
+                Some(policy) if policy.is_rehearsal => "a rehearsal takes no backups",
+                Some(policy) if !policy.is_paused => {
+                    return Ok(vec![Event::BackupRequested { path: path.clone() }]);
+                }
+                _ => {
+                    "backups are off; an administrator turns them on with `mesolith backup enable`"
+                }
+            };
+            return Err(Rejection::Conflict(cause.to_owned()));
+        }
+        Command::RecordBackup { backup } => {
+            if state.catalog.values().any(|it| it.snapshot == backup.snapshot) {
+                return Ok(Vec::new());
+            }
+            Event::BackupTaken { number: state.latest + 1, backup: backup.clone() }
+        }
+        Command::RecordBackupFailure { subjects, failure } => Event::BackupFailed {
+            subjects: subjects.clone(),
+            failure: Failure { at: failure.at, cause: shorten(&failure.cause) },
+        },
+        Command::RecordVerification { at, expired } => {
+            Event::BackupsVerified { at: *at, expired: expired.clone() }
+        }
+        Command::StartTransfers { transfers } => return start(state, now, transfers),
+        Command::AdvanceTransfer { number, phase } => advance(state, *number, phase)?,
+        Command::CancelTransfer { number } => {
+            if state
+                .transfers
+                .get(number)
+                .is_some_and(|it| matches!(it.phase, Phase::Installing(_)))
+            {
+                return Err(Rejection::Conflict(format!(
+                    "transfer {number} cannot be cancelled, because its volumes lack their data"
+                )));
+            }
+            advance(state, *number, &Phase::Failed("it was cancelled".into()))?
+        }
+        Command::ReleaseFormerCopy { agent, .. } => Event::FormerCopyReleased { agent: *agent },
+        Command::AbandonAgents {} => {
+            let fail = |(number, _)| Event::TransferAdvanced {
+                number,
+                phase: Phase::Failed("the cluster was restored".into()),
+            };
+            return Ok(state.active().map(fail).collect());
+        }
+    };
+    Ok(vec![event])
+}
+
+impl Policy {
+    /// Validates the schedule.
+    pub fn check(&self) -> Result<(), String> {
+        let is_valid = (INTERVAL_MIN_MS..=self.retention_ms).contains(&self.interval_ms);
+        is_valid.then_some(()).ok_or_else(|| {
+            "the interval must be at least a minute, and at most the retention".to_owned()
+        })
+    }
+}
+
+fn shorten(cause: &str) -> Arc<str> {
+    cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into()
+}
+
+fn start(state: &State, now: Time, transfers: &[Transfer]) -> Result<Vec<Event>, Rejection> {
+    let mut events = Vec::new();
+    for (number, transfer) in (state.latest + 1..).zip(transfers) {
+        for (earlier, other) in state.active() {
+            let is_shared = |id: &str| other.volumes.iter().any(|(it, _)| it.id() == id);
+            let Some((volume, _)) = transfer.volumes.iter().find(|(it, _)| is_shared(it.id()))
+            else {
+                continue;
+            };
+            let is_covered = other
+                .volumes
+                .iter()
+                .all(|(it, _)| transfer.volumes.iter().any(|(own, _)| own.id() == it.id()));
+            // Volumes whose data is not in place yet must stay held.
+            if matches!(transfer.source, super::Source::Agent(_))
+                || !is_covered
+                || matches!(other.phase, Phase::Installing(_))
+            {
+                return Err(Rejection::Conflict(format!(
+                    "{} is being moved or restored; see `mesolith backup status`",
+                    volume.describe()
+                )));
+            }
+            events.push(Event::TransferAdvanced {
+                number: earlier,
+                phase: Phase::Failed("a later restore has replaced it".into()),
+            });
+        }
+        events.push(Event::TransferStarted {
+            number,
+            transfer: Arc::new(Transfer { at: now, ..transfer.clone() }),
+        });
+    }
+    Ok(events)
+}
+
+fn advance(state: &State, number: u64, phase: &Phase) -> Result<Event, Rejection> {
+    let transfer = state
+        .transfers
+        .get(&number)
+        .ok_or_else(|| Rejection::NotFound(format!("transfer {number}")))?;
+    let phase = match (&transfer.phase, phase) {
+        (before, Phase::Failed(cause)) if before.is_active() => Phase::Failed(shorten(cause)),
+        (Phase::Waiting, Phase::Copying(_))
+        | (Phase::Copying(_) | Phase::Stopping(_), Phase::Waiting) => phase.clone(),
+        (Phase::Copying(before), Phase::Stopping(after))
+        | (Phase::Stopping(before), Phase::Installing(after))
+        | (Phase::Installing(before), Phase::Done(after))
+            if before == after =>
+        {
+            phase.clone()
+        }
+        (before, _) => {
+            return Err(Rejection::Conflict(format!("transfer {number} is {}", before.name())));
+        }
+    };
+    Ok(Event::TransferAdvanced { number, phase })
+}

@@ -1,0 +1,254 @@
+//! The policy and the catalog of backups, and the transfers that move or restore volumes.
+//!
+//! Agents and restic copy the data. This state records what exists, and which agent may use it.
+
+mod decide;
+mod event;
+mod retention;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use statemachine::resources::Resource;
+use statemachine::{AgentId, Time};
+
+pub use self::decide::Command;
+pub(crate) use self::decide::decide;
+pub use self::event::Event;
+use crate::Sealed;
+
+/// The context in which the repository's secrets are sealed.
+pub const SECRETS_CONTEXT: &str = "backups/secrets";
+/// The subjects of [`State::failures`] other than volumes.
+pub const CLUSTER: &str = "/cluster";
+pub const REPOSITORY: &str = "/repository";
+/// The delay before a failed backup is tried again, unless one is requested.
+const RETRY_MS: u64 = 600_000;
+
+/// Backups and transfers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    pub policy: Option<Arc<Policy>>,
+    /// The backups in the policy's repository, by number, so the oldest first.
+    pub catalog: OrdMap<u64, Arc<Backup>>,
+    /// The time of the latest request for each path. The empty path stands for everything.
+    pub requests: OrdMap<Arc<str>, Time>,
+    /// The latest failure since a success, by the id of a volume, [`CLUSTER`] or [`REPOSITORY`].
+    pub failures: OrdMap<Arc<str>, Failure>,
+    pub verified_at: Time,
+    /// The active transfers and the latest ended ones, by number.
+    pub transfers: OrdMap<u64, Arc<Transfer>>,
+    /// The number of the latest backup or transfer.
+    latest: u64,
+}
+
+/// Where backups go, how often, and for how long.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Policy {
+    pub repository: Arc<str>,
+    /// The recovery key, and the credentials of the storage.
+    pub secrets: Sealed,
+    pub interval_ms: u64,
+    pub retention_ms: u64,
+    /// Whether no further backups are taken. Those that exist can be restored.
+    pub is_paused: bool,
+    /// Whether this cluster is a trial restore of another, whose repository it only reads.
+    pub is_rehearsal: bool,
+}
+
+/// One snapshot of restic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// It has every write before this time.
+    pub at: Time,
+    pub snapshot: Arc<str>,
+    pub bytes: u64,
+    pub content: Content,
+}
+
+/// What a backup has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Content {
+    /// One instant of volumes, each in a directory that is named after its id.
+    Volumes(Vec<Volume>),
+    Journal,
+    /// The encryption keys and the CA.
+    Keys,
+    /// A layer or config of a pushed image.
+    Blob(Arc<str>),
+}
+
+/// A volume with what identifies it to people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    pub resource: Resource,
+    /// The id of its service or group. Empty for a volume of another framework.
+    pub owner: Arc<str>,
+    pub name: Arc<str>,
+    pub index: Option<u32>,
+    /// The services that mount it.
+    pub users: Vec<Arc<str>>,
+}
+
+/// Why something has no new backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// When the attempt began.
+    pub at: Time,
+    pub cause: Arc<str>,
+}
+
+/// The move or the restore of volumes that are used together.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    pub at: Time,
+    pub source: Source,
+    /// Each as the target is to have it, with its id at the source.
+    pub volumes: Vec<(Volume, Arc<str>)>,
+    pub phase: Phase,
+}
+
+/// Where a transfer takes its data from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    Agent(AgentId),
+    Backup { snapshot: Arc<str>, at: Time, bytes: u64 },
+}
+
+/// The progress of a transfer, with its target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// No agent is chosen yet.
+    Waiting,
+    /// The target copies the data, while the users keep running.
+    Copying(AgentId),
+    /// The users are stopped, and the target copies the rest.
+    Stopping(AgentId),
+    /// The target owns the volumes, and puts the data in place. The users stay stopped.
+    Installing(AgentId),
+    Done(AgentId),
+    /// The volumes have their previous owner and content.
+    Failed(Arc<str>),
+}
+
+impl Phase {
+    pub fn is_active(&self) -> bool {
+        !matches!(self, Self::Done(_) | Self::Failed(_))
+    }
+
+    pub fn target(&self) -> Option<AgentId> {
+        match self {
+            Self::Copying(it) | Self::Stopping(it) | Self::Installing(it) | Self::Done(it) => {
+                Some(*it)
+            }
+            Self::Waiting | Self::Failed(_) => None,
+        }
+    }
+
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Copying(_) => "copying",
+            Self::Stopping(_) => "stopping",
+            Self::Installing(_) => "installing",
+            Self::Done(_) => "done",
+            Self::Failed(_) => "failed",
+        }
+    }
+}
+
+impl Volume {
+    /// Returns its persistence id.
+    pub fn id(&self) -> &str {
+        self.resource.volume_id().map_or("", |(_, id)| id)
+    }
+
+    /// Returns the encoded labels of its reservation.
+    pub fn labels(&self) -> &[u8] {
+        self.resource.dynamic_reservation().map_or(&[], |it| &it.labels)
+    }
+
+    /// Names it as `OWNER/NAME`, with the index of an instance.
+    pub fn describe(&self) -> String {
+        let index = self.index.map(|it| format!("#{it}")).unwrap_or_default();
+        match (&*self.owner, self.resource.role()) {
+            ("", Some(role)) => format!("{role}:{}", self.name),
+            (owner, _) => format!("{}/{}{index}", owner.trim_end_matches('/'), self.name),
+        }
+    }
+
+    /// Returns whether `path` names its owner, one of its users, or a group above them.
+    pub fn is_under(&self, path: &str) -> bool {
+        let is_within = |own: &Arc<str>| {
+            own.strip_prefix(path).is_some_and(|it| it.is_empty() || it.starts_with('/'))
+        };
+        is_within(&self.owner) || self.users.iter().any(is_within)
+    }
+}
+
+impl Backup {
+    pub fn volumes(&self) -> &[Volume] {
+        match &self.content {
+            Content::Volumes(volumes) => volumes,
+            _ => &[],
+        }
+    }
+}
+
+impl State {
+    /// Iterates over the transfers that have not ended.
+    pub fn active(&self) -> impl Iterator<Item = (u64, &Arc<Transfer>)> {
+        self.transfers
+            .iter()
+            .filter(|(_, it)| it.phase.is_active())
+            .map(|(number, it)| (*number, it))
+    }
+
+    /// Returns whether a transfer keeps all tasks from the volumes of a reservation.
+    pub fn holds(&self, labels: &[u8]) -> bool {
+        let mut holding = self
+            .transfers
+            .values()
+            .filter(|it| matches!(it.phase, Phase::Stopping(_) | Phase::Installing(_)));
+        holding.any(|transfer| transfer.volumes.iter().any(|(it, _)| it.labels() == labels))
+    }
+
+    /// Returns whether this cluster is a trial restore, which must not act on the world outside by itself.
+    pub fn is_rehearsal(&self) -> bool {
+        self.policy.as_ref().is_some_and(|it| it.is_rehearsal)
+    }
+
+    /// Returns the latest backup of the journal.
+    pub fn journal(&self) -> Option<&Arc<Backup>> {
+        self.catalog.values().rev().find(|it| it.content == Content::Journal)
+    }
+
+    /// Returns whether `subject` needs a backup, given its last one and the latest request for it. Intervals count from the epoch.
+    pub fn is_due(
+        &self,
+        subject: &str,
+        (last, requested): (Option<Time>, Option<Time>),
+        now: Time,
+    ) -> bool {
+        let Some(policy) = self.policy.as_ref().filter(|it| !it.is_paused && !it.is_rehearsal)
+        else {
+            return false;
+        };
+        let failed = self.failures.get(subject).map(|it| it.at);
+        let is_scheduled =
+            last.is_none_or(|it| it.0 / policy.interval_ms < now.0 / policy.interval_ms);
+        requested > last.max(failed)
+            || (is_scheduled
+                && failed.is_none_or(|it| now.since_ms(it) >= RETRY_MS.min(policy.interval_ms)))
+    }
+
+    pub(crate) fn visit_sealed(&mut self, visit: &mut dyn FnMut(&mut Sealed)) {
+        if let Some(policy) = &mut self.policy {
+            visit(&mut Arc::make_mut(policy).secrets);
+        }
+    }
+}

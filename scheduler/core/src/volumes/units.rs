@@ -1,0 +1,253 @@
+//! Divides all volumes into those that are backed up, moved and restored together.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use platform_state::backups::Volume;
+use statemachine::AgentId;
+use statemachine::resources::Resource;
+
+use super::holding::locate;
+use super::users::{group_records, reservations};
+use crate::model::{Instance, Path, Spec, State, StopCause, Workload};
+use crate::placement::{reserved_by, volume_name};
+
+/// The label that keeps a service's volumes out of backups, with the value `off`.
+const LABEL: &str = "mesolith.backup";
+/// The label with a shell command that runs in a service's containers before each backup.
+const DUMP_LABEL: &str = "mesolith.backup.dump";
+
+/// The volumes of one reservation, or one volume of another framework.
+#[derive(Clone, Debug, Default)]
+pub struct Part {
+    pub labels: Bytes,
+    pub owner: Arc<str>,
+    pub index: Option<u32>,
+    /// The names in its definition.
+    pub names: Vec<Arc<str>>,
+    /// `None` if no agent has it.
+    pub agent: Option<AgentId>,
+    pub resources: Vec<Resource>,
+    /// The services that mount it.
+    pub users: BTreeSet<Arc<str>>,
+}
+
+/// Volumes that are connected through the workloads that mount them.
+#[derive(Clone, Debug, Default)]
+pub struct Unit {
+    pub parts: Vec<Part>,
+    /// Those workloads, each with its definition.
+    pub users: BTreeMap<Workload, Arc<Spec>>,
+}
+
+impl Part {
+    /// Iterates over the volumes that an agent has.
+    pub fn volumes(&self) -> impl Iterator<Item = Volume> {
+        self.resources.iter().map(|it| self.describe(it.clone()))
+    }
+
+    pub(super) fn describe(&self, resource: Resource) -> Volume {
+        let name = if self.owner.is_empty() {
+            resource.volume_id().map_or("", |it| it.1)
+        } else {
+            volume_name(&resource)
+        }
+        .into();
+        Volume {
+            resource,
+            owner: self.owner.clone(),
+            name,
+            index: self.index,
+            users: self.users.iter().cloned().collect(),
+        }
+    }
+
+    /// Returns whether `path` names its owner, one of its users, or a group above them.
+    pub fn is_under(&self, path: &str) -> bool {
+        let mut names = self.users.iter().chain([&self.owner]);
+        names.any(|it| {
+            it.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        })
+    }
+}
+
+fn label<'a>(spec: &'a Spec, key: &str) -> Option<&'a str> {
+    let containers = spec.template.containers.iter().map(|it| &it.labels);
+    containers
+        .chain(spec.template.pod.as_ref().map(|it| &it.labels))
+        .find_map(|it| it.get(key))
+        .map(|it| &**it)
+}
+
+impl Unit {
+    /// Returns the agent that has its volumes, unless all are lost.
+    pub fn agent(&self) -> Option<AgentId> {
+        self.parts.iter().find_map(|it| it.agent)
+    }
+
+    /// Returns whether every service that mounts a part has opted out of backups.
+    pub fn is_excluded(&self, part: &Part) -> bool {
+        let spec = |id: &Arc<str>| self.users.get(&Workload::Service(id.parse().ok()?));
+        !part.users.is_empty()
+            && part
+                .users
+                .iter()
+                .all(|id| spec(id).is_some_and(|it| label(it, LABEL) == Some("off")))
+    }
+
+    /// Lists the volumes that a backup includes.
+    pub fn protected(&self) -> Vec<Volume> {
+        let parts =
+            self.parts.iter().filter(|it| !self.is_excluded(it) && it.agent == self.agent());
+        parts.flat_map(Part::volumes).collect()
+    }
+
+    /// Lists the dump commands, each after the prefix of its service's task ids.
+    pub fn dumps(&self) -> Vec<(String, String)> {
+        let dump = |(workload, spec): (&Workload, &Arc<Spec>)| match workload {
+            Workload::Service(id) => Some((id.task_prefix(), label(spec, DUMP_LABEL)?.to_owned())),
+            Workload::Job(_) => None,
+        };
+        self.users.iter().filter_map(dump).collect()
+    }
+}
+
+/// Iterates over everything that has a reservation and is not given up, with its owner and the names of its volumes.
+pub(super) fn owners(state: &State) -> impl Iterator<Item = (&Path, &Instance, Vec<Arc<str>>)> {
+    let services = state.services.values().filter(|it| it.current.spec.needs.is_stateful());
+    let instances = services.flat_map(|service| {
+        let kept = service.instances.values().filter(|it| !it.is_stopped_for(StopCause::Wiped));
+        kept.map(|it| {
+            (
+                &service.id,
+                &**it,
+                service
+                    .version_of(it)
+                    .spec
+                    .needs
+                    .volumes
+                    .iter()
+                    .map(|it| it.name.clone())
+                    .collect(),
+            )
+        })
+    });
+    let records = state.retained.values().filter(|it| !it.is_discarded);
+    instances.chain(records.map(|it| (&it.service, &it.instance, it.volumes.clone())))
+}
+
+/// Lists all units. The volumes of other frameworks form one for each agent and role.
+pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
+    let mut builder = Builder::default();
+    for (owner, instance, names) in owners(state) {
+        let Some(labels) = instance.reservation.clone() else { continue };
+        let holding = locate(cluster, instance);
+        let (agent, resources) = (
+            holding.map(|it| it.agent.id),
+            holding.into_iter().flat_map(super::Holding::volumes).cloned().collect(),
+        );
+        let part = Part {
+            labels: labels.clone(),
+            owner: owner.as_str().into(),
+            index: instance.index,
+            names,
+            agent,
+            resources,
+            ..Part::default()
+        };
+        builder.positions.insert(labels, builder.units.len());
+        builder.units.push(Unit { parts: vec![part], ..Unit::default() });
+    }
+    let labels_of = |spec: &'_ Spec| -> Vec<Bytes> {
+        group_records(state, &spec.template)
+            .filter_map(|it| it.instance.reservation.clone())
+            .collect()
+    };
+    for service in state.services.values() {
+        let (user, spec) = (Workload::Service(service.id.clone()), &service.current.spec);
+        builder.connect(&user, spec, &labels_of(spec));
+        for instance in service
+            .instances
+            .values()
+            .map(AsRef::as_ref)
+            .chain(service.dormant_replicas().map(|it| it.0))
+        {
+            builder.connect(
+                &user,
+                spec,
+                &reservations(state, service, instance).cloned().collect::<Vec<_>>(),
+            );
+        }
+    }
+    for job in state.jobs.values() {
+        builder.connect(
+            &Workload::Job(job.name.clone()),
+            &job.spec.task,
+            &labels_of(&job.spec.task),
+        );
+    }
+    builder.units.retain(|it| !it.parts.is_empty());
+    builder.units.extend(of_frameworks(state, cluster, &builder.positions));
+    builder.units
+}
+
+fn of_frameworks(
+    state: &State,
+    cluster: &statemachine::State,
+    own: &BTreeMap<Bytes, usize>,
+) -> impl Iterator<Item = Unit> + use<> {
+    let mut found: BTreeMap<_, Unit> = BTreeMap::new();
+    for agent in cluster.agents.values().filter(|it| !it.description.is_apache_mesos()) {
+        for resource in &agent.total {
+            let Some((role, id)) = resource.volume_id() else { continue };
+            let labels =
+                resource.dynamic_reservation().map(|it| it.labels.clone()).unwrap_or_default();
+            let is_released = state.releases.values().any(|it| reserved_by(resource, &it.labels));
+            if !own.contains_key(&labels) && !is_released && super::named_owner(id).is_none() {
+                let part = Part {
+                    labels,
+                    names: vec![id.clone()],
+                    agent: Some(agent.id),
+                    resources: vec![resource.clone()],
+                    ..Part::default()
+                };
+                found.entry((agent.id, role.clone())).or_default().parts.push(part);
+            }
+        }
+    }
+    found.into_values()
+}
+
+#[derive(Default)]
+struct Builder {
+    units: Vec<Unit>,
+    /// The unit of each reservation.
+    positions: BTreeMap<Bytes, usize>,
+}
+
+impl Builder {
+    /// Merges the units of the reservations that one container mounts.
+    fn connect(&mut self, user: &Workload, spec: &Arc<Spec>, labels: &[Bytes]) {
+        let positions: BTreeSet<usize> =
+            labels.iter().filter_map(|it| self.positions.get(it).copied()).collect();
+        let Some(first) = positions.first().copied() else { return };
+        let mut merged = Unit::default();
+        for unit in
+            positions.into_iter().filter_map(|it| self.units.get_mut(it).map(std::mem::take))
+        {
+            merged.parts.extend(unit.parts);
+            merged.users.extend(unit.users);
+        }
+        merged.users.insert(user.clone(), spec.clone());
+        for part in &mut merged.parts {
+            self.positions.insert(part.labels.clone(), first);
+            if let Workload::Service(id) = user
+                && labels.contains(&part.labels)
+            {
+                part.users.insert(id.as_str().into());
+            }
+        }
+        self.units[first] = merged;
+    }
+}

@@ -1,0 +1,35 @@
+//! Finds the reservations whose volumes an instance or a definition mounts.
+
+use bytes::Bytes;
+
+use super::group::{find, group_of};
+use crate::model::{Instance, Service, State, VolumeRecord};
+use crate::template::Template;
+
+/// Iterates over the existing group volumes of a template.
+pub(super) fn group_records<'a>(
+    state: &'a State,
+    template: &'a Template,
+) -> impl Iterator<Item = &'a VolumeRecord> {
+    let group = group_of(template);
+    template.group_volumes().filter_map(move |it| Some(&**find(state, group.as_ref()?, &it.name)?))
+}
+
+/// Iterates over the labels of an instance's own volumes, its group volumes and its anonymous ones.
+pub(crate) fn reservations<'a>(
+    state: &'a State,
+    service: &'a Service,
+    instance: &'a Instance,
+) -> impl Iterator<Item = &'a Bytes> {
+    let anonymous = instance.replica.and_then(|it| state.retained.get(&it.id)).map(AsRef::as_ref);
+    let records =
+        group_records(state, &service.version_of(instance).spec.template).chain(anonymous);
+    instance.reservation.iter().chain(records.filter_map(|it| it.instance.reservation.as_ref()))
+}
+
+/// Returns whether a transfer keeps an instance from one of its volumes.
+pub(crate) fn is_held(state: &State, service: &Service, instance: &Instance) -> bool {
+    let backups = &state.platform.backups;
+    backups.active().next().is_some()
+        && reservations(state, service, instance).any(|it| backups.holds(it))
+}

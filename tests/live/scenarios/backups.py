@@ -1,0 +1,195 @@
+"""A team's volumes are backed up while they are written, restored, moved, and brought back with the whole cluster."""
+
+import json
+import shutil
+import signal
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from cluster import descendants, kill
+from daemons import require, wait
+from docker_run.images import save_all
+from managed import Host, Hosts, ip
+from tenants.team import start_team
+
+from .node_changes import problems
+
+RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
+# Appends to two volumes in turn, and rewrites a third file without changing its size or time.
+WRITER = """
+n=$$(cat /a/rows 2>/dev/null | wc -l); tail -n +1 /a/rows >/b/rows.new && mv /b/rows.new /b/rows
+while :; do
+  n=$$((n + 1)); printf %09d $$n 1<>/a/last; touch -d 2001-01-01 /a/last; echo $$n >>/a/rows; echo $$n >>/b/rows; sleep 0.02
+done"""
+ODD_FILES = """cd /a; echo x >one; ln one two; ln -s /etc/passwd link; dd of=sparse bs=1M seek=8 count=0; mkdir empty
+chown 7:8 . one; chmod 750 ."""
+DESCRIBE = "cd /a; stat -c '%n %u %g %a %F' . empty; stat -c '%N %u %g %a %h %s' one two link sparse; cat /note"
+
+
+class Shop:
+    def __init__(self, hosts: Hosts, environment: dict[str, str]) -> None:
+        self.hosts, self.environment, self.directory = hosts, environment, hosts.directory / "shop"
+        self.directory.mkdir()
+
+    def run(self, *words: str, status: int = 0) -> str:
+        result = self.hosts.cli(*words, check=False, cwd=self.directory, env=self.environment, input="", timeout=300)
+        assert result.returncode == status, result
+        return result.stdout + result.stderr * (words[0] != "compose" or words[3] != "exec")
+
+    def compose(self, *words: str, status: int = 0) -> str:
+        return self.run("compose", "--namespace", "team", *words, status=status)
+
+    def up(self, *flags: str, **keys: Any) -> None:
+        db = {"image": "mesolith.internal/team/plain:1", "init": True, "restart": "always", "stop_grace_period": "0s"}
+        db |= {"command": ["sh", "-c", WRITER], "volumes": ["a:/a", "b:/b"], "labels": {"mesolith.backup.dump": "date >/b/dump"}}
+        project = {"name": "shop", "services": {"db": db | keys}, "volumes": {"a": {}, "b": {}}}
+        (self.directory / "compose.yaml").write_text(json.dumps(project))
+        self.compose("up", "--wait", *flags)
+
+    def sh(self, script: str) -> str:
+        wait("the service", lambda: json.loads(self.run("service", "list", "--json"))[0]["serving"] == 1)
+        return self.compose("exec", "db", "sh", "-ec", script)
+
+    def host(self) -> Host:
+        [name] = {it["host"] for it in json.loads(self.run("backup", "status", "--json").splitlines()[0])["subjects"]}
+        return next(it for it in self.hosts if it.name == name)
+
+
+def run(mesolith: str, _: Random) -> None:
+    require(nft="nftables", restic="restic", rsync="rsync")
+    with Hosts(mesolith, 4) as hosts:
+        spare = hosts.all.pop()
+        shop = Shop(hosts, start_team(hosts))
+        hosts.all.append(spare)
+        save_all(hosts.registry)
+        shop.run("image", "push", str(hosts.registry / "plain.tar"), "team/plain:1")
+        shop.up()
+        shop.sh(ODD_FILES + "; echo kept >/note")
+        files = shop.sh(DESCRIBE)
+        repository = hosts.directory / "repository"
+        key = check_settings(shop, repository)
+        check_snapshots(shop, repository, key)
+        check_restore(shop)
+        check_release(shop)
+        shop.sh("echo kept >/note")
+        check_move(shop)
+        assert shop.sh(DESCRIBE) == files
+        check_lost_host(shop)
+        assert shop.sh(DESCRIBE) == files
+        check_cluster(shop, spare, repository, key)
+        assert shop.sh(DESCRIBE) == files
+
+
+def check_settings(shop: Shop, repository: Path) -> str:
+    hosts = shop.hosts
+    assert "get no backups" in problems(hosts) and "backups are off" in shop.run("backup", "now", "team", status=1)
+    assert "administrator" in shop.run("backup", "enable", str(repository), status=1)
+    assert "cannot use the repository" in hosts.cli("backup", "enable", "/proc/none", check=False).stderr
+    key = hosts.cli("backup", "enable", repository).strip()
+    wrong = hosts.cli("backup", "enable", repository, check=False, env=hosts.administrator() | {"MESOLITH_RECOVERY_KEY": "0" * 40})
+    assert "does not open" in wrong.stderr, wrong
+    hosts.cli("backup", "now", timeout=300)
+    assert "backup" not in problems(hosts) and str(repository) not in shop.run("backup", "status")
+    assert "Not authorized" in shop.run("service", "restore", "other/db", status=1)
+    return key
+
+
+def check_snapshots(shop: Shop, repository: Path, key: str) -> None:
+    """restic alone reads a backup, whose volumes show one instant."""
+    password = shop.hosts.all[0].run("sha256sum", input=f"volumes:{key}").stdout.split()[0]
+    [backup, *_] = json.loads(shop.run("backup", "list", "--json"))[::-1]
+    target = shop.hosts.directory / "extracted"
+    restic = ["restic", "--no-cache", "-r", repository / "volumes", "restore", backup["snapshot"], "--target", target]
+    shop.hosts.all[0].run(*restic, env=shop.hosts.environment | {"RESTIC_PASSWORD": password})
+    [last], [dump] = target.glob("*/last"), target.glob("*/dump")
+    first, second = (len((it.parent / "rows").read_text().split()) for it in (last, dump))
+    assert int(last.read_text()) >= first >= second >= max(1, int(last.read_text()) - 1), (last.read_text(), first, second)
+
+    config = repository / "volumes/config"
+    config.rename(config.with_suffix(".away"))
+    assert "config" in shop.run("backup", "now", "team/shop", status=1) and "no recent backup" in problems(shop.hosts)
+    assert 'backups_overdue{subject="/team/shop/a"} 1' in shop.hosts.request("GET", "/metrics")[1]
+    assert "config" in shop.compose("restore", status=1)
+    config.with_suffix(".away").rename(config)
+
+
+def check_restore(shop: Shop) -> None:
+    shop.sh("echo later >/a/later")
+    assert "no backup up to that time" in shop.compose("restore", "--at", "2days", status=1)
+    assert "ago" in shop.run("service", "restore", "team/shop/db")
+    shop.sh("test ! -e /a/later; test -s /a/one")
+    assert [it.read_text() for it in shop.host().work_dir.glob("agent/volumes/.replaced/*/*/later")] == ["later\n"]
+
+
+def check_release(shop: Shop) -> None:
+    shop.sh("echo 1 >/a/schema")
+    shop.up("--snapshot", environment={"RELEASE": "2"})
+    shop.sh("echo 2 >/a/schema")
+    shop.compose("rollback", "--with-data")
+    assert shop.sh("cat /a/schema; echo ${RELEASE:-1}").split() == ["1", "1"]
+
+
+def check_move(shop: Shop) -> None:
+    source, hosts = shop.host(), shop.hosts
+    hosts.cli("node", "drain", source.name, "--wait", timeout=300)
+    [retained] = wait("the retained copy", lambda: not any(source.work_dir.glob("agent/volumes/roles/*/*/rows")) and newest_rows(source))
+    rows = shop.sh("cat /a/rows")
+    assert shop.host() is not source and rows.startswith(retained.read_text())
+    assert rows.split() == [str(it + 1) for it in range(len(rows.split()))]
+    hosts.cli("agent", "reactivate", source.name)
+    if shop.host() is hosts.all[0]:
+        hosts.cli("agent", "deactivate", hosts.all[0].name)
+        hosts.cli("node", "drain", hosts.all[0].name, "--wait", timeout=300)
+        hosts.cli("agent", "reactivate", hosts.all[0].name)
+
+
+def newest_rows(host: Host) -> list[Path]:
+    copies = host.work_dir.glob("agent/volumes/.replaced/*/*/last")
+    return [it.with_name("rows") for it in sorted(copies, key=lambda it: it.stat().st_ctime)[-1:]]
+
+
+def check_lost_host(shop: Shop) -> None:
+    """The former owner returns with its task still running, and does not stay a writer."""
+    shop.run("backup", "now", "team/shop")
+    shop.sh("echo diverged >/a/diverged")
+    lost = shop.host()
+    lost.stop(signal.SIGKILL)
+    wait("the disconnection", lambda: not shop.hosts.nodes()[lost.name]["agent"])
+    shop.compose("restore")
+    shop.sh("test ! -e /a/diverged")
+    lost.start()
+    wait("the retained copy", lambda: list(lost.work_dir.glob("agent/volumes/.replaced/*/*/diverged")))
+    assert shop.host() is not lost and len(writers()) == 1
+
+
+def writers() -> list[int]:
+    def is_init(pid: int) -> bool:
+        try:
+            return b"/a/last" in (line := Path(f"/proc/{pid}/cmdline").read_bytes()) and line.startswith(b"sh\0")
+        except OSError:
+            return False
+
+    found = {pid: Path(f"/proc/{pid}/ns/mnt") for pid in descendants() if is_init(pid)}
+    return list({it.readlink(): pid for pid, it in found.items() if it.exists()}.values())
+
+
+def check_cluster(shop: Shop, spare: Host, repository: Path, key: str) -> None:
+    hosts = shop.hosts
+    shop.sh("echo last >/a/final")
+    hosts.cli("backup", "now", timeout=300)
+    for host in hosts.all[:-1]:
+        host.stop(signal.SIGKILL)
+        ip(f"link delete {host.name}")
+    for pid in writers():
+        kill(pid)
+    shutil.rmtree(hosts.registry)
+    restore = spare.command("init", "--foreground", f"--restore={repository}")
+    wrong = spare.run(*restore, check=False, env=spare.environment() | {"MESOLITH_RECOVERY_KEY": "0" * 40})
+    assert "does not open" in wrong.stderr, wrong
+    (hosts.directory / "key").write_text(key + "\n")
+    spare.init(RESOURCES, f"--restore={repository}", f"--key-file={hosts.directory / 'key'}")
+    wait("the volumes", lambda: "all volumes are restored" in spare.log())
+    shop.environment["MESOLITH_MASTER"] = spare.address
+    assert shop.sh("cat /a/final") == "last\n" and list(hosts.nodes()) == [spare.name]
+    hosts.cli("backup", "now", timeout=300)
