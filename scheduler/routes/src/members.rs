@@ -15,7 +15,7 @@ const UNTYPED: &[(&str, &str)] = &[
     ("*", "/v2/mesolith/** /scheduler/** /v1/scheduler/**"),
     (
         "GET",
-        "/ui/api/workloads/** /ui/api/files/* /ui/api/containers /ui/api/ingress /ui/api/network",
+        "/ui/api/workloads/** /ui/api/files/* /ui/api/containers /ui/api/ingress /ui/api/network /ui/api/backups",
     ),
     ("GET", "/ui/api/status /ui/api/quorum /ui/api/takeover /ui/api/summary /ui/api/timeline"),
     ("GET", "/ui/api/frameworks /ui/api/offers /ui/api/tasks /ui/api/task /ui/api/agents"),

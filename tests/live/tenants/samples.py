@@ -288,6 +288,7 @@ operator POST   /api/backups/restores {"path": "zebra"}
 admin    POST   /api/backups/moves {"host": "none"}
 member   DELETE /api/backups/transfers/1
 member   GET    /ui/api/network
+member   GET    /ui/api/backups
 member   GET    /api/images
 operator PUT    /api/images/names/zebra/web:1 {"id": "sha256:$digest", "layers": []}
 operator PUT    /api/images/blobs/zebra/sha256:$digest file

@@ -23,6 +23,7 @@ use super::http::call::respond;
 use super::http::caller;
 use crate::auth::{Permissions, Realm};
 use crate::quorum::leadership::LeaderStatus;
+use crate::service::backups;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
 
@@ -44,7 +45,12 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
             status::unhealthy_agents(master, parts, request).await
         }
         (&Method::GET, "takeover") => status::takeover(master, parts).await,
-        (&Method::GET, "network") => network(master, parts).await,
+        (&Method::GET, "network") => {
+            from_leader(master, parts, |master, it| respond(&routes::NETWORK, &overview(master, it, false))).await
+        }
+        (&Method::GET, "backups") => {
+            from_leader(master, parts, |master, it| respond(&routes::BACKUPS, &backups::overview::describe(master, it, ""))).await
+        }
         (&Method::GET, "ingress") => ingress(master, parts).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
@@ -69,16 +75,14 @@ async fn ingress(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, 
     super::ingress::read(master, parts, master.access.permissions(principal.as_ref())).await
 }
 
-/// Serves the overview of the network in the same way. Only the leader has the agents' reports.
-async fn network(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, ApiError> {
+/// Serves an overview in the same way that needs the agents' reports, which only the leader has.
+async fn from_leader(master: &Arc<Master>, parts: &Parts, render: fn(&Master, scheduler_api::Context<'_>) -> Response<Body>) -> Result<Response<Body>, ApiError> {
     let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
     if let LeaderStatus::Following(address) = master.leadership.now() {
         return proxy::to_leader(master, &address, parts, Bytes::new()).await;
     }
     let rights = master.access.permissions(principal.as_ref());
-    let render = move |master: &Master, snapshot: &Snapshot| {
-        respond(&routes::NETWORK, &overview(master, snapshot.context(master, &rights), false))
-    };
+    let render = move |master: &Master, snapshot: &Snapshot| render(master, snapshot.context(master, &rights));
     let response = builtin::read(master, render).await;
     response.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
 }

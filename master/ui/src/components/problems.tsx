@@ -1,9 +1,19 @@
-// Answers "is anything wrong?" for services, jobs, agents, masters, links and certificates.
+// Answers "is anything wrong?" for services, jobs, agents, masters, links, certificates and backups.
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { StatusContext, useApi, useCluster } from "../api";
 import { sentence } from "../format";
-import type { Deployment, Deployments, IngressOverview, JobSummary, Jobs, NetworkOverview, ServiceSummary, Services } from "../responses";
+import type {
+  BackupOverview,
+  Deployment,
+  Deployments,
+  IngressOverview,
+  JobSummary,
+  Jobs,
+  NetworkOverview,
+  ServiceSummary,
+  Services,
+} from "../responses";
 import { link, route } from "../router";
 import type { Page } from "../types";
 import { health, plural, problem, relevantDeployment, serviceLink } from "../workloads";
@@ -59,6 +69,12 @@ function ofNetwork({ hosts = [] }: NetworkOverview): Problem[] {
     .map((it) => ({ state: "network_error", name: it.name ?? "", detail: it.problems?.join("; ") }));
 }
 
+function ofBackups({ subjects = [] }: BackupOverview): Problem[] {
+  return subjects
+    .filter((it) => it.isOverdue)
+    .map((it) => ({ state: "backup_error", name: it.name ?? "", detail: it.failure ?? "Its latest backup is older than two intervals" }));
+}
+
 function useAgents(state: string): Problem[] {
   const agents = useCluster<Page<{ agent_id: string; hostname: string }>>("agents", { state, limit: PROBLEMS_MAX }).data?.items ?? [];
   return agents.map((it) => ({
@@ -96,6 +112,7 @@ function Checked({ now, members }: Props): VNode {
   const jobs = useWorkloads<Jobs>("jobs");
   const ingress = useApi<IngressOverview>("ingress", {}, !status?.read_only).data;
   const network = useApi<NetworkOverview>("network", {}, !status?.read_only).data;
+  const backups = useApi<BackupOverview>("backups", {}, !status?.read_only).data;
   const unhealthy = useCluster<{ agents: object[] }>("unhealthy-agents").data?.agents.length;
   const agents = [...useAgents("UNREACHABLE"), ...useAgents("DISCONNECTED"), ...useAgents("RECOVERED")];
   const error = services.error ?? jobs.error ?? deployments.error;
@@ -109,7 +126,7 @@ function Checked({ now, members }: Props): VNode {
     ...all.flatMap((it) => ofService(it, known, now)),
     ...jobs.data.jobs.flatMap(ofJob),
     ...agents,
-    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : []), ...ofNetwork(network ?? {})]),
+    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : []), ...ofNetwork(network ?? {}), ...ofBackups(backups ?? {})]),
   ];
   const rank = ({ state }: Problem): number => (state === "down" ? 0 : tone(state) === "bad" ? 1 : 2);
   const counts = (

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use platform_state::backups::{Backup, Command, Content, Phase, Transfer};
 use statemachine::{AgentId, Time};
+use task_preparation::replica::CAPABILITY;
 
 use super::AGENT;
 use super::group_volumes::mounting;
@@ -20,7 +21,13 @@ fn both_kinds() -> [Spec; 2] {
 }
 
 fn running(spec: Spec) -> Harness {
-    let mut harness = Harness::new(&[AGENT; 3]);
+    let mut harness = Harness::new(&[]);
+    for number in 0..3 {
+        let mut hello = harness.host.world.hello(None, AGENT);
+        hello.description.hostname = format!("node-{number}").into();
+        hello.description.capabilities = hello.description.capabilities.with(CAPABILITY);
+        harness.call(hello);
+    }
     harness.deploy("a/db", spec, Scale::Count(1));
     harness.run(3, |_| ());
     harness
