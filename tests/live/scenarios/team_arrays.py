@@ -78,6 +78,16 @@ def results(site: Site) -> None:
     assert job(site, "inner", f"--file=a b/file={values}", "--workdir", "a b", "--", "ls").stdout == "file\n"
 
 
+def oom_kill(site: Site) -> None:
+    """The shell exits with 0 after the first command of its pipeline is OOM-killed, alone and in a task slot."""
+    script = "dd if=/dev/zero bs=200M count=1 | gzip > out.gz"
+    job(site, "oom", "--mem", "32", "--detach", "--", script)
+    assert "Memory limit exceeded" in site.ann.run("job", "wait", "zebra.oom", status=1).stderr
+    flags = ["--mem", "32", "--count", "40", "--parallelism", "1"]
+    result = job(site, "ooms", *flags, "--", f"test $MESOLITH_JOB_INDEX != 3 || {script}", status=1)
+    assert "39 of 40 succeeded, 1 failed (index 3): Memory limit exceeded" in result.stderr, result
+
+
 def one_image(site: Site) -> None:
     def push(release: str) -> None:
         site.ann.run("image", "push", save(site.directory / "model.tar", [build_layer(), small_layer(release)]), "zebra/model:1")
@@ -152,6 +162,7 @@ def equivalence(site: Site, rng: random.Random) -> None:
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 2) as site:
         results(site)
+        oom_kill(site)
         one_image(site)
         identity(site)
         equivalence(site, rng)

@@ -80,7 +80,7 @@ impl Components {
     }
 
     /// Returns whether this is an OOM kill in a top-level DOCKER container. As under Docker, its program decides
-    /// whether to continue.
+    /// whether to continue. A job's does not: after `producer | gzip`, its shell exits with 0 and a truncated result.
     fn is_survivable(&self, container_id: &str, limitation: &Limitation) -> bool {
         matches!(limitation.resource, LimitedResource::Memory { .. })
             && container_id::parent(container_id).is_none()
@@ -88,6 +88,6 @@ impl Components {
                 .launcher
                 .directory(container_id)
                 .read_spec()
-                .is_ok_and(|spec| spec.docker.is_some())
+                .is_ok_and(|spec| spec.docker.is_some() && !spec.is_job)
     }
 }
