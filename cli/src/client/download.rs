@@ -75,6 +75,11 @@ impl Download {
                         .with_context(|| format!("cannot copy to {}", local.display()))?;
                     count += 1;
                 }
+                _ if name == path => {
+                    bail!(
+                        "{name} is not a file, or is a symlink that is absolute or leaves the sandbox"
+                    );
+                }
                 _ => say(&format!("skipping {name}, which is not a file in the sandbox")),
             }
         }

@@ -61,6 +61,7 @@ def results(site: Site) -> None:
     assert sorted(path.name for path in (output / "2").iterdir()) == ["numbers", "out"]
     assert (output / "2/numbers").read_text().split() == [str(number + 1) for number in range(50000)]
     assert "has no out/other" in site.ann.run("job", "fetch", "zebra.sweep", "out/other", "-o", output, status=1).stderr
+    assert "is not a file" in site.ann.run("job", "fetch", "zebra.sweep", "link", "-o", output, status=1).stderr
     assert "unknown job" in site.bob.run("job", "fetch", "zebra.sweep", "-o", output, status=1).stderr
     values.write_text("")
     assert "is empty" in job(site, "empty", "--values", values, "--", "true", status=1).stderr
@@ -76,6 +77,18 @@ def results(site: Site) -> None:
     usage = site.ann.workloads("GET", "namespaces/zebra")["jobUsage"]
     assert usage["attempts"] == 4 and abs(usage["cpuSeconds"] - seconds) < 1e-5, usage
     assert job(site, "inner", f"--file=a b/file={values}", "--workdir", "a b", "--", "ls").stdout == "file\n"
+
+
+def partial_runs(site: Site) -> None:
+    """A repeat executes only some indexes, and a gang kills some ranks. Both have complete results."""
+    output = site.directory / "repeated"
+    script = "echo $MESOLITH_JOB_RUN > run; test $MESOLITH_JOB_INDEX.$MESOLITH_JOB_RUN != 1.1"
+    job(site, "flaky", "--count", "3", "--", script, status=1)
+    site.ann.run("job", "repeat", "zebra.flaky")
+    assert "from 3 of 3 indexes" in site.ann.run("job", "fetch", "zebra.flaky", "-o", output).stderr
+    assert [(output / f"{index}/run").read_text() for index in range(3)] == ["1\n", "2\n", "1\n"]
+    job(site, "gang", "--gang", "--end-with-leader", "--count", "2", "--", "touch model; test $MESOLITH_JOB_INDEX = 0 || sleep 600")
+    assert "from 1 of 1 indexes" in site.ann.run("job", "fetch", "zebra.gang", "model", "-o", output).stderr
 
 
 def oom_kill(site: Site) -> None:
@@ -162,6 +175,7 @@ def equivalence(site: Site, rng: random.Random) -> None:
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 2) as site:
         results(site)
+        partial_runs(site)
         oom_kill(site)
         one_image(site)
         identity(site)

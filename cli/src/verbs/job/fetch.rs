@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::ensure;
 use clap::Args;
 use futures::StreamExt;
-use scheduler_api::types::{Attempt, RunDetail};
+use scheduler_api::types::{Attempt, RunDetail, RunState};
 
 use super::target::{attempts, find, read_run, select};
 use crate::client::{AgentTarget, Download, Leader};
@@ -47,16 +47,20 @@ pub(super) struct Fetch {
 impl Fetch {
     pub(super) async fn run(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let number = select(&find(leader, &self.name).await?, self.run)?;
-        let detail = &read_run(leader, &self.name, number).await?;
-        let all = attempts(leader, (&self.name, number), self.index).await?;
-        ensure!(!all.is_empty(), "run {number} has launched no such task");
-        let mut last: BTreeMap<u32, Attempt> =
-            all.into_iter().map(|attempt| (attempt.index, attempt)).collect();
-        last.retain(|_, attempt| {
+        let runs = &self.read_repeated(leader, number).await?;
+        // Each index has its last attempt, and the position of that attempt's run.
+        let mut last = BTreeMap::<u32, (Attempt, usize)>::new();
+        for position in (0..runs.len()).rev() {
+            let all = attempts(leader, (&self.name, runs[position].run.number), self.index).await?;
+            last.extend(all.into_iter().map(|attempt| (attempt.index, (attempt, position))));
+        }
+        ensure!(!last.is_empty(), "run {number} has launched no such task");
+        last.retain(|_, (attempt, _)| {
             self.index.is_some() || attempt.state.as_deref() == Some("TASK_FINISHED")
         });
-        let copies = last.into_values().map(|attempt| async move {
-            (attempt.index, self.copy(leader, detail, &attempt).await)
+        let expected = self.expected_indexes(&runs[0], last.len() as u32);
+        let copies = last.into_values().map(|(attempt, position)| async move {
+            (attempt.index, self.copy(leader, (&runs[position], &attempt), number).await)
         });
         let mut copies = futures::stream::iter(copies).buffered(CONCURRENT_INDEXES);
         let (mut files, mut indexes) = (0, 0);
@@ -66,12 +70,38 @@ impl Fetch {
                 Err(error) => say(&format!("cannot fetch index {index}: {}", chain(&error))),
             }
         }
-        let expected = if self.index.is_some() { 1 } else { detail.run.size };
         say(&format!(
             "copied {files} files from {indexes} of {expected} indexes to {}",
             self.directory(number).display()
         ));
         Ok(if indexes == expected { ExitCode::SUCCESS } else { exit::FAILED.into() })
+    }
+
+    /// Reads a run, and then the retained runs that it repeats, latest first.
+    async fn read_repeated(&self, leader: &Leader, number: u64) -> anyhow::Result<Vec<RunDetail>> {
+        let mut runs = vec![read_run(leader, &self.name, number).await?];
+        while let Some(earlier) = runs[runs.len() - 1].run.repeats {
+            match read_run(leader, &self.name, earlier).await {
+                Ok(detail) => runs.push(detail),
+                Err(error) => {
+                    say(&format!("cannot read the repeated run {earlier}: {}", chain(&error)));
+                    break;
+                }
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Returns the number of indexes that must have results. The ranks that were killed after their leader have none.
+    fn expected_indexes(&self, detail: &RunDetail, finished: u32) -> u32 {
+        let ends_with_leader = detail.spec.as_ref().is_some_and(|spec| spec.end_with_leader);
+        if self.index.is_some() {
+            1
+        } else if ends_with_leader && detail.run.state == RunState::Succeeded {
+            finished.max(1)
+        } else {
+            detail.run.count
+        }
     }
 
     fn directory(&self, run: u64) -> PathBuf {
@@ -81,13 +111,13 @@ impl Fetch {
     async fn copy(
         &self,
         leader: &Leader,
-        detail: &RunDetail,
-        attempt: &Attempt,
+        (detail, attempt): (&RunDetail, &Attempt),
+        number: u64,
     ) -> anyhow::Result<u64> {
         let ids = (detail.framework_id.as_deref().unwrap_or_default(), attempt.task_id.as_str());
         let sandbox =
             Download::open(&AgentTarget::on_agent(leader, ids, &attempt.agent_id), ids).await?;
-        let mut to = self.directory(detail.run.number);
+        let mut to = self.directory(number);
         if detail.run.count > 1 {
             to.push(attempt.index.to_string());
         }
