@@ -53,7 +53,7 @@ def containers(site: Site, name: str) -> set[str]:
 def results(site: Site) -> None:
     values, output = site.directory / "values", site.directory / "results"
     lines = ["a  b", "$(id) 'ü' *", ""]
-    values.write_text("\n".join(lines) + "\n")
+    values.write_text("\n".join(lines) + "\n", encoding="utf-8-sig")
     script = 'mkdir out; echo "$MESOLITH_JOB_VALUE" > out/value; seq 50000 > numbers; ln -s /nowhere link; test -n "$HOST"'
     job(site, "sweep", "--values", values, "--", script)
     assert "skipping link" in site.ann.run("job", "fetch", "zebra.sweep", "-o", output).stderr
