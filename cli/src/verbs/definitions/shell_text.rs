@@ -32,6 +32,12 @@ fn is_text(earlier: &[String], word: &str) -> bool {
     if word.starts_with(['<', '>']) && last_operand.is_some_and(|name| name.ends_with("grep")) {
         return true;
     }
+    let is_sed = last_operand.is_some_and(|name| name.rsplit('/').next() == Some("sed"));
+    if is_sed && (word.ends_with("$p") || word.ends_with("$d"))
+        || earlier.iter().any(|name| name.ends_with("awk")) && has_awk_field(word)
+    {
+        return true;
+    }
     let is_interpreter = |word: &String| {
         let name = word.rsplit('/').next().unwrap_or_default();
         INTERPRETERS.contains(&name.trim_end_matches(|c: char| c == '.' || c.is_ascii_digit()))
@@ -39,6 +45,15 @@ fn is_text(earlier: &[String], word: &str) -> bool {
     let is_option = |word: &&String| word.starts_with('-') && !word.starts_with("--");
     earlier.last().filter(is_option).is_some_and(|option| option.ends_with(['c', 'e']))
         && last_operand.is_some_and(is_interpreter)
+}
+
+/// Returns whether a word has a field such as `$1` or `$NF`, which the shell would replace with nothing.
+fn has_awk_field(word: &str) -> bool {
+    word.split('$').skip(1).any(|rest| {
+        let mut names =
+            rest.trim_start_matches('(').split(|c: char| !c.is_alphanumeric() && c != '_');
+        rest.starts_with(|c: char| c.is_ascii_digit()) || names.next() == Some("NF")
+    })
 }
 
 /// Returns whether a word is an operator, or is written for the shell to read as one argument.
@@ -86,6 +101,10 @@ mod tests {
             (&["echo", "$(echo a b)", "$((PORT0+1))", "\"$PORT0  x\""], "a b 81 80  x\n"),
             (&["grep", "-c", ">", "/dev/null"], "0\n"),
             (&["echo", "a", ">", "/dev/null"], ""),
+            (&["echo", "a b c", "|", "awk", "-v", "p=$PORT0", "{print$2,p}"], "b 80\n"),
+            (&["echo", "a b c", "|", "awk", "{print$NF}"], "c\n"),
+            (&["seq", "3", "|", "sed", "$d", "|", "sed", "-n", "$p"], "2\n"),
+            (&["echo", "a", "|", "sed", "s/a/$PORT0/"], "80\n"),
         ];
         for (words, expected) in cases {
             let text = super::join(&words.iter().map(ToString::to_string).collect::<Vec<_>>());
