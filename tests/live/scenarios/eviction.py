@@ -165,6 +165,24 @@ def check_results(site: Site) -> None:
     wait("the removal", lambda: not list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*")))
 
 
+def check_shared_directory(site: Site) -> None:
+    """Its writer is evicted, and not the other team's job, which has files but reserves no disk space."""
+    data = site.host.work_dir / "shared"
+    data.mkdir()
+    site.admin.run("namespace", "share", "zebra", data)
+    site.bob.run("job", "run", "blog.train", "--detach", "--image=plain", "--", f"head -c 6000000 /dev/zero > model; {IDLE}")
+    wait("its file", lambda: list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*blog.train*/runs/latest/model")))
+    cli("fallocate", "-l", str(shutil.disk_usage(data).free - (90 << 20)), data / "earlier")
+    flags = ["--image=plain", f"--mount={data}:/data"]
+    script = "while :; do dd if=/dev/zero bs=1M count=2 >> /data/big 2> /dev/null; sleep 0.2; done"
+    site.ann.run("job", "run", "zebra.writer", "--detach", *flags, "--", script)
+    assert f"the host path '{data}'" in site.ann.run("job", "wait", "zebra.writer", status=1).stderr
+    site.ann.run("job", "run", "zebra.writer", *flags, "--", "rm /data/big /data/earlier")
+    assert site.bob.workloads("GET", "runs/blog.train/1")["running"] == 1
+    site.bob.run("job", "stop", "blog.train")
+    site.bob.run("job", "remove", "blog.train")
+
+
 def check_images(site: Site) -> None:
     set_quota(site, "disk:1")
 
@@ -236,6 +254,7 @@ def run(mesolith: str, _: random.Random) -> None:
     with small_site(mesolith, 1) as site:
         Project(site, "memory", f"for i in $(seq 18); do {hold(25)} sleep 0.1; done; {IDLE}").check_evicted("the host ran out of memory")
         check_full_layer(site)
+        check_shared_directory(site)
         check_logs(site)
         set_quota(site, "mem:256;disk:100")
         check_full_volume(site, "volume", "exceeded its quota of disk:100")

@@ -116,6 +116,7 @@ impl DiskMonitor {
         if spare_mb > 0 && budgets.disk.is_empty() {
             self.workloads.containerizer.disk_gate().set_full_results(BTreeMap::new());
             (self.last, self.baselines) = (None, BTreeMap::new());
+            self.scanner.host_paths.clear();
             self.workloads.containerizer.set_full_volumes(BTreeMap::new());
             self.workloads.feed.report(DISK_TOPIC, &Report::new());
             return pause;
@@ -260,7 +261,7 @@ impl DiskMonitor {
         }
     }
 
-    /// Stops one user of the disk. For a volume, that evicts its writers among `neighbors`.
+    /// Stops one user of the disk. For a volume or a host path, that evicts its writers among `neighbors`.
     fn stop<'a>(
         &self,
         victim: &'a DiskUser,
@@ -282,13 +283,15 @@ impl DiskMonitor {
                 let cause = format!("{shortage}, and its container used {}MB", victim.bytes >> 20);
                 relief.full_volumes.insert(path.clone(), cause);
             }
-            Kind::Volume(path) => {
-                // The scheduler's ids have the volume's name in the middle.
-                let id = name_of(path, 0);
-                let cause = format!(
-                    "{shortage}, and the volume '{}' {amounts}",
-                    id.split('#').nth(1).unwrap_or(id)
-                );
+            Kind::Volume(path) | Kind::HostPath(path) => {
+                let name = if matches!(victim.kind, Kind::HostPath(_)) {
+                    format!("host path '{}'", path.display())
+                } else {
+                    // The scheduler's ids have the volume's name in the middle.
+                    let id = name_of(path, 0);
+                    format!("volume '{}'", id.split('#').nth(1).unwrap_or(id))
+                };
+                let cause = format!("{shortage}, and the {name} {amounts}");
                 for neighbor in neighbors {
                     if let Kind::Running(workload, mounts) = &neighbor.kind
                         && mounts.iter().any(|mount| mount.starts_with(path))

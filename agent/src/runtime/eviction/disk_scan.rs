@@ -13,7 +13,7 @@ use agent_model::allocation::scalar;
 use agent_model::container_id;
 use agent_model::sandbox_layout::{self, LATEST};
 use agent_model::volume::{ROLES, Volume};
-use agent_sys::du;
+use agent_sys::{du, mountinfo};
 use protocol::v1;
 use task_usage::{Budgets, Layers, prefix_of_task};
 
@@ -31,7 +31,7 @@ pub(super) struct DiskUser {
     pub(super) namespace: Option<String>,
     pub(super) bytes: u64,
     pub(super) reserved_mb: u64,
-    /// The directory of a volume or of a replica's writable layer, or a name for results. Such a user weighs only by its growth.
+    /// The directory of a volume, of a host path or of a replica's writable layer, or a name for results. Such a user weighs only by its growth.
     pub(super) data: Option<PathBuf>,
 }
 
@@ -40,6 +40,8 @@ pub(super) enum Kind {
     /// The sandboxes and writable layers of a workload, which can also fill these mounts.
     Running(Workload, Vec<PathBuf>),
     Volume(PathBuf),
+    /// A directory of the host that tasks can write to, such as a shared directory. It counts for no quota.
+    HostPath(PathBuf),
     /// The writable layer of a replica that does not run.
     Layer(PathBuf),
     /// The other sandboxes of a namespace's terminated containers.
@@ -67,6 +69,8 @@ pub(super) struct Scanner {
     evicted: BTreeSet<String>,
     /// The layers from registries that each namespace used during the last scan.
     pub(super) layers: BTreeMap<String, Layers>,
+    /// The writable host paths that were seen since the host became short of space. They stay after their writers end.
+    pub(super) host_paths: BTreeSet<PathBuf>,
 }
 
 impl Scanner {
@@ -78,6 +82,7 @@ impl Scanner {
             terminated: BTreeMap::new(),
             evicted: BTreeSet::new(),
             layers: BTreeMap::new(),
+            host_paths: BTreeSet::new(),
         }
     }
 
@@ -154,7 +159,47 @@ impl Scanner {
                 });
             }
         }
+        let host_paths = self.measure_host_paths(&users, is_complete);
+        users.extend(host_paths);
         users
+    }
+
+    /// Measures the host paths on this disk that services and jobs can write to, if the host `is_short` of space.
+    fn measure_host_paths(&mut self, users: &[DiskUser], is_short: bool) -> Vec<DiskUser> {
+        if !is_short {
+            self.host_paths.clear();
+            return Vec::new();
+        }
+        let resolved = fs::canonicalize(&self.work_dir).unwrap_or_else(|_| self.work_dir.clone());
+        let own = [&self.work_dir, &resolved, &self.docker_volumes];
+        let is_foreign = |path: &&PathBuf| {
+            !path.to_string_lossy().contains(ROLES)
+                && !own.iter().any(|own| path.starts_with(own) || own.starts_with(path))
+        };
+        // Unlike `stat`, the mount table does not block on an unresponsive network filesystem.
+        let table = mountinfo::all().unwrap_or_default();
+        let device = |path: &Path| mountinfo::mount_at(path, &table).map(|it| it.device.clone());
+        let Some(disk) = device(&resolved) else { return Vec::new() };
+        for user in users.iter().filter(|user| user.namespace.is_some()) {
+            if let Kind::Running(_, mounts) = &user.kind {
+                self.host_paths.extend(mounts.iter().filter(is_foreign).cloned());
+            }
+        }
+        // The growth of an inner path must not stop the other writers below an outer one.
+        let inner: Vec<&PathBuf> =
+            self.host_paths.iter().chain(table.iter().map(|mount| &mount.mount_point)).collect();
+        let measurable = self.host_paths.iter().filter(|path| {
+            device(path).as_ref() == Some(&disk)
+                && !inner.iter().any(|other| other != path && other.starts_with(path))
+        });
+        let users = measurable.map(|path| DiskUser {
+            bytes: measure(path),
+            data: Some(path.clone()),
+            kind: Kind::HostPath(path.clone()),
+            namespace: None,
+            reserved_mb: 0,
+        });
+        users.collect()
     }
 
     /// Measures sandboxes that no longer change, each with whether its task was evicted, and groups them into users.
