@@ -214,8 +214,12 @@ impl Agenda {
             Event::ServiceDefined { spec: Some(spec), .. } => self.note_priority(state, spec),
             Event::JobDefined { spec, .. } => self.note_priority(state, &spec.task),
             Event::CapacityHeld { workload, hold } => {
-                let earlier = state.holds.get(workload).into_iter().flat_map(|it| it.agents.keys());
-                self.agents.extend(earlier.filter(|it| !hold.agents.contains_key(it)));
+                let earlier = state.holds.get(workload);
+                let bound = earlier.and_then(|it| it.bound.as_deref()).zip(hold.bound.as_deref());
+                let frees_a_role = bound.is_some_and(|(before, after)| !before.is_subset(after));
+                let agents = earlier.into_iter().flat_map(|it| it.agents.keys());
+                self.agents
+                    .extend(agents.filter(|it| frees_a_role || !hold.agents.contains_key(it)));
             }
             Event::CapacityReleased { workload } => self.note_release(state, workload),
             Event::PreemptibilitySet { .. } => {

@@ -15,7 +15,9 @@ use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Amounts, CapacityHold, State, Urgency, Workload};
 use crate::placement::binds;
-use crate::queue::{Shares, eventual_copies, shared_total, used_by, waiting_since};
+use crate::queue::{
+    Awaited, Shares, eventual_copies, propose, shared_total, used_by, waiting_since,
+};
 
 /// How long work waits before it binds a role whose share its own would reach by starting.
 const OVERSHOOT_DELAY_MS: u64 = 10_000;
@@ -57,9 +59,8 @@ impl Step<'_> {
         for (id, hold) in
             state.holds.iter().filter(|(_, hold)| !hold.is_restart && view.has_level_6())
         {
-            // A role stays bound while its tasks end. It would otherwise take back what has accumulated.
             let mut bound = self.larger_roles(&shares, &foreign, id);
-            bound.extend(hold.bound.iter().flat_map(|roles| roles.iter().cloned()));
+            bound.extend(self.still_bound(id, hold));
             if hold.bound.as_deref() != Some(&bound) {
                 let hold = Arc::new(CapacityHold {
                     bound: Some(Arc::new(bound)),
@@ -78,6 +79,27 @@ impl Step<'_> {
         for (class, bound) in new {
             self.hold_for(class, bound);
         }
+    }
+
+    /// Returns the roles that stay bound while their tasks end. They would otherwise take back what has accumulated.
+    /// A holder that also awaits other tasks may wait for hours, and keeps no role below its own share meanwhile.
+    fn still_bound(&self, id: &Workload, hold: &CapacityHold) -> BTreeSet<Role> {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let mut bound = hold.bound.as_deref().cloned().unwrap_or_default();
+        let Some(waiting) = self.scheduler.agenda.waiting.get(id) else { return bound };
+        if bound.is_empty()
+            || hold.agents.is_empty()
+            || view.now.since_ms(waiting_since(state, view.now, id)) < OVERSHOOT_DELAY_MS
+        {
+            return bound;
+        }
+        let agents = hold.agents.keys().filter_map(|it| view.cluster.agents.get(it));
+        let awaited = Awaited { roles: Some(&bound), includes_offers: false };
+        if propose((state, view), &waiting.demand, agents.map(|it| &**it), awaited).is_none() {
+            let shares = Shares::with_whole_offers(state, view);
+            bound.retain(|role| shares.compare(&hold.role, Amounts::default(), role).is_le());
+        }
+        bound
     }
 
     /// Returns the roles in which other frameworks accept or have offers.

@@ -75,6 +75,27 @@ fn a_role_holds_nothing_against_one_with_a_smaller_share() {
 }
 
 #[test]
+fn a_holder_that_awaits_its_own_role_leaves_another_an_equal_share() {
+    let mut harness = Harness::new(&["cpus:12;mem:4096"]);
+    harness.start_job("long", job(1, 4, 0));
+    harness.start_job("other", in_role("other", job(100, 1, 0)));
+    harness.start_job("large", job(1, 10, 0));
+    harness.run(20, |_| ());
+    for _ in 0..12 {
+        finish(&mut harness, "other");
+        harness.run(1, |_| ());
+        assert!(running(&harness, ["other"])[0] >= 4);
+    }
+    finish(&mut harness, "long");
+    for _ in 0..8 {
+        if running(&harness, ["large"]) == [0] {
+            finish(&mut harness, "other");
+        }
+    }
+    assert_eq!(running(&harness, ["large"]), [1]);
+}
+
+#[test]
 fn a_hold_binds_a_framework_whose_tasks_finish() {
     for (role, end, is_held) in [
         ("batch", TaskState::Finished, true),
