@@ -214,8 +214,9 @@ impl DiskMonitor {
                     && used >= self.reserve_mb
                     && is_new(path);
                 let earlier = before.get(path).copied().or(is_sudden.then_some(0));
+                // A host path has no size to stay within, so it also weighs by its growth before the shortage.
                 let baseline = earlier
-                    .filter(|_| now_mb < self.reserve_mb)
+                    .filter(|_| now_mb < self.reserve_mb || matches!(user.kind, Kind::HostPath(_)))
                     .map_or(used, |earlier| used.min(earlier));
                 self.baselines.insert(path.clone(), baseline);
                 excess = excess.min(used - baseline);
