@@ -31,7 +31,7 @@ pub(super) struct DiskUser {
     pub(super) namespace: Option<String>,
     pub(super) bytes: u64,
     pub(super) reserved_mb: u64,
-    /// The directory of a volume, of a host path or of a replica's writable layer, or a name for results. Such a user weighs only by its growth.
+    /// The directory of a volume, host path or replica's writable layer, or a name for results. Such a user weighs only by its growth.
     pub(super) data: Option<PathBuf>,
 }
 
