@@ -65,6 +65,8 @@ impl Fault {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
+    /// The agent's address in the table that it has tested with. After a move, its stored table has the previous one.
+    pub address: Option<SocketAddr>,
     /// Whether the first round's results are final.
     pub is_complete: bool,
     /// The faults, by the key of their target.
@@ -82,12 +84,20 @@ struct Results {
 /// One host's results.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
+    address: Option<SocketAddr>,
     round: u64,
     targets: BTreeMap<String, Results>,
     is_complete: bool,
 }
 
 impl Schedule {
+    /// Sets this host's address, and discards the results of another.
+    pub(crate) fn set_address(&mut self, address: Option<SocketAddr>) {
+        if self.address != address {
+            *self = Self { address, ..Self::default() };
+        }
+    }
+
     /// Starts a round, and returns its targets: those that were tested longest ago, in an order that depends on `own`.
     pub(crate) fn next<'a>(
         &mut self,
@@ -131,7 +141,7 @@ impl Schedule {
         self.is_complete |= !self.has_doubts() || self.round >= u64::from(FAILURES_MIN);
         let broken = self.targets.iter().filter(|(_, it)| it.failures >= FAILURES_MIN);
         let broken = broken.take(REPORTED_MAX).map(|(key, it)| (key.clone(), it.faults.clone()));
-        Report { is_complete: self.is_complete, broken: broken.collect() }
+        Report { address: self.address, is_complete: self.is_complete, broken: broken.collect() }
     }
 }
 
@@ -155,6 +165,19 @@ mod tests {
         assert_eq!(Vec::from_iter(schedule.report().broken.into_keys()), ["7"]);
         assert_eq!(schedule.next("0", keys.iter().map(String::as_str))[0], "7");
         schedule.record("7", Vec::new());
-        assert_eq!(schedule.report(), Report { is_complete: true, broken: BTreeMap::new() });
+        assert_eq!(schedule.report(), Report { is_complete: true, ..Report::default() });
+    }
+
+    #[test]
+    fn failures_from_before_a_move_are_discarded() {
+        let (mut schedule, moved) = (Schedule::default(), "192.0.2.2:5051".parse().ok());
+        let mut fail = |address: Option<SocketAddr>| {
+            schedule.set_address(address);
+            schedule.next("0", ["1"].into_iter());
+            schedule.record("1", vec![Fault::Tunnel(1)]);
+            schedule.report()
+        };
+        assert_eq!([None; 3].map(|it| fail(it).broken.len()), [0, 0, 1]);
+        assert_eq!(fail(moved), Report { address: moved, ..Report::default() });
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use network::links::{Fault, PREFIX, Report, TOPIC, Target};
 use network::model::{STATUS_TOPIC, Status};
-use statemachine::AgentId;
+use statemachine::{AgentId, State};
 
 use crate::quorum::replica::Machines;
 use crate::service::master::Master;
@@ -53,8 +53,9 @@ impl Broken {
 pub(crate) fn broken(master: &Master) -> Vec<Broken> {
     let table = master.feed.published.borrow().table.clone();
     let name = |key: &str| table.get::<Target>(key).map(|it| it.name);
-    let mut found = Vec::new();
-    for (agent, report) in master.feed.reports::<Report>(TOPIC) {
+    let (cluster, mut found) = (master.committed.state(), Vec::new());
+    let reports = master.feed.reports::<Report>(TOPIC).into_iter();
+    for (agent, report) in reports.filter(|(agent, it)| is_current(&cluster, *agent, it)) {
         for (key, faults) in report.broken {
             let Some((from, to)) = name(&format!("{PREFIX}{}", agent.0)).zip(name(&key)) else {
                 continue;
@@ -71,5 +72,12 @@ pub(crate) fn broken(master: &Master) -> Vec<Broken> {
 
 /// Returns whether an agent has not completed its first round.
 pub(crate) fn is_probing(master: &Master, agent: AgentId) -> bool {
-    master.feed.report::<Report>(agent, TOPIC).is_none_or(|it| !it.is_complete)
+    let report = master.feed.report::<Report>(agent, TOPIC);
+    report.is_none_or(|it| !it.is_complete || !is_current(&master.committed.state(), agent, &it))
+}
+
+/// Returns whether an agent has tested its links with the address at which it is registered.
+fn is_current(cluster: &State, agent: AgentId, report: &Report) -> bool {
+    let agent = cluster.agents.get(&agent);
+    agent.is_some_and(|it| it.description.address.parse::<SocketAddr>().ok() == report.address)
 }

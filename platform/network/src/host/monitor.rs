@@ -29,6 +29,7 @@ pub(super) async fn run(feed: &Feed, avoid: impl Fn(BTreeSet<Ipv4Net>)) {
         if let Some((own, settings)) =
             table.get::<Target>(&key).zip(table.get::<Settings>(SETTINGS))
         {
+            schedule.set_address(own.ports.first().copied());
             let mut tests = JoinSet::new();
             for key in schedule.next(&key, table.keys(PREFIX)) {
                 let Some(target) = table.get::<Target>(&key) else { continue };
