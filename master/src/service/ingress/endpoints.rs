@@ -77,8 +77,8 @@ fn password(
     let version = *service.current.spec.secrets.get(name)?;
     let sealed = machines.scheduler.platform.secrets.value(name, version)?;
     let lines = master.keyring.open(&context(name), sealed).ok()?;
-    // It is unique, and the same for every leader.
-    Some(Password::new(&lines, format!("{}:{name}:{}", service.id, version.0)))
+    // The ciphertext has a random nonce, and is the same for every leader.
+    Some(Password::new(&lines, pki::fingerprint(&sealed.bytes)))
 }
 
 /// Returns the address at which every host reaches the routed port of an instance.

@@ -10,6 +10,7 @@ use hyper::upgrade::OnUpgrade;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use super::access::Guesses;
 use super::budget::{Account, CONNECTION_BYTES, Charge, HEAD_COPIES, Ledger, TLS_BYTES};
 use super::gate::Permit;
 use super::limits::Limits;
@@ -23,6 +24,7 @@ pub(super) struct Shared {
     pub(super) limits: Cell<Limits>,
     pub(super) ledger: Rc<Ledger>,
     pub(super) table: RefCell<Table>,
+    pub(super) guesses: RefCell<Guesses>,
     pub(super) is_retired: Cell<bool>,
 }
 

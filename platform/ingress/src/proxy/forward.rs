@@ -130,7 +130,7 @@ fn route(
     if !origin.is_https && !route.allows_http {
         return redirect(&https_url(&name, settings.https_port), whole.as_str()).map(Step::from);
     }
-    access::check_password(&guards, &mut parts.headers)?;
+    access::check_password(&guards, &origin, &mut parts.headers, &client.shared.guesses)?;
     let rest = without_prefix(whole, route).ok_or(INVALID)?;
     match &route.redirect {
         Some(url) if url.contains("://") => redirect(url, rest.as_str()).map(Step::from),

@@ -23,6 +23,10 @@ pub(super) const RECEIVE_BUFFER_BYTES: usize = 64 << 10;
 pub(super) const STREAMS_MAX: u32 = 128;
 /// What a body of declared length must deliver per [`Limits::body`].
 pub(super) const BODY_PROGRESS_BYTES: usize = 1024;
+/// How many different wrong logins a worker checks for one client in a window, and for how many clients it counts them.
+pub(super) const GUESSES_MAX: usize = 10;
+pub(super) const GUESS_WINDOW: Duration = Duration::from_secs(60);
+pub(super) const GUESS_SOURCES_MAX: usize = 10_000;
 /// The maximum number of instances that a request tries to connect to.
 pub(super) const ATTEMPTS_MAX: usize = 5;
 /// How long an instance is avoided after a failed connection.

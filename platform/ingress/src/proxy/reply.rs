@@ -1,10 +1,11 @@
 //! The responses that the proxy sends itself.
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 
 use super::body::Source;
+use super::limits::GUESS_WINDOW;
 
 pub(super) const INVALID: Refusal = Refusal(StatusCode::BAD_REQUEST, "The request is invalid\n");
 
@@ -20,6 +21,8 @@ pub(super) fn refuse(Refusal(status, text): Refusal) -> Reply {
     if status == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static(r#"Basic realm="restricted", charset="UTF-8""#);
         reply.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    } else if status == StatusCode::TOO_MANY_REQUESTS {
+        reply.headers_mut().insert(RETRY_AFTER, GUESS_WINDOW.as_secs().into());
     }
     reply
 }

@@ -48,6 +48,7 @@ pub(super) fn spawn(
             limits: Cell::new(limits),
             ledger: Rc::new(Ledger::new(budget)),
             table: RefCell::default(),
+            guesses: RefCell::default(),
             is_retired: Cell::new(false),
         });
         runtime.spawn_local(close_idle_connections(shared.clone()));

@@ -212,6 +212,21 @@ async fn a_password_guards_every_spelling_of_its_path() {
 }
 
 #[tokio::test]
+async fn guessing_passwords_is_limited_for_each_client() {
+    let it = trusting(with_password(&instance("web").await)).await;
+    let from = |client: &str, login: &str| {
+        format!("x-forwarded-for: {client}\r\nauthorization: Basic {login}\r\n")
+    };
+    for guess in 0..10 {
+        assert_has(&it.get("/admin", &from("192.0.2.1", &guess.to_string())).await, &[" 401 "]);
+    }
+    let [blocked, other] = ["192.0.2.1", "192.0.2.2"].map(|it| from(it, "YW5uOnNlY3JldA=="));
+    assert_has(&it.get("/admin", &blocked).await, &[" 429 ", "retry-after: 60"]);
+    assert_has(&it.get("/", &blocked).await, &["200 OK"]);
+    assert_has(&it.get("/admin", &other).await, &["200 OK"]);
+}
+
+#[tokio::test]
 async fn a_proxy_that_ignores_guards_serves_nothing_of_a_guarded_host() {
     // The fields that release 0.3.0 reads.
     const KNOWN: [&str; 7] =
