@@ -6,7 +6,8 @@ use anyhow::{Context, bail, ensure};
 use pki::api::Change;
 use pki::client::{self, ClientError};
 use pki::{JoinToken, Role};
-use tokio::time::{Instant, sleep};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::daemons::Daemon;
 use super::host::Host;
@@ -18,6 +19,7 @@ use crate::say::say;
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the masters may take to elect a leader, also after they have moved.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(45);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What accompanies a change.
@@ -43,8 +45,28 @@ pub(crate) async fn follow(host: &Host) -> anyhow::Result<Host> {
     }
     // The host's other daemon may have followed already.
     let host = Host::open(&host.work_dir)?;
+    // A master needs no leader to move, and would otherwise keep the address of a bridge or of another network.
+    if host.profile.node.role == Role::Master && has_lost_address(&host) {
+        ensure!(
+            is_connected(&host).await?,
+            "this host does not have the address {}, and its network seems down; if the address has changed, run `mesolith join --ip NEW`",
+            host.local_ip()
+        );
+    }
     apply(&host, host.clone(), Request { token: None, replaces: false, mode: Mode::Foreground })
         .await
+}
+
+/// Returns whether a host reaches another master, or has a default route if there is none.
+async fn is_connected(host: &Host) -> anyhow::Result<bool> {
+    let mut others = host.dir().masters()?;
+    others.retain(|it| *it != host.master_address());
+    for address in &others {
+        if let Ok(Ok(_)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address.as_str())).await {
+            return Ok(true);
+        }
+    }
+    Ok(others.is_empty() && machine::has_default_route())
 }
 
 /// Makes `host` what `wanted` describes, in the cluster and in its files, and returns the result.

@@ -32,6 +32,11 @@ pub(crate) fn may_be_clone(host: &Host) -> bool {
         || (host.profile.machine.is_none() && change::has_lost_address(host))
 }
 
+/// Returns whether the host has the node's address, as the original does after a replacement of its hardware.
+pub(crate) fn may_be_original(host: &Host) -> bool {
+    !change::has_lost_address(host)
+}
+
 /// Stops the daemons and the containers, and removes the cluster network.
 pub(crate) fn stop(host: &Host) -> anyhow::Result<()> {
     if units::are_installed(host) {

@@ -24,15 +24,21 @@ pub(super) fn has_address(ip: IpAddr) -> bool {
     ip.is_loopback() || interfaces().iter().any(|it| ip_of(it) == Some(ip))
 }
 
+/// Returns the address on the route to `peer`.
+fn routed(peer: &str) -> Option<IpAddr> {
+    let socket =
+        UdpSocket::bind(if peer.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
+    // Connecting a datagram socket only selects the route and sends nothing.
+    socket.connect(peer).ok()?;
+    socket.local_addr().ok().map(|address| address.ip())
+}
+
+pub(super) fn has_default_route() -> bool {
+    routed(DEFAULT_ROUTE).is_some()
+}
+
 /// Returns the address on the route to `master`, or else on the default route or any interface.
 pub(super) fn own_address(master: Option<&str>) -> Option<IpAddr> {
-    let routed = |peer: &str| {
-        let socket =
-            UdpSocket::bind(if peer.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" }).ok()?;
-        // Connecting a datagram socket only selects the route and sends nothing.
-        socket.connect(peer).ok()?;
-        socket.local_addr().ok().map(|address| address.ip())
-    };
     let is_usable =
         |ip: &IpAddr| matches!(ip, IpAddr::V4(ip) if !ip.is_loopback() && !ip.is_link_local());
     let any_interface = || {

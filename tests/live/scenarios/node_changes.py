@@ -69,6 +69,8 @@ def run(mesolith: str, _: Random) -> None:
 
 def check_clone(hosts: Hosts, original: Host, copy: Host) -> None:
     shutil.copytree(original.work_dir / "node", copy.work_dir / "node")
+    # Another machine has another /run, in which `leave` finds the containers.
+    copy.enter += ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /run && exec "$@"', "-"]
     join = [hosts.mesolith, "join", "--foreground", f"--work-dir={copy.work_dir}"]
     for flags in ([], ["--replace"]):
         result = copy.run(*join, *flags, check=False)
@@ -101,6 +103,10 @@ def check_demotion(hosts: Hosts, host: Host) -> None:
 
 def check_leave(hosts: Hosts, host: Host) -> None:
     leave = [hosts.mesolith, "leave", f"--work-dir={host.work_dir}"]
+    ip("link set eth0 address 02:00:00:00:00:03", *host.enter)
+    result = host.run(*leave, check=False)
+    assert result.returncode == 1 and "other hardware" in result.stderr, result
+    host.run(*host.command("join", "--replace", "--no-start"))
     result = host.run(*leave, check=False)
     assert result.returncode == 1 and "persistent volumes" in result.stderr, result
     host.run(*leave, "--force")
@@ -172,3 +178,15 @@ def run_nat(mesolith: str, _: Random) -> None:
         site = deploy(hosts, 2)
         wait("the links", lambda: not problems(hosts))
         assert {site.get()[0] for _ in range(10)} == {200}
+        check_late_network(hosts, first)
+
+
+def check_late_network(hosts: Hosts, master: Host) -> None:
+    """A master that boots without its network does not move to the address of a bridge."""
+    master.stop()
+    ip("address flush dev eth0; link add docker0 type bridge; address add 172.17.0.1/16 dev docker0; link set docker0 up", *master.enter)
+    result = master.run(hosts.mesolith, "node", "run", "master", f"--work-dir={master.work_dir}", check=False)
+    assert result.returncode == 1 and "its network seems down" in result.stderr, result
+    readdress(master, master.ip)
+    master.start()
+    assert hosts.nodes()[master.name]["ip"] == master.ip
