@@ -95,8 +95,8 @@ impl Proxy {
             // Accepted sockets inherit it. An earlier release may have opened the listener.
             SockRef::from(listener).set_tcp_notsent_lowat(STREAM_BUFFER_BYTES as u32)?;
         }
-        let workers =
-            (0..threads.max(1)).map(|_| worker::spawn(acceptor.clone(), limits, budget.clone()));
+        let workers = (0..threads.max(1))
+            .map(|index| worker::spawn(index, acceptor.clone(), limits, budget.clone()));
         let watched = listeners.into_iter().zip([false, true]).filter_map(|(listener, is_tls)| {
             Some(tokio::net::TcpListener::from_std(listener?).map(|it| (it, is_tls)))
         });

@@ -30,6 +30,8 @@ pub(super) struct Table {
     /// The instances of `upstreams` that are not in the configuration.
     withdrawn: HashSet<String>,
     traffic: HashMap<String, Rc<RefCell<Traffic>>>,
+    /// The first round-robin position. Workers get connections in turn, so with the same one they would choose alike.
+    start: usize,
 }
 
 /// A route with its instances. A request must not hold it while it waits, because that would keep all of them busy.
@@ -56,6 +58,10 @@ struct Group {
 }
 
 impl Table {
+    pub(super) fn new(start: usize) -> Self {
+        Self { start, ..Self::default() }
+    }
+
     pub(super) fn update(&mut self, config: &Config) {
         let mut earlier = std::mem::take(&mut self.services);
         let (mut hosts, mut instances) = (HashMap::<_, Vec<Rc<Target>>>::new(), HashSet::new());
@@ -99,6 +105,7 @@ impl Table {
         let traffic = self.traffic.entry(service.id.clone()).or_default().clone();
         let target = |route: &Route| {
             let (mut stable, mut canaries) = (Group::default(), Group::default());
+            stable.next.set(self.start);
             for endpoint in route.all_endpoints() {
                 let is_apart = endpoint.is_canary && route.canary_percent.is_some();
                 let group = if is_apart { &mut canaries } else { &mut stable };
@@ -217,5 +224,29 @@ impl Group {
         let index = order.find(|it| is_usable(&self.members[*it]))?;
         self.next.set(index + 1);
         Some(self.members[index].clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_requests_of_the_workers_go_to_different_instances() {
+        let endpoint = |port: u16| Endpoint {
+            instance: port.to_string(),
+            address: SocketAddr::from(([192, 0, 2, 1], port)),
+            is_canary: false,
+        };
+        let route = Route { endpoints: vec![endpoint(1), endpoint(2)], ..Route::default() };
+        let service = Entry::Service(Service::new("/web".into(), vec![route]));
+        let config = Config::from([("web".to_owned(), Arc::new(service))]);
+        let first = |worker: usize| {
+            let mut table = Table::new(worker);
+            table.update(&config);
+            let (target, _) = table.find("", "/").expect("a route");
+            target.choose(Instant::now(), &[], &Affinity::None).map(|it| it.address.port())
+        };
+        assert_eq!([0, 1, 2].map(first), [Some(1), Some(2), Some(1)]);
     }
 }

@@ -16,6 +16,7 @@ use super::client::Shared;
 use super::connection;
 use super::gate::{self, Permit};
 use super::limits::{Limits, POOL_IDLE};
+use super::table::Table;
 use crate::config::Config;
 use crate::report::Activity;
 
@@ -33,6 +34,7 @@ pub(super) enum Message {
 
 /// Starts a worker, which runs until its mailbox is dropped.
 pub(super) fn spawn(
+    index: usize,
     acceptor: TlsAcceptor,
     limits: Limits,
     budget: Arc<Budget>,
@@ -47,7 +49,7 @@ pub(super) fn spawn(
             acceptor,
             limits: Cell::new(limits),
             ledger: Rc::new(Ledger::new(budget)),
-            table: RefCell::default(),
+            table: RefCell::new(Table::new(index)),
             guesses: RefCell::default(),
             is_retired: Cell::new(false),
         });
