@@ -82,11 +82,14 @@ impl Agents for AgentsService {
             let reason = superseded(&recovery, term);
             return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
         }
-        if let Some((name, Peer(source))) =
-            crate::auth::peer::node_name(principal.as_ref()).zip(peer)
-            && let Err(reason) =
-                nodes::registration::check_original(&self.0, name, source.to_canonical(), &hello)
-                    .await
+        if let Some(Peer(source)) = peer
+            && let Err(reason) = nodes::registration::check_original(
+                &self.0,
+                principal.as_ref(),
+                source.to_canonical(),
+                &hello,
+            )
+            .await
         {
             return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
         }

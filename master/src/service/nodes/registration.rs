@@ -57,10 +57,15 @@ pub(crate) fn check(
 /// Rejects a registration from `source` while the node's agent responds on an earlier session.
 pub(crate) async fn check_original(
     master: &Master,
-    name: &str,
+    principal: Option<&Principal>,
     source: IpAddr,
     hello: &Hello,
 ) -> Result<(), String> {
+    let Some(name) = peer::node_name(principal) else { return Ok(()) };
+    // A misconfigured agent on the node's own machine is no clone.
+    if master.nodes.source(name) == Some(source) {
+        check((&super::state(master), &master.committed.state()), principal, hello)?;
+    }
     let own = {
         let cluster = master.committed.state();
         let claimed = cluster.parse_agent(&hello.agent_id).and_then(|id| cluster.agents.get(&id));
