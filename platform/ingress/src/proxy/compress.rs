@@ -78,7 +78,9 @@ impl Gzip {
         if !lists(headers, VARY, b"accept-encoding") {
             headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
         }
-        if !is_accepted || body.size_hint().exact().is_some_and(|it| it < LENGTH_MIN) {
+        // An HTTP/2 instance may declare a length for content that it does not send.
+        let is_empty = matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+        if !is_accepted || is_empty || body.size_hint().exact().is_some_and(|it| it < LENGTH_MIN) {
             return None;
         }
         headers.remove(CONTENT_LENGTH);

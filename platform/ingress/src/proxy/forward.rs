@@ -178,7 +178,9 @@ fn prepare(
         affinity,
         upload,
         timeout: timeout.or_else(|| (!is_grpc).then(|| client.limits().response)),
-        accepts_gzip: route.compresses && compress::is_accepted(&parts.headers),
+        accepts_gzip: route.compresses
+            && parts.method != Method::HEAD
+            && compress::is_accepted(&parts.headers),
         is_upgrade: headers::for_instance(parts, host, origin, route.is_h2c),
     };
     if route.strips_prefix

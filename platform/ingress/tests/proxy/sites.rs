@@ -97,6 +97,33 @@ async fn hsts_is_sent_only_over_https() {
 }
 
 #[tokio::test]
+async fn a_response_without_content_is_not_compressed() {
+    let (endpoint, listener) = raw_instance("web").await;
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut connection = h2::server::handshake(socket).await.expect("a handshake");
+                while let Some(Ok((request, mut responder))) = connection.accept().await {
+                    let head = http::Response::builder()
+                        .status(if request.method() == http::Method::HEAD { 200_u16 } else { 304 })
+                        .header("content-type", "text/html")
+                        .header("content-length", "5000");
+                    let _ = responder.send_response(head.body(()).expect("a response"), true);
+                }
+            });
+        }
+    });
+    let it = trusting(vec![Route { compresses: true, is_h2c: true, ..route(&[&endpoint]) }]).await;
+    for (method, status) in [("HEAD", " 200 "), ("GET", " 304 ")] {
+        let request = format!(
+            "{method} / HTTP/1.1\r\nhost: shop.test\r\naccept-encoding: gzip\r\nconnection: close\r\n\r\n"
+        );
+        let seen = rest(&mut it.send(&request).await).await;
+        assert!(seen.contains(status) && !seen.contains("content-encoding"), "{seen}");
+    }
+}
+
+#[tokio::test]
 async fn text_is_compressed_for_clients_that_accept_it_and_is_not_delayed() {
     let (endpoint, listener) = raw_instance("web").await;
     let it = trusting(vec![Route { compresses: true, ..route(&[&endpoint]) }]).await;
