@@ -52,6 +52,7 @@ from scenarios import (
     ingress,
     ingress_grpc,
     ingress_local,
+    ingress_sites,
     job_runs,
     jobs,
     kill,
@@ -269,7 +270,7 @@ ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"second-day": compose_second_day.run}
-ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}
+ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}
 
 
