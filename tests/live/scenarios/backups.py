@@ -24,7 +24,7 @@ while :; do
 done"""
 ODD_FILES = """cd /a; echo x >one; ln one two; ln -s /etc/passwd link; dd of=sparse bs=1M seek=8 count=0; mkdir empty
 chown 7:8 . one; chmod 750 ."""
-DESCRIBE = "cd /a; stat -c '%n %u %g %a %F' . empty; stat -c '%N %u %g %a %h %s' one two link sparse; cat /note"
+DESCRIBE = "cd /a; stat -c '%n %u %g %a %F' . empty; stat -c '%N %u %g %a %h %s' one two link sparse; cat /anonymous/note"
 
 
 class Shop:
@@ -42,8 +42,8 @@ class Shop:
 
     def up(self, *flags: str, **keys: Any) -> None:
         db = {"image": "mesolith.internal/team/plain:1", "init": True, "restart": "always", "stop_grace_period": "0s"}
-        db |= {"command": ["sh", "-c", WRITER], "volumes": ["a:/a", "b:/b"], "labels": {"mesolith.backup.dump": "date >/b/dump"}}
-        project = {"name": "shop", "services": {"db": db | keys}, "volumes": {"a": {}, "b": {}}}
+        db |= {"command": ["sh", "-c", WRITER], "volumes": ["data:/a", "log:/b", "/anonymous"], "labels": {"mesolith.backup.dump": "date >/b/dump"}}
+        project = {"name": "shop", "services": {"db": db | keys}, "volumes": {"data": {}, "log": {}}}
         (self.directory / "compose.yaml").write_text(json.dumps(project))
         self.compose("up", "--wait", *flags)
 
@@ -52,7 +52,7 @@ class Shop:
         return self.compose("exec", "db", "sh", "-ec", script)
 
     def host(self) -> Host:
-        [name] = {it["host"] for it in json.loads(self.run("backup", "status", "--json").splitlines()[0])["subjects"]}
+        [name] = {it["host"] for it in json.loads(self.run("service", "volumes", "--json"))}
         return next(it for it in self.hosts if it.name == name)
 
 
@@ -65,14 +65,13 @@ def run(mesolith: str, _: Random) -> None:
         save_all(hosts.registry)
         shop.run("image", "push", str(hosts.registry / "plain.tar"), "team/plain:1")
         shop.up()
-        shop.sh(ODD_FILES + "; echo kept >/note")
+        shop.sh(ODD_FILES + "; echo kept >/anonymous/note")
         files = shop.sh(DESCRIBE)
         repository = hosts.directory / "repository"
         key = check_settings(shop, repository)
         check_snapshots(shop, repository, key)
         check_restore(shop)
         check_release(shop)
-        shop.sh("echo kept >/note")
         check_move(shop)
         assert shop.sh(DESCRIBE) == files
         check_lost_host(shop)
@@ -109,7 +108,7 @@ def check_snapshots(shop: Shop, repository: Path, key: str) -> None:
     config = repository / "volumes/config"
     config.rename(config.with_suffix(".away"))
     assert "config" in shop.run("backup", "now", "team/shop", status=1) and "no recent backup" in problems(shop.hosts)
-    assert 'backups_overdue{subject="/team/shop/a"} 1' in shop.hosts.request("GET", "/metrics")[1]
+    assert 'backups_overdue{subject="/team/shop/data"} 1' in shop.hosts.request("GET", "/metrics")[1]
     assert "config" in shop.compose("restore", status=1)
     config.with_suffix(".away").rename(config)
 
