@@ -45,6 +45,8 @@ pub(super) struct TaskEntry {
     pub(super) addresses: Vec<IpAddr>,
     /// Whether the container is on a bridge, whose addresses lead elsewhere on every other host.
     pub(super) is_on_bridge: bool,
+    /// Whether its addresses are those that its agent had when it reported them.
+    pub(super) is_on_host: bool,
     /// The addresses that only clients on its own host receive.
     pub(super) local_addresses: Vec<IpAddr>,
     /// The discovery ports, or else the allocated ports.
@@ -65,7 +67,13 @@ impl TaskEntry {
         let declared = discovery.ports.unwrap_or_default().ports;
         let container = info.container.unwrap_or_default();
         let (ports, agent_ports) = ports(task, &declared, &container);
-        let (addresses, is_on_bridge) = addresses(task);
+        let (addresses, is_on_bridge, is_named) = addresses(task);
+        let is_on_host = !is_named
+            && container.network_infos.is_empty()
+            && container
+                .docker
+                .as_ref()
+                .is_none_or(|it| it.network() == docker_info::Network::Host);
         let is_docker_bridge =
             container.docker.is_some_and(|it| it.network() == docker_info::Network::Bridge);
         Some(Self {
@@ -79,6 +87,7 @@ impl TaskEntry {
             has_health_check: info.health_check.is_some(),
             addresses,
             is_on_bridge: is_on_bridge || is_docker_bridge,
+            is_on_host,
             local_addresses: Vec::new(),
             ports,
             agent_ports,
@@ -92,8 +101,9 @@ impl TaskEntry {
     }
 }
 
-/// Returns the container's addresses, and whether they are on a bridge. Those of other networks take precedence.
-fn addresses(task: &Task) -> (Vec<IpAddr>, bool) {
+/// Returns the container's addresses, whether they are on a bridge, and whether their network has a name. Those of other
+/// networks take precedence over a bridge's.
+fn addresses(task: &Task) -> (Vec<IpAddr>, bool, bool) {
     let mut statuses = task.statuses.iter().rev().map(|it| decode_own::<TaskStatus>(&it.payload));
     let container =
         statuses.find_map(|it| it.container_status.filter(|it| !it.network_infos.is_empty()));
@@ -109,6 +119,7 @@ fn addresses(task: &Task) -> (Vec<IpAddr>, bool) {
     (
         addresses.filter(|address| !address.is_unspecified()).take(ADDRESSES_MAX).collect(),
         is_on_bridge,
+        networks.iter().any(|it| !it.name().is_empty()),
     )
 }
 

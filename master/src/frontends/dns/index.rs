@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
+use statemachine::agent_capability::RELOCATES;
 use statemachine::task::Task;
 use statemachine::{FrameworkId, State, TaskKey};
 
@@ -41,7 +42,7 @@ impl Index {
         for change in before.tasks.diff(&after.tasks) {
             match change {
                 DiffItem::Add(_, task) | DiffItem::Update { new: (_, task), .. } => {
-                    self.insert(task);
+                    self.insert(after, task);
                 }
                 DiffItem::Remove(key, _) => self.remove(key),
             }
@@ -55,17 +56,24 @@ impl Index {
         if is_renamed {
             let tasks =
                 state.tasks.range(first_key(id)..).take_while(|(key, _)| key.framework == id);
-            tasks.for_each(|(_, task)| self.insert(task));
+            tasks.for_each(|(_, task)| self.insert(state, task));
         }
     }
 
-    fn insert(&mut self, task: &Task) {
+    fn insert(&mut self, state: &State, task: &Task) {
         self.remove(&task.key);
         let framework = self.frameworks.get(&task.key.framework).filter(|_| may_be_running(task));
         if let Some(mut entry) =
             framework.and_then(|framework| TaskEntry::new(task, &framework.name))
         {
             entry.addresses = self.sources.select(task, &entry.addresses);
+            let agent = state.agents.get(&task.agent);
+            if entry.is_on_host
+                && agent.is_some_and(|it| it.description.capabilities.has(RELOCATES))
+            {
+                // Its name then has the agent's current address.
+                entry.addresses.clear();
+            }
             if entry.is_on_bridge && !self.sources.has_routed_bridges() {
                 entry.keep_addresses_local();
             }

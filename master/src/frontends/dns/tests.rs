@@ -159,6 +159,21 @@ fn a_task_resolves_to_its_container_or_else_its_agent() {
 }
 
 #[test]
+fn a_task_on_the_host_network_follows_its_node() {
+    let mut cluster = Cluster::new();
+    let agent = Arc::make_mut(&mut cluster.state.agents[&cluster.agent]);
+    let description = Arc::make_mut(&mut agent.description);
+    description.capabilities =
+        description.capabilities.with(statemachine::agent_capability::RELOCATES);
+    let own = json!({"name": "overlay", "ip_addresses": [{"ip_address": "172.16.0.2"}]});
+    cluster.run("1", &json!({}), &at(&[AGENT]));
+    cluster.run("2", &json!({}), &json!({"container_status": {"network_infos": [own]}}));
+    cluster.expect("web.marathon", A, [AGENT, "172.16.0.2"]);
+    cluster.move_agent("10.0.0.2");
+    cluster.expect("web.marathon", A, ["10.0.0.2", "172.16.0.2"]);
+}
+
+#[test]
 fn the_discovery_name_replaces_the_task_name() {
     let mut cluster = Cluster::new();
     cluster.run("1", &json!({"name": "API.prod"}), &json!({}));
