@@ -16,6 +16,7 @@ IMAGES = {
     "mariadb": ("mariadb-server", "mysql", "/var/lib/mysql"),
     "rabbitmq": ("rabbitmq-server", "rabbitmq", "/var/lib/rabbitmq"),
     "celery": ("python3-celery", "celery", None),
+    "site": ("python3-psycopg2 python3-pymysql", "site", None),
     "postgres": ("postgresql", "postgres", "/var/lib/postgresql/data"),
     "prometheus": ("prometheus", "prometheus", "/prometheus"),
     "etcd": ("etcd-server etcd-client", "etcd", None),

@@ -1,0 +1,127 @@
+"""A managed cluster with a team, and that team's Compose projects."""
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from daemons import require, wait
+from managed import Host, Hosts
+from overlay import wait_joined
+from second_day import images
+
+from .ledger import NAME, Ledger
+
+RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
+COMMAND_TIMEOUT = 1800
+CODE = "./code:/code:ro"
+WEB = {"image": "site", "volumes": [CODE, "sqlite:/data"], "expose": [8000], "x-mesolith": {"ingress": NAME}}
+
+
+@contextlib.contextmanager
+def hosts_with(mesolith: str, count: int, *names: str) -> Iterator[Hosts]:
+    """Yields hosts whose registry has these images of `second_day`. `SECOND_DAY_CACHE` keeps them."""
+    require(apt="apt", busybox="busybox-static", nft="nftables", restic="restic", rsync="rsync")
+    with tempfile.TemporaryDirectory() as temporary:
+        # The hosts' namespaces reach no mirror.
+        archives = [images.build(it, Path(os.environ.get("SECOND_DAY_CACHE", temporary)).resolve()) for it in names]
+        with Hosts(mesolith, count) as hosts:
+            hosts.registry.mkdir()
+            for archive in archives:
+                (hosts.registry / archive.name).symlink_to(archive)
+            yield hosts
+
+
+@contextlib.contextmanager
+def reflinks(host: Host, gigabytes: int) -> Iterator[None]:
+    """Puts the work directory of a host on XFS."""
+    require(**{"mkfs.xfs": "xfsprogs"})
+    file = host.work_dir.with_suffix(".xfs")
+    with file.open("wb") as disk:
+        disk.truncate(gigabytes << 30)
+    host.work_dir.mkdir()
+    subprocess.run(["mkfs.xfs", "-q", "-m", "reflink=1", file], check=True)
+    subprocess.run(["mount", "-o", "loop", file, host.work_dir], check=True)
+    try:
+        yield
+    finally:
+        host.hosts.kill_all()
+        subprocess.run(["umount", "--lazy", host.work_dir], check=True)
+        file.unlink()
+
+
+def on(host: Host) -> dict[str, Any]:
+    """Returns the keys that keep a service on a host."""
+    return {"x-mesolith": {"constraints": [f"hostname:LIKE:{host.name}"]}}
+
+
+class Site:
+    def __init__(self, hosts: Hosts, members: list[Host], masters: int = 1) -> None:
+        self.hosts, self.members, self.began = hosts, members, time.monotonic()
+        first, *others = members
+        first.init(RESOURCES)
+        for number, host in enumerate(others, 2):
+            host.join(hosts.token(master=number <= masters), RESOURCES)
+        wait_joined(hosts)
+        hosts.cli("namespace", "create", "team", "--operator", "ann")
+        token = json.loads(hosts.request("POST", "/api/auth/tokens", {"principal": "ann"})[1])["token"]
+        ca = shutil.copy(first.work_dir / "node/ca.pem", hosts.directory)
+        self.environment = hosts.environment | {
+            "MESOLITH_MASTER": ",".join(it.address for it in members[:masters]),
+            "LIBPROCESS_SSL_CA_FILE": ca,
+            "MESOLITH_TOKEN": token,
+            "XDG_CONFIG_HOME": str(hosts.directory / "ann"),
+        }
+
+    def step(self, title: str) -> None:
+        print(f"  {time.monotonic() - self.began:4.0f} s  {title}", flush=True)
+
+    def admin(self, *words: Any, **options: Any) -> Any:
+        return self.hosts.cli(*words, timeout=COMMAND_TIMEOUT, **options)
+
+    def member(self, *words: Any, **options: Any) -> Any:
+        return self.admin(*words, env=self.environment, stdin=subprocess.DEVNULL, **options)
+
+    def compose(self, project: str, *words: str, **options: Any) -> Any:
+        return self.member("compose", "--namespace=team", *words, cwd=self.hosts.directory / project, **options)
+
+    def up(self, project: str, services: dict[str, dict], volumes: list[str], **keys: Any) -> None:
+        directory = self.hosts.directory / project
+        shutil.copytree(Path(__file__).with_name("code"), directory / "code", dirs_exist_ok=True)
+        services = {name: {"restart": "always"} | it for name, it in services.items()}
+        (directory / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {it: {} for it in volumes}} | keys))
+        self.compose(project, "up", "--wait")
+
+    def ledger(self, *databases: str) -> Ledger:
+        return Ledger(list(databases), [it.ip for it in self.members], self.admin("ingress", "ca"))
+
+    def status(self) -> dict[str, Any]:
+        """Returns the overview of the backups, once there is a leader."""
+        return json.loads(wait("the leader", lambda: self.admin("backup", "status", "--json", check=False).stdout).splitlines()[0])
+
+    def owner(self, volume: str) -> Host:
+        [name] = [it["host"] for it in self.status()["subjects"] if it["name"] == volume]
+        return next(it for it in self.hosts if it.name == name)
+
+    def back_up(self, path: str) -> str:
+        """Takes a backup, and returns its time for `--at`."""
+        self.member("backup", "now", path)
+        milliseconds = max(it["atMs"] for it in json.loads(self.member("backup", "list", path, "--json")))
+        return datetime.fromtimestamp(milliseconds // 1000, UTC).strftime(f"%Y-%m-%dT%H:%M:%S.{milliseconds % 1000:03}Z")
+
+    def drain(self, host: Host) -> None:
+        self.admin("node", "drain", host.name, "--wait")
+        self.admin("agent", "reactivate", host.name)
+
+    def restore_cluster(self, host: Host, repository: Any, key: str, *flags: str) -> None:
+        (self.hosts.directory / "key").write_text(key)
+        host.init(RESOURCES, f"--restore={repository}", f"--key-file={self.hosts.directory / 'key'}", *flags)
+        wait("the volumes", lambda: "all volumes are restored" in host.log() or "lacks volumes" in host.log(), COMMAND_TIMEOUT)
+        assert "lacks volumes" not in host.log(), host.log()[-3000:]
