@@ -185,9 +185,10 @@ impl Job {
             .policy
             .as_ref()
             .map_or(1, |it| it.interval_ms);
-        [cluster, volumes]
-            .into_iter()
-            .try_for_each(|it| it.verify((self.at.0 / interval_ms, VERIFIED_PARTS), watch))?;
+        // A part that is corrupt is read again until it is repaired.
+        let verified_at = self.master.committed.machines().scheduler.platform.backups.verified_at;
+        let part = (verified_at.0 / interval_ms, VERIFIED_PARTS);
+        [cluster, volumes].into_iter().try_for_each(|it| it.verify(part, watch))?;
         let machines = self.master.committed.machines();
         let (state, units) = (
             &machines.scheduler.platform.backups,
