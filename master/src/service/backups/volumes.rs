@@ -56,7 +56,9 @@ impl Attempts {
         let repository = settings::repositories(round.master, state).map(|it| it.volumes);
         let is_current = |it: &Attempt| matches!(&it.order, Order::Backup { repository: own, .. } if repository.as_ref() == Ok(own));
         self.running.retain(|_, it| {
-            is_current(it) && state.policy.as_ref().is_some_and(|it| !it.is_paused)
+            // A transfer is about to replace or remove the directories that it copies.
+            let is_held = it.volumes.iter().any(|volume| state.holds(volume.labels()));
+            is_current(it) && !is_held && state.policy.as_ref().is_some_and(|it| !it.is_paused)
         });
         self.has_waiting = false;
         for unit in round.units.clone().iter() {
