@@ -24,29 +24,37 @@ use crate::service::master::Master;
 
 /// Each verification reads one of this many parts of the content.
 const VERIFIED_PARTS: u64 = 7;
+/// How long the cluster's backup waits for those of volumes.
+const DELAY_MAX_MS: u64 = 600_000;
 
 /// The running backup of the cluster, or the maintenance. It ends by itself with the leadership.
 #[derive(Default)]
-pub(super) struct Task(Option<(&'static str, JoinHandle<()>)>);
+pub(super) struct Task {
+    running: Option<(&'static str, JoinHandle<()>)>,
+    /// Since when the cluster's backup has been waiting.
+    due_since: Option<Time>,
+    /// The last number in the catalog when this leader last began to back up the cluster.
+    covered: Option<u64>,
+}
 
 impl Task {
     pub(super) fn is_maintaining(&self) -> bool {
-        self.0.as_ref().is_some_and(|it| it.0 == REPOSITORY)
+        self.running.as_ref().is_some_and(|it| it.0 == REPOSITORY)
     }
 
     pub(super) fn advance(&mut self, round: &mut Round<'_>, term: u64, are_volumes_done: bool) {
         // This round's state may lack the result of a task that has just ended.
-        if self.0.take_if(|it| it.1.is_finished()).is_some() {
+        if self.running.take_if(|it| it.1.is_finished()).is_some() {
             return round.master.feed.assignments_due.notify_one();
         }
         let state = round.state;
         // Only the journal tells which snapshot has which volume.
-        let is_behind = state
-            .catalog
-            .get_max()
-            .filter(|it| it.1.content != Content::Journal)
-            .map(|it| Time(it.1.at.0 + 1));
-        let last = state.journal().map(|it| it.at);
+        let journal = state.catalog.iter().rev().find(|(_, it)| it.content == Content::Journal);
+        let (last, covered) = (journal.map(|it| it.1.at), self.covered.or(journal.map(|it| *it.0)));
+        let newest = state.catalog.iter().rev().find(|(_, it)| !it.volumes().is_empty());
+        let is_behind = newest
+            .filter(|(number, it)| Some(**number) > covered || Some(it.at) > last)
+            .map(|(_, it)| Time(it.at.0.max(last.map_or(0, |it| it.0)) + 1));
         let requested = state.requests.get("").copied().max(is_behind);
         let subject = if state.is_due(CLUSTER, (last, requested), round.now) {
             Some(CLUSTER)
@@ -54,11 +62,18 @@ impl Task {
             let is_due = state.is_due(REPOSITORY, (Some(state.verified_at), None), round.now);
             (is_due && last.is_some() && state.active().next().is_none()).then_some(REPOSITORY)
         };
-        if let Some(subject) = subject.filter(|_| self.0.is_none() && are_volumes_done) {
+        let subject = subject.filter(|_| self.running.is_none());
+        self.due_since = (subject == Some(CLUSTER)).then_some(self.due_since.unwrap_or(round.now));
+        let is_late = self.due_since.is_some_and(|it| round.now.since_ms(it) > DELAY_MAX_MS);
+        if let Some(subject) = subject.filter(|_| are_volumes_done || is_late) {
+            if subject == CLUSTER {
+                self.covered = state.catalog.get_max().map(|it| it.0);
+            }
             let job = Job { master: round.master.clone(), term, at: round.now };
-            self.0 = Some((subject, spawn_blocking(move || job.run(subject))));
+            self.running = Some((subject, spawn_blocking(move || job.run(subject))));
         }
-        round.progress.extend(self.0.as_ref().map(|it| (it.0.to_owned(), "running".to_owned())));
+        let running = self.running.as_ref().map(|it| (it.0.to_owned(), "running".to_owned()));
+        round.progress.extend(running);
     }
 }
 

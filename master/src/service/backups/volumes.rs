@@ -1,6 +1,6 @@
 //! Has agents back up the volumes that are due, one unit at a time on each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use backup::orders::{Order, Status};
@@ -61,8 +61,21 @@ impl Attempts {
             is_current(it) && !is_held && state.policy.as_ref().is_some_and(|it| !it.is_paused)
         });
         self.has_waiting = false;
-        for unit in round.units.clone().iter() {
-            let (volumes, Some(agent)) = (unit.protected(), unit.agent()) else { continue };
+        let units = round.units.clone();
+        let mut queue: Vec<(&Unit, AgentId, Vec<Volume>)> = Vec::new();
+        for unit in units.iter() {
+            let agents: BTreeSet<AgentId> = unit.parts.iter().filter_map(|it| it.agent).collect();
+            queue.extend(agents.into_iter().map(|agent| (unit, agent, unit.protected(agent))));
+        }
+        // A unit that is slow or keeps failing is always due, so the one with the oldest attempt is first.
+        queue.sort_by_cached_key(|(_, _, volumes)| {
+            let attempted = |volume: &Volume| {
+                let failed = state.failures.get(volume.id()).map(|it| it.at);
+                failed.max(latest.get(volume.id()).copied())
+            };
+            volumes.iter().map(attempted).min()
+        });
+        for (unit, agent, volumes) in queue {
             let requested = state
                 .requests
                 .iter()

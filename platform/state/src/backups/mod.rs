@@ -242,8 +242,8 @@ impl State {
         let is_scheduled =
             last.is_none_or(|it| it.0 / policy.interval_ms < now.0 / policy.interval_ms);
         requested > last.max(failed)
-            || (is_scheduled
-                && failed.is_none_or(|it| now.since_ms(it) >= RETRY_MS.min(policy.interval_ms)))
+            || failed
+                .map_or(is_scheduled, |it| now.since_ms(it) >= RETRY_MS.min(policy.interval_ms))
     }
 
     pub(crate) fn visit_sealed(&mut self, visit: &mut dyn FnMut(&mut Sealed)) {

@@ -99,7 +99,8 @@ fn the_owner_does_not_change_while_a_task_writes() {
 fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
     for (spec, is_abandoned) in both_kinds().into_iter().flat_map(|spec| [(spec.clone(), false), (spec, true)]) {
         let mut harness = running(spec);
-        let (source, content) = (unit(&harness).agent().expect("an owner"), Content::Volumes(unit(&harness).protected()));
+        let source = unit(&harness).agent().expect("an owner");
+        let content = Content::Volumes(unit(&harness).protected(source));
         let backup = Arc::new(Backup { at: Time(1), snapshot: "ab".into(), bytes: 1, content });
         request(&mut harness, Command::RecordBackup { backup }).expect("recorded");
         harness.host.world.disconnect(source);

@@ -96,10 +96,9 @@ impl Unit {
                 .all(|id| spec(id).is_some_and(|it| label(it, LABEL) == Some("off")))
     }
 
-    /// Lists the volumes that a backup includes.
-    pub fn protected(&self) -> Vec<Volume> {
-        let parts =
-            self.parts.iter().filter(|it| !self.is_excluded(it) && it.agent == self.agent());
+    /// Lists the volumes that a backup on an agent includes. A definition that cannot run may connect those of several agents.
+    pub fn protected(&self, agent: AgentId) -> Vec<Volume> {
+        let parts = self.parts.iter().filter(|it| !self.is_excluded(it) && it.agent == Some(agent));
         parts.flat_map(Part::volumes).collect()
     }
 
