@@ -124,7 +124,9 @@ pub(crate) fn host_ports(
     chosen.iter().map(|it| it.or_else(|| spare.next()).unwrap_or(0)).collect()
 }
 
-fn port_ranges(resources: &Resources) -> impl Iterator<Item = std::ops::RangeInclusive<u64>> {
+pub(super) fn port_ranges(
+    resources: &Resources,
+) -> impl Iterator<Item = std::ops::RangeInclusive<u64>> {
     let ports = resources.iter().filter(|it| it.name == Name::Ports).filter_map(|it| {
         if let Value::Ranges(ranges) = &it.value { Some(ranges.iter()) } else { None }
     });

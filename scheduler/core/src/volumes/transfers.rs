@@ -11,6 +11,7 @@ use task_preparation::replica::{CAPABILITY, is_anonymous};
 
 use super::group::writers;
 use super::holding::locate;
+use super::resize::port_ranges;
 use super::units::{Part, Unit, owners};
 use super::users::reservations;
 use crate::host::View;
@@ -203,6 +204,14 @@ pub fn choose_target(
     };
     let has_copy =
         |agent: &Agent| transfer.volumes.iter().any(|(it, _)| has_volume(agent, &it.resource));
+    let ports: Vec<u16> =
+        users(transfer).flat_map(|(_, it)| &it.needs.ports).filter_map(|it| it.fixed).collect();
+    // A peer that has just arrived has not taken its ports yet.
+    let has_ports = |agent: &Agent| {
+        let free = available(agent).filtered(|it| it.dynamic_reservation().is_none());
+        let is_free = |port: &u16| port_ranges(&free).any(|it| it.contains(&u64::from(*port)));
+        ports.is_empty() || peers(agent) == 0 && ports.iter().all(is_free)
+    };
     let suits = |agent: &&Agent| {
         agent.is_active()
             && agent.description.capabilities.has(CAPABILITY)
@@ -221,7 +230,8 @@ pub fn choose_target(
             disk.add_all(&space(it));
             sum.plus(1, demand(it))
         });
-        available(agent).contains(&disk)
+        has_ports(agent)
+            && available(agent).contains(&disk)
             && total.named().all(|(name, amount)| name == Name::Disk || free.get(&name) >= amount)
     };
     let suitable: Vec<&Agent> =
@@ -235,7 +245,7 @@ pub fn choose_target(
             Err("no other active, upgraded agent satisfies the constraints of its users".into())
         }
         None => {
-            Err("no suitable agent has the CPUs, memory and disk space for it and its users".into())
+            Err("no suitable agent has the CPUs, memory, disk and ports for it and its users".into())
         }
     }
 }
