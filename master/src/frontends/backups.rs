@@ -5,7 +5,7 @@ use std::sync::Arc;
 use backup::api::{Move, Overview, Selection, Settings, Started};
 use bytes::Bytes;
 use http::Response;
-use platform_state::backups::{Command, Policy, Transfer};
+use platform_state::backups::{Command, Phase, Policy, Transfer};
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
@@ -152,8 +152,14 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
             first = first.max(Time(last.0.saturating_sub(SNAPSHOT_AGE_MAX_MS)));
         }
         let period = first..=last;
-        let (transfers, skipped) =
+        let (mut transfers, skipped) =
             plan_restore(state, cluster, &units(state, cluster), (&path, period));
+        let had_backups = !transfers.is_empty();
+        // Only the volumes without a connected agent wait for a target.
+        transfers.retain(|it| !selection.only_lost || it.phase == Phase::Waiting);
+        if had_backups && transfers.is_empty() {
+            return Err(ApiError::Unknown(format!("{path} has no lost volume with a backup")));
+        }
         for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
             check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
         }

@@ -63,6 +63,8 @@ pub struct Selection {
     pub at_ms: Option<u64>,
     /// Whether a restore uses the backups from just before the deployment that a rollback of the group undoes.
     pub before_release: bool,
+    /// Whether a restore leaves the volumes of connected agents as they are.
+    pub only_lost: bool,
     /// Whether a restore is only planned.
     pub dry_run: bool,
 }

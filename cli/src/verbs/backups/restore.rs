@@ -19,6 +19,10 @@ pub(in crate::verbs) struct RestoreFlags {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     at: Option<u64>,
 
+    /// Restore only the volumes whose host is lost, and leave the others as they are
+    #[arg(long)]
+    lost: bool,
+
     /// Show which backups would be used, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -49,6 +53,7 @@ impl RestoreFlags {
                 at_ms: self.at,
                 dry_run: self.dry_run,
                 before_release: false,
+                only_lost: self.lost,
             },
         )
         .await?;

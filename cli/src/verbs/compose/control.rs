@@ -218,6 +218,7 @@ impl Rollback {
         let mut selection = backup::api::Selection {
             path: Some(group.clone()),
             before_release: true,
+            only_lost: false,
             dry_run: true,
             at_ms: None,
         };
