@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use agent_containers::storage::volume_directories::GENERATION_XATTR;
+use agent_containers::storage::volume_directories::{ARRIVALS, GENERATION_XATTR};
 use agent_model::volume::Volume;
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
@@ -15,7 +15,6 @@ use super::host::{Host, RECORDS, component, flush, optional};
 use super::work::Work;
 use super::{changes, users};
 
-const ARRIVALS: &str = ".arrivals";
 const REPLACED: &str = ".replaced";
 /// How long replaced data is retained.
 const RETENTION: Duration = Duration::from_secs(7 * 86_400);

@@ -42,7 +42,7 @@ impl Host {
             self.data.read().state.total.iter().filter_map(|it| Volume::of(it)).find(is_wanted);
         let volume = volume
             .ok_or_else(|| io::Error::other(format!("the agent has no volume {}", wanted.id)))?;
-        let (directory, _) = self.directories.find(&volume)?;
+        let (directory, _) = self.directories.find_unguarded(&volume)?;
         Ok((volume, directory))
     }
 

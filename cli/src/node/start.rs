@@ -65,7 +65,7 @@ pub(crate) async fn run(
     match mode {
         Mode::None => {
             say(&format!(
-                "created the node; start its daemons with --node-dir={}",
+                "the node is set up; start its daemons with --node-dir={}",
                 host.dir().path().display()
             ));
             Ok(())

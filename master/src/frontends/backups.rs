@@ -136,7 +136,7 @@ fn check_request(context: Context<'_>, path: &str) -> Result<(), ApiError> {
 
 async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiError> {
     let path = authorized(call, &selection)?;
-    if path.is_empty() {
+    if path.is_empty() && selection.volume.is_none() {
         return Err(ApiError::BadRequest("a restore needs the path of a service or group".into()));
     }
     let plan = move |_: &_, context: Context<'_>| {
@@ -152,7 +152,7 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
             first = first.max(Time(last.0.saturating_sub(SNAPSHOT_AGE_MAX_MS)));
         }
         let period = first..=last;
-        let (mut transfers, skipped) =
+        let (mut transfers, mut skipped) =
             plan_restore(state, cluster, &units(state, cluster), (&path, period));
         let had_backups = !transfers.is_empty();
         // Only the volumes without a connected agent wait for a target.
@@ -160,10 +160,20 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
         if had_backups && transfers.is_empty() {
             return Err(ApiError::Unknown(format!("{path} has no lost volume with a backup")));
         }
+        if let Some(name) = &selection.volume {
+            // On another host, volumes that are used together must arrive together.
+            transfers.retain_mut(|transfer| {
+                let is_named = transfer.volumes.iter().any(|(it, _)| it.describe() == *name);
+                transfer.volumes.retain(|(it, _)| transfer.phase == Phase::Waiting || it.describe() == *name);
+                is_named
+            });
+            skipped.clear();
+        }
         for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
             check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
         }
         if transfers.is_empty() {
+            let path = selection.volume.unwrap_or(path);
             let period = match (selection.before_release, selection.at_ms) {
                 (true, _) => " from the hour before its latest release",
                 (false, Some(_)) => " up to that time",

@@ -59,6 +59,8 @@ pub struct Keys {
 pub struct Selection {
     /// Without a path, a backup includes the whole cluster.
     pub path: Option<String>,
+    /// Instead of a path, the one volume that a restore replaces, by its name in the list of backups.
+    pub volume: Option<String>,
     /// A restore uses the newest backups up to this time.
     pub at_ms: Option<u64>,
     /// Whether a restore uses the backups from just before the deployment that a rollback of the group undoes.

@@ -37,6 +37,15 @@ pub(super) enum Verb {
     /// List the backups of volumes
     #[command(visible_alias = "ls")]
     List(Scope),
+    /// Restore one volume, such as one of a Mesos framework; see also `service restore`
+    RestoreVolume {
+        /// Its name, from `backup list`
+        name: String,
+        #[command(flatten)]
+        flags: restore::RestoreFlags,
+        #[command(flatten)]
+        masters: Masters,
+    },
     /// Cancel a move or a restore. Its volumes stay as they are
     Cancel {
         /// Its number, from `backup status`

@@ -218,9 +218,8 @@ impl Rollback {
         let mut selection = backup::api::Selection {
             path: Some(group.clone()),
             before_release: true,
-            only_lost: false,
             dry_run: true,
-            at_ms: None,
+            ..backup::api::Selection::default()
         };
         restore::start(leader, &selection).await?;
         let predicted = Self { dry_run: true, ..self }.deploy(leader, &group).await?;

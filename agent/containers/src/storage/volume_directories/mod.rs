@@ -31,6 +31,8 @@ use super::volume_paths::{DiskPath, VolumePath};
 
 /// Path of the volume list in the work directory.
 const FILE: &str = "meta/volumes";
+/// The directory, beside the volumes, in which `NAME/data/ID` waits for its installation.
+pub const ARRIVALS: &str = ".arrivals";
 /// The attribute of a volume's directory that holds its generation. Only root can change it (xattr(7)).
 pub const GENERATION_XATTR: &str = "trusted.mesolith.began";
 
@@ -197,6 +199,18 @@ impl VolumeDirectories {
 
     /// Opens a volume's directory for a container. It contains no data of an earlier generation.
     pub fn find(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
+        // A framework can be offered a restored volume as soon as it is created.
+        let mut arrivals = fs::read_dir(volume.disk.volumes(&self.work_dir).join(ARRIVALS)).into_iter().flatten().flatten();
+        let is_awaited = arrivals.any(|it| it.path().join("data").join(&volume.id).exists());
+        let (path, directory) = self.find_unguarded(volume)?;
+        if is_awaited && fs::read_dir(&path)?.next().is_none() {
+            return Err(io::Error::other("the volume's data is being restored"));
+        }
+        Ok((path, directory))
+    }
+
+    /// Like [`Self::find`], also for an empty volume whose data is about to be installed.
+    pub fn find_unguarded(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
         self.reconcile(&volume.disk);
         let work = self.state_of(&volume.disk);
         let _done = lock(&work.done);
