@@ -164,7 +164,9 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
             // On another host, volumes that are used together must arrive together.
             transfers.retain_mut(|transfer| {
                 let is_named = transfer.volumes.iter().any(|(it, _)| it.describe() == *name);
-                transfer.volumes.retain(|(it, _)| transfer.phase == Phase::Waiting || it.describe() == *name);
+                transfer
+                    .volumes
+                    .retain(|(it, _)| transfer.phase == Phase::Waiting || it.describe() == *name);
                 is_named
             });
             skipped.clear();

@@ -116,6 +116,13 @@ impl Verb {
                     .context("cannot list the backups")?;
                 Ok(table::print(&overview.backups, json)?)
             }
+            Self::RestoreVolume { name, flags, masters } => {
+                let selection = Selection { volume: Some(name), ..Selection::default() };
+                flags
+                    .restore(&masters.leader(), selection)
+                    .await
+                    .context("cannot restore the volume")
+            }
             Self::Cancel { number, masters } => masters
                 .leader()
                 .call(routes::CANCEL_TRANSFER.at(&number.to_string()))

@@ -41,15 +41,31 @@ fn parse_time(text: &str) -> Result<u64, &'static str> {
 }
 
 impl RestoreFlags {
-    pub(in crate::verbs) async fn run(&self, leader: &Leader, path: String) -> anyhow::Result<ExitCode> {
-        self.restore(leader, Selection { path: Some(path), ..Selection::default() }).await.map(|()| ExitCode::SUCCESS)
+    pub(in crate::verbs) async fn run(
+        &self,
+        leader: &Leader,
+        path: String,
+    ) -> anyhow::Result<ExitCode> {
+        self.restore(leader, Selection { path: Some(path), ..Selection::default() })
+            .await
+            .map(|()| ExitCode::SUCCESS)
     }
 
-    pub(super) async fn restore(&self, leader: &Leader, selection: Selection) -> anyhow::Result<()> {
-        let started = start(leader, &Selection { at_ms: self.at, dry_run: self.dry_run, only_lost: self.lost, ..selection }).await?;
+    pub(super) async fn restore(
+        &self,
+        leader: &Leader,
+        selection: Selection,
+    ) -> anyhow::Result<()> {
+        let started = start(
+            leader,
+            &Selection { at_ms: self.at, dry_run: self.dry_run, only_lost: self.lost, ..selection },
+        )
+        .await?;
         if !self.dry_run {
             follow(leader, &started.transfers).await?;
-            say("restored; the replaced data stays in volumes/.replaced of its agent for seven days");
+            say(
+                "restored; the replaced data stays in volumes/.replaced of its agent for seven days",
+            );
         }
         Ok(())
     }

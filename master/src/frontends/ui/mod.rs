@@ -46,10 +46,16 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         }
         (&Method::GET, "takeover") => status::takeover(master, parts).await,
         (&Method::GET, "network") => {
-            from_leader(master, parts, |master, it| respond(&routes::NETWORK, &overview(master, it, false))).await
+            from_leader(master, parts, |master, it| {
+                respond(&routes::NETWORK, &overview(master, it, false))
+            })
+            .await
         }
         (&Method::GET, "backups") => {
-            from_leader(master, parts, |master, it| respond(&routes::BACKUPS, &backups::overview::describe(master, it, ""))).await
+            from_leader(master, parts, |master, it| {
+                respond(&routes::BACKUPS, &backups::overview::describe(master, it, ""))
+            })
+            .await
         }
         (&Method::GET, "ingress") => ingress(master, parts).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
@@ -76,13 +82,19 @@ async fn ingress(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, 
 }
 
 /// Serves an overview in the same way that needs the agents' reports, which only the leader has.
-async fn from_leader(master: &Arc<Master>, parts: &Parts, render: fn(&Master, scheduler_api::Context<'_>) -> Response<Body>) -> Result<Response<Body>, ApiError> {
+async fn from_leader(
+    master: &Arc<Master>,
+    parts: &Parts,
+    render: fn(&Master, scheduler_api::Context<'_>) -> Response<Body>,
+) -> Result<Response<Body>, ApiError> {
     let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
     if let LeaderStatus::Following(address) = master.leadership.now() {
         return proxy::to_leader(master, &address, parts, Bytes::new()).await;
     }
     let rights = master.access.permissions(principal.as_ref());
-    let render = move |master: &Master, snapshot: &Snapshot| render(master, snapshot.context(master, &rights));
+    let render = move |master: &Master, snapshot: &Snapshot| {
+        render(master, snapshot.context(master, &rights))
+    };
     let response = builtin::read(master, render).await;
     response.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
 }

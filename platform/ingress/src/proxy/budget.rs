@@ -11,10 +11,11 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, yield_now};
 
 use super::memory::Allowance;
 
@@ -37,6 +38,10 @@ pub(super) const HEAD_COPIES: usize = 3;
 const STEP_BYTES: usize = 256 << 10;
 /// Added to the duration of every stall, so that size decides among recent ones.
 const STALL_BASE: Duration = Duration::from_secs(1);
+/// How long after closing connections a worker counts as short of memory.
+const PRESSURE_DURATION: Duration = Duration::from_secs(5);
+/// How long a small stall does not count.
+const OPENING_GRACE: Duration = Duration::from_secs(5);
 
 /// The memory of all workers.
 #[derive(Debug, Default)]
@@ -71,12 +76,16 @@ pub(super) struct Ledger {
     accounts: RefCell<HashMap<*const Account, Weak<Account>>>,
     /// The number of connections that it has closed since the last report.
     pub(super) shed: Cell<u64>,
+    /// Set until the tasks of the closed connections have run and freed their memory. It holds those that wait for this.
+    releasing: RefCell<Option<Vec<Waker>>>,
+    has_shed: Notify,
+    shed_at: Cell<Option<Instant>>,
 }
 
 impl Ledger {
     pub(super) fn new(budget: Arc<Budget>) -> Self {
-        let (used, published, accounts, shed) = Default::default();
-        Self { budget, used, published, accounts, shed }
+        let (used, published, accounts, shed, releasing, has_shed, shed_at) = Default::default();
+        Self { budget, used, published, accounts, shed, releasing, has_shed, shed_at }
     }
 
     /// Returns whether the buffers of sockets must not grow.
@@ -84,11 +93,18 @@ impl Ledger {
         self.budget.includes_sockets.load(Relaxed)
     }
 
-    /// Sheds connections whenever another worker finds the budget exceeded.
+    /// Sheds connections whenever another worker finds the budget exceeded, and ends each release.
     pub(super) async fn watch(self: Rc<Self>) {
         loop {
-            self.budget.exceeded.notified().await;
-            self.enforce();
+            tokio::select! {
+                () = self.budget.exceeded.notified() => drop(self.enforce()),
+                () = self.has_shed.notified() => {
+                    // The queue is fair, so the connections end in the first round, and their streams in the second.
+                    yield_now().await;
+                    yield_now().await;
+                    self.releasing.take().into_iter().flatten().for_each(Waker::wake);
+                }
+            }
         }
     }
 
@@ -129,9 +145,16 @@ impl Ledger {
             *sources.entry(it.source.get()).or_default() += it.bytes.get();
         }
         all.sort_by_cached_key(|it| {
-            let stall = now.duration_since(it.progressed_at.get()) + STALL_BASE;
+            let stall = now.duration_since(it.progressed_at.get());
+            // Every new client waits for its handshake, the longer the busier the proxy is.
+            let is_opening = it.stalled.get() <= SESSION_BYTES && stall < OPENING_GRACE;
+            let score = if is_opening {
+                0
+            } else {
+                it.stalled.get() as u128 * (stall + STALL_BASE).as_millis()
+            };
             let is_dominant = sources[&it.source.get()] > self.used.get() / 2;
-            Reverse((is_dominant, it.stalled.get() as u128 * stall.as_millis(), it.bytes.get()))
+            Reverse((is_dominant, score, it.bytes.get()))
         });
         for it in all.iter().take_while(|_| self.used.get() > goal) {
             it.is_shed.set(true);
@@ -139,6 +162,9 @@ impl Ledger {
             self.shed.update(|count| count + 1);
             it.task.get().inspect(|task| task.abort());
         }
+        self.releasing.borrow_mut().get_or_insert_default();
+        self.has_shed.notify_one();
+        self.shed_at.set(Some(now));
     }
 }
 
@@ -174,6 +200,19 @@ impl Account {
     /// Returns whether its connection is being closed.
     pub(super) fn is_shed(&self) -> bool {
         self.is_shed.get()
+    }
+
+    /// Returns whether its worker has recently closed connections for lack of memory.
+    pub(super) fn is_under_pressure(&self) -> bool {
+        self.ledger.shed_at.get().is_some_and(|it| it.elapsed() < PRESSURE_DURATION)
+    }
+
+    /// Waits while closed connections still hold their memory. In a burst, all others would first get theirs.
+    pub(super) fn poll_released(&self, context: &Context<'_>) -> Poll<()> {
+        let mut releasing = self.ledger.releasing.borrow_mut();
+        let Some(waiting) = &mut *releasing else { return Poll::Ready(()) };
+        waiting.push(context.waker().clone());
+        Poll::Pending
     }
 
     /// Records that the client has sent or accepted part of a body.

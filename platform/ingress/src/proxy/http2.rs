@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::error::Error;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::task::{Poll, ready};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::SystemTime;
 
 use bytes::Buf;
@@ -18,12 +19,15 @@ use tokio::time::timeout;
 
 use super::batch::Batch;
 use super::body::{Chunk, ResponseBody};
-use super::budget::HTTP2_BYTES;
+use super::budget::{Account, HTTP2_BYTES};
 use super::client::Standstill;
 use super::forward::Routed;
 use super::limits::{CLIENT_WINDOW_BYTES, HEAD_BYTES_MAX, STREAM_BUFFER_BYTES, STREAMS_MAX};
 use super::upload::Inbound;
 use super::wire::Wire;
+
+/// The concurrent streams of a connection while memory is short. A client can safely retry the others.
+const PRESSED_STREAMS_MAX: usize = 4;
 
 pub(super) async fn serve(wire: Wire) {
     let (client, batch) = (wire.client.clone(), Batch::new(wire));
@@ -51,10 +55,21 @@ pub(super) async fn serve(wire: Wire) {
             connection.graceful_shutdown();
         }
         let accepting = async {
-            while let Some(Ok((request, responder))) = connection.accept().await
+            let mut accept = |cx: &mut Context<'_>| {
+                ready!(client.account.poll_released(cx));
+                connection.poll_accept(cx)
+            };
+            while let Some(Ok((request, mut responder))) = poll_fn(&mut accept).await
                 && !client.account.is_shed()
             {
-                spawn_local(respond(Routed::new(&client, request.map(Inbound::Http2)), responder));
+                if client.active.get() >= PRESSED_STREAMS_MAX && client.account.is_under_pressure()
+                {
+                    responder.send_reset(Reason::REFUSED_STREAM);
+                    continue;
+                }
+                let (account, routed) =
+                    (client.account.clone(), Routed::new(&client, request.map(Inbound::Http2)));
+                spawn_local(respond(account, routed, responder));
             }
         };
         if timeout(limits.shortest() / 2, batch.drive(accepting)).await.is_ok() {
@@ -64,7 +79,14 @@ pub(super) async fn serve(wire: Wire) {
 }
 
 /// Serves one stream, until it ends or the client resets it.
-async fn respond(routed: Routed, responder: SendResponse<Chunk>) -> Option<()> {
+async fn respond(
+    account: Rc<Account>,
+    routed: Routed,
+    responder: SendResponse<Chunk>,
+) -> Option<()> {
+    if account.is_shed() {
+        return None;
+    }
     let responder = RefCell::new(responder);
     let (mut head, body) = {
         let inform = |it| drop(responder.borrow_mut().send_informational(it));

@@ -55,31 +55,52 @@ fn serving_on(harness: &mut Harness) -> Vec<AgentId> {
 
 #[test]
 fn a_move_leaves_one_owner_wherever_it_is_cancelled() {
-    for (spec, completed) in both_kinds().into_iter().flat_map(|spec| (0..=3).map(move |it| (spec.clone(), it))) {
+    for (spec, completed) in
+        both_kinds().into_iter().flat_map(|spec| (0..=3).map(move |it| (spec.clone(), it)))
+    {
         let mut harness = running(spec);
         let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
-        let transfer = plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
+        let transfer =
+            plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
         let target = transfer.phase.target().expect("a target");
         let number = start(&mut harness, transfer);
-        for phase in [Phase::Stopping(target), Phase::Installing(target), Phase::Done(target)].into_iter().take(completed) {
+        for phase in [Phase::Stopping(target), Phase::Installing(target), Phase::Done(target)]
+            .into_iter()
+            .take(completed)
+        {
             let is_held = phase.is_active();
-            request(&mut harness, Command::AdvanceTransfer { number, phase }).expect("the next phase");
+            request(&mut harness, Command::AdvanceTransfer { number, phase })
+                .expect("the next phase");
             harness.restart_scheduler();
             assert_eq!(serving_on(&mut harness).is_empty(), is_held);
         }
         let is_cancelled = request(&mut harness, Command::CancelTransfer { number }).is_ok();
         assert_eq!(is_cancelled, completed < 2);
-        let _ = request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Done(target) });
+        let _ =
+            request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Done(target) });
         let owner = if is_cancelled { source } else { target };
         assert_eq!((serving_on(&mut harness), unit(&harness).agent()), (vec![owner], Some(owner)));
         let copies = former_copies(harness.state(), harness.cluster());
         assert!(copies.is_empty() == is_cancelled && copies.keys().all(|it| it.0 == source));
         for (agent, labels) in copies.into_keys() {
-            request(&mut harness, Command::ReleaseFormerCopy { agent: owner, labels: labels.to_vec() }).expect_err("the owner's");
-            request(&mut harness, Command::ReleaseFormerCopy { agent, labels: labels.to_vec() }).expect("released");
+            request(
+                &mut harness,
+                Command::ReleaseFormerCopy { agent: owner, labels: labels.to_vec() },
+            )
+            .expect_err("the owner's");
+            request(&mut harness, Command::ReleaseFormerCopy { agent, labels: labels.to_vec() })
+                .expect("released");
         }
         assert_eq!(serving_on(&mut harness), [owner]);
-        assert_eq!(harness.cluster().agents.values().filter(|it| it.total.converted().next().is_some()).count(), 1);
+        assert_eq!(
+            harness
+                .cluster()
+                .agents
+                .values()
+                .filter(|it| it.total.converted().next().is_some())
+                .count(),
+            1
+        );
     }
 }
 
@@ -90,14 +111,18 @@ fn the_owner_does_not_change_while_a_task_writes() {
     let transfer = plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
     let target = transfer.phase.target().expect("a target");
     let number = start(&mut harness, transfer);
-    request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Stopping(target) }).expect("stopping");
-    request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Installing(target) }).expect_err("the task still runs");
+    request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Stopping(target) })
+        .expect("stopping");
+    request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Installing(target) })
+        .expect_err("the task still runs");
     assert_eq!(unit(&harness).agent(), all[0].agent());
 }
 
 #[test]
 fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
-    for (spec, is_abandoned) in both_kinds().into_iter().flat_map(|spec| [(spec.clone(), false), (spec, true)]) {
+    for (spec, is_abandoned) in
+        both_kinds().into_iter().flat_map(|spec| [(spec.clone(), false), (spec, true)])
+    {
         let mut harness = running(spec);
         let source = unit(&harness).agent().expect("an owner");
         let content = Content::Volumes(unit(&harness).protected(source));
@@ -109,13 +134,23 @@ fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
             assert_eq!(serving_on(&mut harness), []);
         }
         let all = [unit(&harness)];
-        let (transfers, skipped) = plan_restore(harness.state(), harness.cluster(), &all, ("/a", Time(0)..=Time(1)));
-        let ([transfer], []) = (&transfers[..], &skipped[..]) else { panic!("{transfers:?} {skipped:?}") };
-        let target = choose_target(harness.state(), harness.host.view(), &all, transfer).expect("a target");
+        let (transfers, skipped) =
+            plan_restore(harness.state(), harness.cluster(), &all, ("/a", Time(0)..=Time(1)));
+        let ([transfer], []) = (&transfers[..], &skipped[..]) else {
+            panic!("{transfers:?} {skipped:?}")
+        };
+        let target =
+            choose_target(harness.state(), harness.host.view(), &all, transfer).expect("a target");
         let number = start(&mut harness, transfer.clone());
-        for phase in [Phase::Copying(target), Phase::Stopping(target), Phase::Installing(target), Phase::Done(target)] {
+        for phase in [
+            Phase::Copying(target),
+            Phase::Stopping(target),
+            Phase::Installing(target),
+            Phase::Done(target),
+        ] {
             assert!(!serving_on(&mut harness).contains(&target));
-            request(&mut harness, Command::AdvanceTransfer { number, phase }).expect("the next phase");
+            request(&mut harness, Command::AdvanceTransfer { number, phase })
+                .expect("the next phase");
         }
         assert!(target != source && serving_on(&mut harness) == [target]);
     }

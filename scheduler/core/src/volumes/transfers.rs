@@ -245,7 +245,8 @@ pub fn choose_target(
             Err("no other active, upgraded agent satisfies the constraints of its users".into())
         }
         None => {
-            Err("no suitable agent has the CPUs, memory, disk and ports for it and its users".into())
+            Err("no suitable agent has the CPUs, memory, disk and ports for it and its users"
+                .into())
         }
     }
 }

@@ -200,7 +200,10 @@ impl VolumeDirectories {
     /// Opens a volume's directory for a container. It contains no data of an earlier generation.
     pub fn find(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
         // A framework can be offered a restored volume as soon as it is created.
-        let mut arrivals = fs::read_dir(volume.disk.volumes(&self.work_dir).join(ARRIVALS)).into_iter().flatten().flatten();
+        let mut arrivals = fs::read_dir(volume.disk.volumes(&self.work_dir).join(ARRIVALS))
+            .into_iter()
+            .flatten()
+            .flatten();
         let is_awaited = arrivals.any(|it| it.path().join("data").join(&volume.id).exists());
         let (path, directory) = self.find_unguarded(volume)?;
         if is_awaited && fs::read_dir(&path)?.next().is_none() {
