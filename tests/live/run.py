@@ -16,6 +16,7 @@ from scenarios import (
     availability,
     backups,
     backups_faults,
+    backups_features,
     backups_proof,
     batch_queue,
     clocks,
@@ -273,7 +274,7 @@ ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hou
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"second-day": compose_second_day.run}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
-ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run}
+ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}
 
 

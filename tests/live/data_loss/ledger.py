@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from daemons import TIMEOUT, wait
+from daemons import wait
 
 NAME = "shop.example.org"
 ACCOUNTS = 997
@@ -23,7 +23,7 @@ class Ledger:
         self.acknowledged, self.addresses = dict.fromkeys(databases, 0), addresses
         self.context, self.lost = ssl.create_default_context(cadata=ca), []
         for name in databases:
-            wait(f"the tables of {name}", lambda name=name: self.request("POST", f"/{name}/0")[0] == 200, 4 * TIMEOUT)
+            wait(f"the tables of {name}", lambda name=name: self.request("POST", f"/{name}/0")[0] == 200)
 
     def request(self, method: str, path: str) -> tuple[int, bytes]:
         self.addresses = self.addresses[1:] + self.addresses[:1]
@@ -64,7 +64,7 @@ class Ledger:
     def await_commits(self) -> None:
         """Waits until each database has accepted further commits, which it does only if it has the last one."""
         before = dict(self.acknowledged)
-        wait("new commits", lambda: self.lost or all(self.acknowledged[name] > it + 2 for name, it in before.items()), 2 * TIMEOUT)
+        wait("new commits", lambda: self.lost or all(self.acknowledged[name] > it + 2 for name, it in before.items()))
         assert not self.lost, self.lost
 
     def check(self, first: dict[str, int], last: dict[str, int]) -> dict[str, int]:
@@ -74,7 +74,7 @@ class Ledger:
         """
         lengths = {}
         for name in self.acknowledged:
-            body = wait(f"the content of {name}", lambda name=name: (it := self.request("GET", f"/{name}"))[0] == 200 and it[1], 2 * TIMEOUT)
+            body = wait(f"the content of {name}", lambda name=name: (it := self.request("GET", f"/{name}"))[0] == 200 and it[1])
             content, balances = json.loads(body), [0] * ACCOUNTS
             length = lengths[name] = len(content["transfers"])
             for number in range(1, length + 1):

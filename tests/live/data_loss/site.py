@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from daemons import require, wait
+from daemons import TIMEOUT, require, wait
 from managed import Host, Hosts
 from overlay import wait_joined
 from second_day import images
@@ -20,7 +20,6 @@ from second_day import images
 from .ledger import NAME, Ledger
 
 RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
-COMMAND_TIMEOUT = 1800
 CODE = "./code:/code:ro"
 WEB = {"image": "site", "volumes": [CODE, "sqlite:/data"], "expose": [8000], "x-mesolith": {"ingress": NAME}}
 
@@ -57,12 +56,14 @@ def reflinks(host: Host, gigabytes: int) -> Iterator[None]:
         file.unlink()
 
 
-def on(host: Host) -> dict[str, Any]:
+def on(host: Host, **keys: Any) -> dict[str, Any]:
     """Returns the keys that keep a service on a host."""
-    return {"x-mesolith": {"constraints": [f"hostname:LIKE:{host.name}"]}}
+    return {"x-mesolith": {"constraints": [f"hostname:LIKE:{host.name}"]} | keys}
 
 
 class Site:
+    timeout = 2 * TIMEOUT
+
     def __init__(self, hosts: Hosts, members: list[Host], masters: int = 1) -> None:
         self.hosts, self.members, self.began = hosts, members, time.monotonic()
         first, *others = members
@@ -84,7 +85,7 @@ class Site:
         print(f"  {time.monotonic() - self.began:4.0f} s  {title}", flush=True)
 
     def admin(self, *words: Any, **options: Any) -> Any:
-        return self.hosts.cli(*words, timeout=COMMAND_TIMEOUT, **options)
+        return self.hosts.cli(*words, **{"timeout": self.timeout} | options)
 
     def member(self, *words: Any, **options: Any) -> Any:
         return self.admin(*words, env=self.environment, stdin=subprocess.DEVNULL, **options)
@@ -123,5 +124,5 @@ class Site:
     def restore_cluster(self, host: Host, repository: Any, key: str, *flags: str) -> None:
         (self.hosts.directory / "key").write_text(key)
         host.init(RESOURCES, f"--restore={repository}", f"--key-file={self.hosts.directory / 'key'}", *flags)
-        wait("the volumes", lambda: "all volumes are restored" in host.log() or "lacks volumes" in host.log(), COMMAND_TIMEOUT)
+        wait("the volumes", lambda: "all volumes are restored" in host.log() or "lacks volumes" in host.log(), self.timeout)
         assert "lacks volumes" not in host.log(), host.log()[-3000:]

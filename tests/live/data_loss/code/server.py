@@ -16,7 +16,7 @@ import pymysql
 
 ACCOUNTS = 997
 CHECKPOINT_INTERVAL = 25
-CHECKPOINTS = {"postgres": "CHECKPOINT", "mariadb": "FLUSH TABLES", "sqlite": "PRAGMA wal_checkpoint"}
+CHECKPOINTS = {"postgres": "CHECKPOINT", "sqlite": "PRAGMA wal_checkpoint"}
 
 
 def connect(name: str) -> Any:
@@ -81,7 +81,7 @@ class Handler(BaseHTTPRequestHandler):
             cursor = connection.cursor()
             status = transfer(cursor, int(number)) if int(number) else create(cursor) or 200
             connection.commit()
-            if int(number) % CHECKPOINT_INTERVAL == 0:
+            if name in CHECKPOINTS and int(number) % CHECKPOINT_INTERVAL == 0:
                 cursor.execute(CHECKPOINTS[name])
             self.respond(status)
 

@@ -1,0 +1,260 @@
+"""Every kind of volume keeps its files through a restore, a move and the restore of the cluster.
+
+`FEATURES` selects cases, such as `pod,rename`.
+"""
+
+import json
+import os
+import signal
+import socket
+import stat
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from daemons import wait
+from data_loss.site import Site, hosts_with
+from docker_run.images import build_layer, save
+from managed import Host, ip
+
+IDLE = {"image": "plain", "command": "sleep 100000", "stop_grace_period": "0s", "volumes": ["data:/data"]}
+SLEEP = ["--", "trap exit TERM; sleep 100000 & wait"]
+
+
+def directories(site: Site, pattern: str) -> dict[Path, Host]:
+    """Returns the directories of the volumes whose ids match."""
+    return {it: host for host in site.members for it in host.work_dir.glob(f"agent/volumes/roles/*/{pattern}")}
+
+
+def directory(site: Site, pattern: str) -> Path:
+    [found] = wait(f"one volume {pattern}", lambda: len(it := directories(site, pattern)) == 1 and it)
+    return found
+
+
+def describe(root: Path) -> dict[str, Any]:
+    """Lists what a copy must keep. restic leaves out sockets."""
+
+    def facts(path: Path) -> tuple:
+        it = path.lstat()
+        attributes = {name: os.getxattr(path, name) for name in os.listxattr(path, follow_symlinks=False) if name.startswith("user.")}
+        content = (it.st_nlink, it.st_mtime_ns, hash(path.read_bytes())) if stat.S_ISREG(it.st_mode) else path.is_symlink() and path.readlink()
+        return it.st_mode, it.st_uid, it.st_gid, it.st_rdev, attributes, content
+
+    return {str(it.relative_to(root)): facts(it) for it in [root, *root.rglob("*")] if not it.is_socket()}
+
+
+def await_serving(site: Site, service: str) -> None:
+    def is_serving() -> bool:
+        return any(it["id"] == service and it["serving"] == it["desired"] > 0 for it in json.loads(site.admin("service", "list", "--json")))
+
+    wait(service, is_serving)
+
+
+def cycle(site: Site, service: str, *patterns: str) -> None:
+    """Marks the volumes of a service, and checks them after a restore and after a move."""
+    await_serving(site, service)
+    for pattern in patterns:
+        (directory(site, pattern) / "mark").write_text(pattern)
+    before = [describe(directory(site, it)) for it in patterns]
+    site.admin("backup", "now", service)
+    for pattern in patterns:
+        (directory(site, pattern) / "later").touch()
+    site.admin("service", "restore", service)
+    for step in ("restore", "move"):
+        await_serving(site, service)
+        after = [describe(directory(site, it)) for it in patterns]
+        assert after == before, (step, before, after)
+        if step == "restore":
+            site.drain(source := directories(site, patterns[0]).popitem()[1])
+            wait("the move", lambda source=source: source not in directories(site, patterns[0]).values())
+
+
+def run_service(site: Site, name: str, *flags: str) -> None:
+    site.member("service", "run", name, "--image=plain", "--volume=data:/data=16", *flags, *SLEEP)
+
+
+def instances(site: Site) -> None:
+    run_service(site, "team/shards", "--instances=2")
+    cycle(site, "/team/shards", "team_shards*#0", "team_shards*#1")
+
+
+def pod(site: Site) -> None:
+    container = {"resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": "sleep 100000"}}}
+    container |= {"volumeMounts": [{"name": "data", "mountPath": "data"}]}
+    definition = {"id": "/pod", "containers": [container | {"name": it} for it in "ab"], "networks": [{"mode": "host"}]}
+    status, body = site.hosts.request("POST", "/v2/pods", definition | {"volumes": [{"name": "data", "persistent": {"size": 16}}]})
+    assert status == 201, body
+    cycle(site, "/pod", "pod.*")
+
+
+def rename(site: Site) -> None:
+    run_service(site, "team/old")
+    await_serving(site, "/team/old")
+    (directory(site, "team_old*") / "mark").touch()
+    site.back_up("team/old")
+    (directory(site, "team_old*") / "mark").unlink()
+    site.member("service", "remove", "team/old")
+    wait("the rename", lambda: site.member("service", "move-volumes", "team/old", "team/new", check=False).returncode == 0)
+    run_service(site, "team/new")
+    site.member("service", "restore", "team/new")
+    assert (directory(site, "team_old*") / "mark").exists()
+    cycle(site, "/team/new", "team_old*")
+
+
+def odd_files(site: Site) -> None:
+    site.up("odd", {"idle": IDLE}, ["data"])
+    root = directory(site, "team_odd*#data#*")
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(f"/proc/self/fd/{os.open(root, os.O_PATH)}/a.sock")
+    os.mkfifo(root / "fifo")
+    os.mknod(root / "whiteout", stat.S_IFCHR, 0)
+    for name in ("setuid", "new\nline", "-rf", os.fsdecode(b"\xff"), "x" * 255):
+        (root / name).write_text("content")
+    os.chown(root / "setuid", 7, 8)
+    (root / "setuid").chmod(0o6750)
+    os.setxattr(root / "setuid", "user.note", b"\0\1")
+    (root / "hard").hardlink_to(root / "setuid")
+    (root / "dangling").symlink_to("/nowhere")
+    (root / "closed").mkdir(0)
+    with (root / "sparse").open("wb") as file:
+        file.truncate(8 << 20)
+    os.chown(root, 999, 999)
+    cycle(site, "/team/odd/idle", "team_odd*#data#*")
+
+
+def uploads(site: Site) -> None:
+    """An edit in the container and a later one of another uploaded file are both kept."""
+    local = site.hosts.directory / "uploads/config"
+    local.mkdir(parents=True)
+    for name in "ab":
+        (local / name).write_text("first")
+    site.up("uploads", {"idle": IDLE | {"volumes": ["./config:/config"]}}, [])
+    site.compose("uploads", "exec", "idle", "sh", "-c", "printf inside >/config/a")
+    cycle(site, "/team/uploads/idle", "team_uploads*.bind#*")
+    (local / "b").write_text("outside")
+    site.compose("uploads", "up", "--wait")
+    assert site.compose("uploads", "exec", "idle", "cat", "/config/a", "/config/b") == "insideoutside"
+
+
+def destroyed(site: Site) -> None:
+    """Destroyed volumes return, before or after the project is deployed again."""
+    site.up("destroyed", {"idle": IDLE}, ["data"])
+    site.compose("destroyed", "exec", "idle", "touch", "/data/mark")
+    time = site.back_up("team/destroyed")
+    for commands in ([["restore", "--at", time], ["up", "--wait"]], [["up", "--wait"], ["restore", "--at", time]]):
+        site.compose("destroyed", "down", "-v")
+        wait("the destruction", lambda: not directories(site, "team_destroyed*"))
+        for words in commands:
+            site.compose("destroyed", *words)
+        await_serving(site, "/team/destroyed/idle")
+        site.compose("destroyed", "exec", "idle", "test", "-e", "/data/mark")
+
+
+def stopped(site: Site) -> None:
+    site.up("stopped", {"idle": IDLE}, ["data"])
+    site.compose("stopped", "exec", "idle", "touch", "/data/mark")
+    site.compose("stopped", "stop")
+    site.compose("stopped", "restore", "--at", site.back_up("team/stopped"))
+    site.drain(site.owner("/team/stopped/data"))
+    assert not site.compose("stopped", "ps", "-q")
+    site.compose("stopped", "start")
+    site.compose("stopped", "exec", "idle", "test", "-e", "/data/mark")
+
+
+def labels(site: Site) -> None:
+    dump = IDLE | {"labels": {"mesolith.backup.dump": "test ! -e /data/broken || { echo no dump >&2; exit 3; }"}}
+    site.up("labels", {"dump": dump, "cache": IDLE | {"labels": {"mesolith.backup": "off"}, "volumes": ["cache:/data"]}}, ["data", "cache"])
+    site.compose("labels", "exec", "dump", "touch", "/data/broken")
+    result = site.member("backup", "now", "team/labels", check=False)
+    assert result.returncode == 1 and "no dump" in result.stderr, result
+    site.compose("labels", "exec", "dump", "rm", "/data/broken")
+    site.back_up("team/labels")
+    assert "cache" not in site.member("backup", "list", "team/labels")
+    site.compose("labels", "down", "-v")
+
+
+def array(site: Site) -> None:
+    """A move waits for the running tasks of an array, and loses none of their writes."""
+    job = IDLE | {"command": ["sh", "-c", "sleep 2; echo $$MESOLITH_JOB_INDEX >>/data/done"], "restart": "no"}
+    site.up("array", {"idle": IDLE, "work": job | {"x-mesolith": {"schedule": "0 0 29 2 *"}}}, ["data"])
+    name = "team.array.work"
+    spec = json.loads(site.hosts.request("GET", f"/api/workloads/jobs/{name}")[1])["spec"]
+    status, body = site.hosts.request("PUT", "/api/workloads/jobs", {"jobs": [spec | {"count": 12, "parallelism": 2}]})
+    assert status < 300, body
+    number = site.member("job", "start", name, "--detach").strip()
+    wait("the first task", lambda: (directory(site, "team_array*#data#*") / "done").exists())
+    site.back_up("team/array")
+    site.drain(site.owner("/team/array/data"))
+    site.member("job", "wait", name, number)
+    assert sorted(map(int, (directory(site, "team_array*#data#*") / "done").read_text().split())) == list(range(12))
+
+
+def quota(site: Site) -> None:
+    """A service that fills its namespace's quota starts again after a move."""
+    site.admin("namespace", "create", "small", "--quota", "cpus:1;mem:256;disk:100")
+    site.admin("service", "run", "small/db", "--image=plain", "--cpus=1", "--mem=256", "--volume=data:/data=100", *SLEEP)
+    cycle(site, "/small/db", "small_db*")
+
+
+def ports(site: Site) -> None:
+    """A member with a fixed port stays, if every other host has one."""
+    app = {"id": "/members", "instances": 3, "cmd": "sleep 100000", "portDefinitions": [{"port": 31379}], "requirePorts": True}
+    status, body = site.hosts.request("POST", "/v2/apps", app | {"container": {"volumes": [{"containerPath": "data", "persistent": {"size": 16}}]}})
+    assert status == 201, body
+    await_serving(site, "/members")
+    try:
+        result = site.admin("node", "drain", site.members[1].name, check=False)
+        assert result.returncode == 1 and "ports" in result.stderr, result
+    finally:
+        site.admin("service", "remove", "members", "--destroy-volumes")
+
+
+def framework(site: Site) -> None:
+    host = site.members[1]
+    [agent] = [it["id"] for it in json.loads(site.hosts.request("GET", "/slaves")[1])["slaves"] if it["hostname"] == host.name]
+    disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 16}, "reservations": [{"type": "DYNAMIC", "role": "other"}]}
+    volume = disk | {"disk": {"persistence": {"id": "foreign"}, "volume": {"mode": "RW", "container_path": "data"}}}
+    for kind, content in (("reserve_resources", {"resources": [disk]}), ("create_volumes", {"volumes": [volume]})):
+        status, body = site.hosts.request("POST", "/api/v1", {"type": kind.upper(), kind: {"agent_id": {"value": agent}} | content})
+        assert status < 300, body
+    (directory(site, "foreign") / "mark").touch()
+    result = site.admin("node", "drain", host.name, check=False)
+    assert result.returncode == 1 and "Mesos framework" in result.stderr, result
+    assert "foreign" not in site.member("backup", "status", check=False).stdout
+
+
+def cluster(site: Site) -> None:
+    site.admin("backup", "now")
+    before = {it.name: describe(it) for it in directories(site, "*")}
+    services = [it["id"] for it in json.loads(site.admin("service", "list", "--json")) if it["serving"]]
+    for host in site.members:
+        host.stop(signal.SIGKILL)
+        ip(f"link delete {host.name}")
+    site.members = site.hosts.all[3:]
+    site.restore_cluster(site.members[0], site.hosts.directory / "repository", (site.hosts.directory / "key").read_text())
+    for service in services:
+        await_serving(site, service)
+    after = {it.name: describe(it) for it in directories(site, "*")}
+    assert after == before, [name for name in before | after if before.get(name) != after.get(name)]
+
+
+CASES: list[Callable[[Site], None]] = [ports, instances, pod, rename, odd_files, uploads, destroyed, stopped, labels, array, quota]
+CASES += [framework, cluster]
+
+
+def run(mesolith: str, _: Random) -> None:
+    with hosts_with(mesolith, 4) as hosts:
+        save(hosts.registry, "plain", {"Env": ["PATH=/bin"]}, build_layer())
+        site, failed = Site(hosts, hosts.all[:3]), []
+        (hosts.directory / "key").write_text(site.admin("backup", "enable", hosts.directory / "repository"))
+        for case in CASES:
+            if case.__name__ in os.environ.get("FEATURES", case.__name__).split(","):
+                site.step(case.__name__)
+                try:
+                    case(site)
+                except Exception:  # noqa: BLE001 - the remaining cases still run
+                    traceback.print_exc()
+                    failed.append(case.__name__)
+        assert not failed, failed
