@@ -134,6 +134,7 @@ impl Step<'_> {
             is_gated: !conversions.is_empty() && keeps_containers(view, offer.agent),
             reservation,
             index,
+            home: earlier.and_then(|it| it.home.clone()),
             ..Instance::new(id, offer.agent, version.at, view.now)
         };
         let launch = Launch {

@@ -216,6 +216,7 @@ fn running(
             ports: host_ports(&spec.needs, previous, &resources, &resources),
             reservation: known.and_then(|it| it.reservation.clone()),
             index: known.and_then(|it| it.index),
+            home: known.and_then(|it| it.home.clone()),
             is_adopted: true,
             ..Instance::new(id, first.agent, target.at, first.launched_at)
         })
