@@ -27,7 +27,7 @@ use super::upload::Inbound;
 use super::wire::Wire;
 
 /// The concurrent streams of a connection while memory is short. A client can safely retry the others.
-const PRESSED_STREAMS_MAX: usize = 4;
+const PRESSED_STREAMS_MAX: u32 = 4;
 
 pub(super) async fn serve(wire: Wire) {
     let (client, batch) = (wire.client.clone(), Batch::new(wire));
