@@ -51,9 +51,11 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
         let _ = spawn_blocking(move || snapshot::clean_up(&cleaned)).await;
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
         loop {
-            let is_busy = jobs.values().any(|it| !it.thread.is_finished());
+            let mut is_busy = jobs.values().any(|it| !it.thread.is_finished());
             if let Some(orders) = &orders {
                 follow(&host, orders, &mut jobs);
+                // A new job may finish just after this report, and then needs another.
+                is_busy |= jobs.values().any(|it| !it.thread.is_finished());
                 let ordered = jobs.iter().filter(|(name, _)| orders.contains_key(*name));
                 feed.report(
                     TOPIC,
@@ -62,7 +64,6 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
                         .collect::<Report>(),
                 );
             }
-            let is_busy = is_busy || jobs.values().any(|it| !it.thread.is_finished());
             tokio::select! {
                 Ok(()) = views.changed() => orders = views.borrow_and_update().table.get(KEY).or(orders),
                 () = tokio::time::sleep(REPORT_INTERVAL), if is_busy => {}
