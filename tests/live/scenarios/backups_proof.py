@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from random import Random
 
-from cluster import descendants, is_running, kill
+from cluster import descendants, is_running, kill, unmount_secrets
 from daemons import require, wait
 from data_loss.ledger import Ledger
 from data_loss.site import WEB, Site, hosts_with
@@ -106,7 +106,9 @@ def check_disaster(site: Site, ledger: Ledger, s3: subprocess.Popen, backup: tup
         kill(pid)
     wait("the tasks to die", lambda: not any(map(is_running, victims)))
     hosts.runtime_dirs += [it.resolve() for it in hosts.directory.glob("*/run") if it.is_symlink()]
-    subprocess.run(["rm", "-rf", "--one-file-system", *(it.work_dir for it in site.members), hosts.directory / "config"], check=True)
+    for directory in [*(it.work_dir for it in site.members), hosts.directory / "config"]:
+        unmount_secrets(directory)
+        shutil.rmtree(directory)
     hosts.environment |= CREDENTIALS
     site.restore_cluster(spare, REPOSITORY, key)
     ledger.addresses, site.environment["MESOLITH_MASTER"] = [spare.ip], spare.address
