@@ -183,11 +183,11 @@ def array(site: Site) -> None:
     spec = json.loads(site.hosts.request("GET", f"/api/workloads/jobs/{name}")[1])["spec"]
     status, body = site.hosts.request("PUT", "/api/workloads/jobs", {"jobs": [spec | {"count": 12, "parallelism": 2}]})
     assert status < 300, body
-    number = site.member("job", "start", name, "--detach").strip()
+    site.member("job", "start", name, "--detach")
     wait("the first task", lambda: (directory(site, "team_array*#data#*") / "done").exists())
     site.back_up("team/array")
     site.drain(site.owner("/team/array/data"))
-    site.member("job", "wait", name, number)
+    site.member("job", "wait", name)
     assert sorted(map(int, (directory(site, "team_array*#data#*") / "done").read_text().split())) == list(range(12))
 
 
@@ -214,8 +214,9 @@ def ports(site: Site) -> None:
 def framework(site: Site) -> None:
     host = site.members[1]
     [agent] = [it["id"] for it in json.loads(site.hosts.request("GET", "/slaves")[1])["slaves"] if it["hostname"] == host.name]
-    disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 16}, "reservations": [{"type": "DYNAMIC", "role": "other"}]}
-    volume = disk | {"disk": {"persistence": {"id": "foreign"}, "volume": {"mode": "RW", "container_path": "data"}}}
+    disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 16}}
+    disk |= {"reservations": [{"type": "DYNAMIC", "role": "other", "principal": "admin"}]}
+    volume = disk | {"disk": {"persistence": {"id": "foreign", "principal": "admin"}, "volume": {"mode": "RW", "container_path": "data"}}}
     for kind, content in (("reserve_resources", {"resources": [disk]}), ("create_volumes", {"volumes": [volume]})):
         status, body = site.hosts.request("POST", "/api/v1", {"type": kind.upper(), kind: {"agent_id": {"value": agent}} | content})
         assert status < 300, body
