@@ -192,9 +192,13 @@ def array(site: Site) -> None:
 
 
 def quota(site: Site) -> None:
-    """A service that fills its namespace's quota starts again after a move."""
+    """A move needs the quota for a second volume, and none for further CPUs or memory."""
     site.admin("namespace", "create", "small", "--quota", "cpus:1;mem:256;disk:100")
     site.admin("service", "run", "small/db", "--image=plain", "--cpus=1", "--mem=256", "--volume=data:/data=100", *SLEEP)
+    await_serving(site, "/small/db")
+    result = site.admin("node", "drain", site.owner("/small/db/data#0").name, check=False)
+    assert result.returncode == 1 and "quota" in result.stderr, result
+    site.admin("namespace", "create", "small", "--quota", "cpus:1;mem:256;disk:200")
     cycle(site, "/small/db", "small_db*")
 
 
