@@ -259,7 +259,7 @@ async fn cancel(call: &Call<'_>) -> Result<(), ApiError> {
     let transfer = transfer
         .filter(|it| it.volumes.iter().all(|(it, _)| may_view_path(&permissions, &it.owner)));
     let transfer =
-        transfer.ok_or_else(|| ApiError::Unknown("there is no such move or restore".into()))?;
+        transfer.ok_or_else(|| ApiError::Conflict("no such move or restore is running".into()))?;
     transfer
         .volumes
         .iter()

@@ -180,8 +180,11 @@ impl Scanner {
         let table = mountinfo::all().unwrap_or_default();
         let device = |path: &Path| mountinfo::mount_at(path, &table).map(|it| it.device.clone());
         let Some(disk) = device(&resolved) else { return Vec::new() };
-        for user in users.iter().filter(|user| user.namespace.is_some()) {
-            if let Kind::Running(_, mounts) = &user.kind {
+        for user in users {
+            // A user has a namespace only in a cluster with quotas.
+            if let Kind::Running(workload, mounts) = &user.kind
+                && prefix_of_task(&workload.name).is_some()
+            {
                 self.host_paths.extend(mounts.iter().filter(is_foreign).cloned());
             }
         }
