@@ -40,7 +40,9 @@ impl Host {
         let is_wanted = |it: &Volume| it.role == wanted.role && it.id == wanted.id;
         let volume =
             self.data.read().state.total.iter().filter_map(|it| Volume::of(it)).find(is_wanted);
+        // The state has a new volume before its checkpoint is durable, and its directory is created afterwards.
         let volume = volume
+            .filter(|it| self.directories.is_desired(it))
             .ok_or_else(|| io::Error::other(format!("the agent has no volume {}", wanted.id)))?;
         let (directory, _) = self.directories.find_unguarded(&volume)?;
         Ok((volume, directory))

@@ -132,6 +132,11 @@ impl VolumeDirectories {
         self.work_dir.join("meta/merges").join(volume.role.replace('/', " ")).join(&*volume.id)
     }
 
+    /// Returns whether [`Self::want`] has named a volume. Until then, data in its directory would be set aside.
+    pub fn is_desired(&self, volume: &Volume) -> bool {
+        lock(&self.desired).as_ref().is_some_and(|all| all.contains_key(volume))
+    }
+
     /// Returns whether a volume is desired, or destroyed and not deleted yet.
     pub(crate) fn is_tracked(&self, volume: &Volume) -> bool {
         let is_desired = lock(&self.desired).as_ref().is_none_or(|all| all.contains_key(volume));
