@@ -112,13 +112,13 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
         }
         Order::Serve { .. } => rsync::check()?,
         Order::Fetch { arrival, volumes, source, is_final } => {
-            fetch::fetch(host, (arrival, volumes), (source, *is_final), work)?
+            fetch::fetch(host, (arrival, volumes), (source, *is_final), work)?;
         }
         Order::Restore { arrival, volumes, snapshot, repository } => {
             arrivals::restore(host, (arrival, volumes), (repository, snapshot), work)?;
         }
         Order::Install { arrival, volumes } => {
-            work.insist(|| arrivals::install(host, arrival, volumes))?
+            work.insist(|| arrivals::install(host, arrival, volumes))?;
         }
         Order::Retire { volumes } => work.insist(|| arrivals::retire(host, volumes))?,
     }

@@ -122,7 +122,7 @@ impl Copy<'_> {
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound || self.containers() != before =>
                 {
-                    std::thread::sleep(ATTEMPT_DELAY)
+                    std::thread::sleep(ATTEMPT_DELAY);
                 }
                 result => return result,
             }

@@ -136,7 +136,7 @@ async fn send(host: &Host, wanted: &Host, token: Option<&JoinToken>) -> anyhow::
         match client::change(&host.dir(), &request).await {
             Err(ClientError::Unavailable(_)) if stays_master => return Ok(()),
             Err(ClientError::Unavailable(_)) if Instant::now() < deadline => {
-                sleep(RETRY_INTERVAL).await
+                sleep(RETRY_INTERVAL).await;
             }
             Err(ClientError::Unavailable(cause)) => {
                 bail!(

@@ -39,6 +39,7 @@ impl RoleFlag {
 
 /// How to set up this host.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "one per flag")]
 pub(crate) struct HostFlags {
     /// Run the daemons in this terminal until Ctrl-C, instead of installing systemd units
     #[arg(long)]

@@ -88,7 +88,7 @@ impl Leave {
             match client::leave(&host.dir(), self.force).await {
                 Ok(()) => return Ok(true),
                 Err(ClientError::Unavailable(_)) if Instant::now() < deadline => {
-                    sleep(RETRY_INTERVAL).await
+                    sleep(RETRY_INTERVAL).await;
                 }
                 Err(error) => break error,
             }

@@ -38,6 +38,10 @@ type ToAgents = Pin<Box<dyn Stream<Item = Result<ToAgent, Status>> + Send>>;
 impl Agents for AgentsService {
     type SessionStream = ToAgents;
 
+    #[expect(
+        clippy::too_many_lines,
+        reason = "the checks of a registration, in their required order"
+    )]
     async fn session(
         &self,
         request: Request<Streaming<FromAgent>>,

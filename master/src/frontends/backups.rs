@@ -236,7 +236,7 @@ async fn move_away(call: &Call<'_>, Move { host }: Move) -> Result<Started, ApiE
             };
             if let Some((number, running)) = state.platform.backups.active().find(|it| is_own(it.1))
             {
-                return Err(overview::transfer(cluster, (number, running), None));
+                return Err(vec![overview::transfer(cluster, (number, running), None)]);
             }
             match plan_move(state, context.view, &all, unit) {
                 Ok(transfer) => return Ok((vec![transfer], Vec::new())),
@@ -247,7 +247,7 @@ async fn move_away(call: &Call<'_>, Move { host }: Move) -> Result<Started, ApiE
     };
     match call.read(plan).await? {
         Ok(planned) => start(call, planned, false).await,
-        Err(running) => Ok(Started { transfers: vec![running], ..Started::default() }),
+        Err(transfers) => Ok(Started { transfers, ..Started::default() }),
     }
 }
 

@@ -100,6 +100,7 @@ fn boxed(
     Box::pin(run_master(listener, config, stop))
 }
 
+#[expect(clippy::too_many_lines, reason = "the startup sequence, in its required order")]
 async fn run_master(
     listener: TcpListener,
     mut config: Flags,

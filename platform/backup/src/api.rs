@@ -48,8 +48,6 @@ pub struct Keys {
     pub keyring: String,
     /// The CA of a managed cluster, as in `node/authority.json`.
     pub authority: Option<serde_json::Value>,
-    /// When the backup began.
-    pub at_ms: u64,
 }
 
 /// Selects the volumes of a service, or of everything in a group.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -276,6 +276,22 @@ impl Repository {
         let result = read(&mut output);
         io::copy(&mut output, &mut io::sink())?;
         running.finish(&[], &mut || Ok(())).and(result)
+    }
+
+    /// Lists the snapshots of the file `name`, newest first, each with its id and its time.
+    pub fn snapshots_of(&self, name: &str) -> io::Result<Vec<(String, String)>> {
+        #[derive(Deserialize)]
+        struct Listed {
+            id: String,
+            time: String,
+        }
+        let mut output = tempfile::tempfile()?;
+        let mut command = self.command(&["snapshots", "--json", "--tag", name]);
+        Running::start("restic", command.stdout(output.try_clone()?))?
+            .finish(&[], &mut || Ok(()))?;
+        output.rewind()?;
+        let listed: Option<Vec<Listed>> = serde_json::from_reader(io::BufReader::new(output))?;
+        Ok(listed.into_iter().flatten().rev().map(|it| (it.id, it.time)).collect())
     }
 
     /// Extracts a snapshot into a directory. restic verifies each piece of content as it reads it.

@@ -162,7 +162,7 @@ mod tests {
             }
         }
         assert_eq!(tested.len(), 40);
-        assert_eq!(Vec::from_iter(schedule.report().broken.into_keys()), ["7"]);
+        assert_eq!(schedule.report().broken.into_keys().collect::<Vec<_>>(), ["7"]);
         assert_eq!(schedule.next("0", keys.iter().map(String::as_str))[0], "7");
         schedule.record("7", Vec::new());
         assert_eq!(schedule.report(), Report { is_complete: true, ..Report::default() });

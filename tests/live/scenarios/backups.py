@@ -183,6 +183,9 @@ def check_cluster(shop: Shop, spare: Host, repository: Path, key: str) -> None:
     for pid in writers():
         kill(pid)
     shutil.rmtree(hosts.registry)
+    # A master that dies during a backup leaves a part of a journal.
+    partial = ["restic", "--no-cache", "-r", repository / "cluster", "backup", "--stdin", "--stdin-filename=journal.tar"]
+    spare.run(*partial, "--tag=journal.tar", input="part", env=hosts.environment | {"RESTIC_PASSWORD": key})
     restore = spare.command("init", "--foreground", f"--restore={repository}")
     wrong = spare.run(*restore, check=False, env=spare.environment() | {"MESOLITH_RECOVERY_KEY": "0" * 40})
     assert "does not open" in wrong.stderr, wrong

@@ -38,6 +38,7 @@ impl Tree {
     }
 
     /// Returns the child cgroup for a nested container.
+    #[must_use]
     pub fn within(&self, own: &str) -> Self {
         Self { directory: self.directory.join(own), is_unified: self.is_unified }
     }

@@ -1,10 +1,10 @@
 //! `mesolith init --restore`: prepares a host as the first master of a cluster from a repository.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Write};
+use std::io::{BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use backup::api::{Keys, RECOVERY_FILE, Recovery, Settings, Started, Transfer};
 use backup::restic::{JOURNAL, KEYS, Repository, Secrets, check_location};
 use clap::Args;
@@ -12,13 +12,15 @@ use journal::BackupScope;
 use keyring::Keyring;
 use pki::Authority;
 
-use super::report::{span, time};
 use super::secrets::{self, KeyFlag};
 use super::{read, restore, transfers};
 use crate::client::Leader;
 use crate::node::host::Host;
 use crate::node::setup;
-use crate::say::say;
+use crate::say::{chain, say};
+
+/// The number of snapshots of a file that are tried.
+const VERSIONS_MAX: usize = 3;
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct RecoveryFlags {
@@ -55,12 +57,15 @@ impl RecoveryFlags {
         let staging = tempfile::tempdir_in(&host.work_dir)?;
         let (saved, restored) = (staging.path().join("backup"), staging.path().join("master"));
         say("downloading the journal");
-        repository
-            .dump(JOURNAL, None, |it| Ok(journal::save_backup(it, &saved, BackupScope::Full)))??;
-        let keys: Keys =
-            repository.dump(KEYS, None, |it| Ok(serde_json::from_reader(BufReader::new(it))?))?;
-        let age = span(pki::now().0.saturating_sub(keys.at_ms));
-        say(&format!("the cluster's backup is from {}, {age} ago", time(keys.at_ms)));
+        let ((), time) = read_newest(&repository, JOURNAL, |it| {
+            let staged = tempfile::tempdir_in(staging.path())?;
+            journal::save_backup(it, &staged.path().join("backup"), BackupScope::Full)?;
+            Ok(fs::rename(staged.path().join("backup"), &saved)?)
+        })?;
+        say(&format!("the cluster's backup is from {time}"));
+        let (keys, _) = read_newest(&repository, KEYS, |it| {
+            Ok(serde_json::from_reader::<_, Keys>(BufReader::new(it))?)
+        })?;
         let authority = keys.authority.context(
             "`mesolith init` did not create that cluster; see the manual on restores with restic",
         )?;
@@ -84,6 +89,23 @@ impl RecoveryFlags {
         fs::rename(restored, host.work_dir.join("master"))?;
         Ok(serde_json::from_value(authority)?)
     }
+}
+
+/// Reads the newest complete version of a file, and returns its time too. A master that dies during a backup leaves a part of one.
+fn read_newest<T>(
+    repository: &Repository,
+    name: &str,
+    read: impl Fn(&mut dyn Read) -> anyhow::Result<T>,
+) -> anyhow::Result<(T, String)> {
+    for (snapshot, time) in repository.snapshots_of(name)?.into_iter().take(VERSIONS_MAX) {
+        match repository.dump(name, Some(&snapshot), |it| Ok(read(it)))? {
+            Ok(value) => return Ok((value, time)),
+            Err(error) => {
+                say(&format!("warning: cannot use {name} from {time}: {}", chain(&error)))
+            }
+        }
+    }
+    bail!("the repository has no complete {name}")
 }
 
 /// Follows the restores of a cluster's volumes, and fails if a volume is still missing.

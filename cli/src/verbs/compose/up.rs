@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use compose::{Names, Target, Workload};
 use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
@@ -131,9 +131,7 @@ impl Up {
             return Ok(ExitCode::SUCCESS);
         }
         if self.snapshot {
-            snapshot(leader, &deployed.names.group())
-                .await
-                .context("cannot take the snapshot, so nothing was deployed")?;
+            snapshot(leader, &deployed.names.group()).await?;
         }
         stack.store(leader).await?;
         if !stack.secrets.is_empty() {

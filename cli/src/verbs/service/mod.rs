@@ -91,7 +91,9 @@ impl Service {
         let leader = &self.masters.leader();
         block_on(Box::pin(async {
             match self.verb {
-                Verb::Run(verb) => verb.run(leader).await.context("cannot run the service"),
+                Verb::Run(verb) => {
+                    Box::pin(verb.run(leader)).await.context("cannot run the service")
+                }
                 Verb::Apply(verb) => verb.run(leader).await,
                 Verb::List(verb) => verb.run(leader).await.context("cannot list services"),
                 Verb::Show(verb) => verb.show(leader).await.context("cannot show the service"),

@@ -172,11 +172,7 @@ impl Job {
             .transpose()
             .map_err(io::Error::other)?;
         let authority = authority.flatten().map(serde_json::to_value).transpose()?;
-        let keys = Keys {
-            keyring: master.keyring.export(&BTreeSet::new()).to_string(),
-            authority,
-            at_ms: self.at.0,
-        };
+        let keys = Keys { keyring: master.keyring.export(&BTreeSet::new()).to_string(), authority };
         let keys =
             repository.backup_stream(KEYS, watch, |it| Ok(serde_json::to_writer(it, &keys)?))?;
         let journal = repository.backup_stream(JOURNAL, watch, |it: &mut dyn Write| {

@@ -39,7 +39,7 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
                     () = Box::pin(images::restore_lost(&master)) => {}
                 },
                 Err(error) => {
-                    tracing::warn!(%error, "cannot complete the restore of the cluster; retrying")
+                    tracing::warn!(%error, "cannot complete the restore of the cluster; retrying");
                 }
             }
             master.feed.assignments.send_replace(Arc::default());

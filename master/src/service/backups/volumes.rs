@@ -100,7 +100,7 @@ impl Attempts {
                 _ if is_transferred => show(round, &volumes, "waiting for its move or restore"),
                 (Err(cause), _) => round.fail(subjects(&volumes), round.now, cause),
                 (_, None) if !is_new_leader => {
-                    round.fail(subjects(&volumes), round.now, "its agent is not connected")
+                    round.fail(subjects(&volumes), round.now, "its agent is not connected");
                 }
                 (Ok(repository), Some(_)) if may_start && !self.running.contains_key(&agent) => {
                     self.running.insert(agent, Attempt::new(unit, volumes, repository, round.now));

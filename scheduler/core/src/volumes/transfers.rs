@@ -132,7 +132,11 @@ pub fn plan_restore(
         let Some((backup, pairs)) = found else { continue };
         match pairs.iter().try_for_each(|(it, _)| check_disk(it)) {
             Ok(()) => {
-                transfers.push(transfer(backup, pairs, home.map_or(Phase::Waiting, Phase::Copying)))
+                transfers.push(transfer(
+                    backup,
+                    pairs,
+                    home.map_or(Phase::Waiting, Phase::Copying),
+                ));
             }
             Err(cause) => skipped.push(cause),
         }
