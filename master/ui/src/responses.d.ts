@@ -26,6 +26,27 @@ export type Attempt = {
 export type Attempts = { attempts: Array<Attempt>; firstOpen: number; next: number | null; };
 export type Authorization = { nonce: string; state: string; url: string; verifier: string; };
 export type Backoff = { factor: number; initial: Seconds; maximum: Seconds; };
+export type BackupOverview = {
+  backups: Array<VolumeBackup>;
+  intervalMs: number;
+  isEnabled: boolean;
+  isRehearsal: boolean;
+  nowMs: number;
+  repository: string | null;
+  retentionMs: number;
+  subjects: Array<BackupSubject>;
+  transfers: Array<VolumeTransfer>;
+};
+export type BackupSubject = {
+  failedMs: number | null;
+  failure: string | null;
+  host: string | null;
+  isExcluded: boolean;
+  isOverdue: boolean;
+  lastMs: number | null;
+  name: string;
+  progress: string | null;
+};
 export type ClusterNetwork = {
   aliases?: Array<string>;
   allow?: Array<string>;
@@ -136,6 +157,7 @@ export type DrainedWorkload = {
 export type Empty = Record<string, unknown>;
 export type Enrollment = {
   certificate?: string | null;
+  chain?: string;
   masters: Array<string>;
   node?: NodeInfo | null;
   now_ms: number;
@@ -213,6 +235,7 @@ export type Hook = {
 };
 export type HostOverview = {
   address: string | null;
+  isSilent: boolean;
   mtu: number | null;
   name: string;
   problems: Array<string>;
@@ -448,8 +471,11 @@ export type NodeInfo = {
   ca_generation: number;
   expires_ms: number;
   ip: string;
+  is_probing: boolean;
   name: string;
+  problems: Array<string>;
   quorum: string | null;
+  release: string | null;
   role: Role;
 };
 export type Nodes = {
@@ -795,6 +821,7 @@ export type SsoSettings = {
 };
 export type Started = { deploymentId: string; version: string; };
 export type StartedRun = { run: number; unsatisfiable?: string | null; };
+export type StartedTransfers = { atMs: number; skipped: Array<string>; transfers: Array<VolumeTransfer>; };
 export type Step = { detail: string; ok: boolean; subject: string; };
 export type Sticky = "cookie" | "address";
 export type TaskResources = { cpus: number; disk: number; gpus: number; mem: number; };
@@ -872,7 +899,17 @@ export type Volume2 = {
   size: number | null;
   state: VolumeState;
 };
+export type VolumeBackup = { atMs: number; bytes: number; snapshot: string; volumes: Array<string>; };
 export type VolumeState = "in-use" | "idle" | "retained" | "unreachable" | "lost" | "destroying" | "unknown";
+export type VolumeTransfer = {
+  atMs: number;
+  backupMs: number | null;
+  detail: string | null;
+  host: string | null;
+  number: number;
+  phase: string;
+  volumes: Array<string>;
+};
 export type Volumes = { acceptsMetadata: boolean; volumes: Array<Volume2>; };
 export type Webhook = {
   delivered: number;
