@@ -63,16 +63,16 @@ function ofIngress({ hosts, proxies }: IngressOverview): Problem[] {
   ];
 }
 
-function ofNetwork({ hosts = [] }: NetworkOverview): Problem[] {
-  return hosts
-    .filter((it) => !it.isSilent && it.problems?.length)
-    .map((it) => ({ state: "network_error", name: it.name ?? "", detail: it.problems?.join("; ") }));
+function ofNetwork(network?: NetworkOverview): Problem[] {
+  return (network?.hosts ?? [])
+    .filter((it) => !it.isSilent && it.problems.length)
+    .map((it) => ({ state: "network_error", name: it.name, detail: it.problems.join("; ") }));
 }
 
-function ofBackups({ subjects = [] }: BackupOverview): Problem[] {
-  return subjects
+function ofBackups(backups?: BackupOverview): Problem[] {
+  return (backups?.subjects ?? [])
     .filter((it) => it.isOverdue)
-    .map((it) => ({ state: "backup_error", name: it.name ?? "", detail: it.failure ?? "Its latest backup is older than two intervals" }));
+    .map((it) => ({ state: "backup_error", name: it.name, detail: it.failure ?? "Its latest backup is older than two intervals" }));
 }
 
 function useAgents(state: string): Problem[] {
@@ -126,7 +126,7 @@ function Checked({ now, members }: Props): VNode {
     ...all.flatMap((it) => ofService(it, known, now)),
     ...jobs.data.jobs.flatMap(ofJob),
     ...agents,
-    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : []), ...ofNetwork(network ?? {}), ...ofBackups(backups ?? {})]),
+    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : []), ...ofNetwork(network), ...ofBackups(backups)]),
   ];
   const rank = ({ state }: Problem): number => (state === "down" ? 0 : tone(state) === "bad" ? 1 : 2);
   const counts = (
