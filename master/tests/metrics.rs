@@ -169,7 +169,9 @@ async fn metrics_have_mesos_names_and_are_documented() {
     }
     // These exist only for a task outcome that has occurred, an agent that is unhealthy, or a route.
     let is_conditional = |name: &str| {
-        ["master/task_", "master/agent/", "ingress/"].iter().any(|it| name.starts_with(it))
+        ["master/task_", "master/agent/", "ingress/", "backups/"]
+            .iter()
+            .any(|it| name.starts_with(it))
     };
     for it in documented.iter().filter(|it| !is_conditional(it.name)) {
         assert!(

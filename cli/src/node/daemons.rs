@@ -81,7 +81,8 @@ impl Daemon {
                 joins
                     || !host.profile.is_announced
                     || fs::read_dir(&journal).is_ok_and(|mut it| it.next().is_some()),
-                "the only master's journal is missing from {}; restore a backup there, or run `mesolith leave --force` before you create a new cluster",
+                "the only master's journal is missing from {}; restore a backup there, \
+                 or run `mesolith leave --force` before you create a new cluster",
                 journal.display()
             );
             flags.push(flag("join", joins));

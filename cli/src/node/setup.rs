@@ -271,7 +271,8 @@ fn check_unused(host: &Host, daemons: impl IntoIterator<Item = Daemon>) -> anyho
         let flag = if daemon == Daemon::Master { "--port" } else { "--agent-port" };
         if let Err(error) = TcpListener::bind(address) {
             bail!(
-                "cannot listen on {address}: {error}; check --ip, which behind NAT is not the --advertise-ip, and stop what uses the port or set {flag}"
+                "cannot listen on {address}: {error}; check --ip, which behind NAT is not the --advertise-ip, \
+                 and stop what uses the port or set {flag}"
             );
         }
         ensure!(

@@ -58,7 +58,8 @@ impl Leave {
         let is_removed = if cleanup::may_be_clone(&host) {
             ensure!(
                 self.force || !cleanup::may_be_original(&host),
-                "this host has the address of node '{name}', but other hardware. If it is that node, run `mesolith join --replace` first; if it is a copy, pass --force"
+                "this host has the address of node '{name}', but other hardware. If it is that node, \
+                 run `mesolith join --replace` first; if it is a copy, pass --force"
             );
             say(&format!(
                 "node '{name}' last ran on another machine, so the cluster keeps it; if that is gone, run `mesolith node remove {name}`"

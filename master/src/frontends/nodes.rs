@@ -98,7 +98,10 @@ pub(crate) async fn administer(call: &Call<'_>) -> Result<Response<Body>, ApiErr
     leader::confirm(master).await?;
     serve! { call;
         NODES => administer::list(master)?,
-        REMOVE_NODE(request) => removal::remove(master, (change.term, change.caller), request).await.and_then(|()| administer::list(master))?,
+        REMOVE_NODE(request) => {
+            removal::remove(master, (change.term, change.caller), request).await?;
+            administer::list(master)?
+        },
         ROTATE_CA(request) => administer::rotate(master, change, request).await.and_then(|()| administer::list(master))?,
         JOIN_TOKENS => administer::tokens(master),
         CREATE_JOIN_TOKEN(request) => administer::create_token(master, change, request, call.identity(None)).await?,

@@ -118,6 +118,12 @@ impl State {
     }
 }
 
+impl AsRef<backups::State> for State {
+    fn as_ref(&self) -> &backups::State {
+        &self.backups
+    }
+}
+
 impl AsRef<images::State> for State {
     fn as_ref(&self) -> &images::State {
         &self.images

@@ -42,7 +42,8 @@ class Shop:
 
     def up(self, *flags: str, **keys: Any) -> None:
         db = {"image": "mesolith.internal/team/plain:1", "init": True, "restart": "always", "stop_grace_period": "0s"}
-        db |= {"command": ["sh", "-c", WRITER], "volumes": ["data:/a", "log:/b", "/anonymous"], "labels": {"mesolith.backup.dump": "date >/b/dump"}}
+        db |= {"command": ["sh", "-c", WRITER], "volumes": ["data:/a", "log:/b", "/anonymous"]}
+        db |= {"labels": {"mesolith.backup.dump": "date >/b/dump"}}
         project = {"name": "shop", "services": {"db": db | keys}, "volumes": {"data": {}, "log": {}}}
         (self.directory / "compose.yaml").write_text(json.dumps(project))
         self.compose("up", "--wait", *flags)
@@ -60,6 +61,7 @@ def run(mesolith: str, _: Random) -> None:
     require(nft="nftables", restic="restic", rsync="rsync")
     with Hosts(mesolith, 4) as hosts:
         spare = hosts.all.pop()
+        hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "4secs"
         shop = Shop(hosts, start_team(hosts))
         hosts.all.append(spare)
         save_all(hosts.registry)

@@ -75,7 +75,8 @@ def check_mapped_pages(site: Site, project: str) -> None:
 
 def is_paused(site: Site) -> bool:
     root, groups = Path("/sys/fs/cgroup"), f"{site.hosts.directory.name}-*/**"
-    files = [*root.glob(f"freezer/{groups}/freezer.state"), *root.glob(f"{groups}/cgroup.freeze"), *root.glob(f"unified/{groups}/cgroup.freeze")]
+    files = [*root.glob(f"freezer/{groups}/freezer.state"), *root.glob(f"{groups}/cgroup.freeze")]
+    files += [*root.glob(f"unified/{groups}/cgroup.freeze")]
     return any(it.read_text().strip() in ("FROZEN", "1") for it in files)
 
 

@@ -39,7 +39,8 @@ def describe(root: Path) -> dict[str, Any]:
     def facts(path: Path) -> tuple:
         it = path.lstat()
         attributes = {name: os.getxattr(path, name) for name in os.listxattr(path, follow_symlinks=False) if name.startswith("user.")}
-        content = (it.st_nlink, it.st_mtime_ns, hash(path.read_bytes())) if stat.S_ISREG(it.st_mode) else path.is_symlink() and path.readlink()
+        is_file = stat.S_ISREG(it.st_mode)
+        content = (it.st_nlink, it.st_mtime_ns, hash(path.read_bytes())) if is_file else path.is_symlink() and path.readlink()
         return it.st_mode, it.st_uid, it.st_gid, it.st_rdev, attributes, content
 
     return {str(it.relative_to(root)): facts(it) for it in [root, *root.rglob("*")] if not it.is_socket()}
@@ -205,7 +206,8 @@ def quota(site: Site) -> None:
 def ports(site: Site) -> None:
     """A member with a fixed port stays, if every other host has one."""
     app = {"id": "/members", "instances": 3, "cmd": "sleep 100000", "portDefinitions": [{"port": 31379}], "requirePorts": True}
-    status, body = site.hosts.request("POST", "/v2/apps", app | {"container": {"volumes": [{"containerPath": "data", "persistent": {"size": 16}}]}})
+    container = {"volumes": [{"containerPath": "data", "persistent": {"size": 16}}]}
+    status, body = site.hosts.request("POST", "/v2/apps", app | {"container": container})
     assert status == 201, body
     await_serving(site, "/members")
     try:

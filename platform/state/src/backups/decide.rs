@@ -36,11 +36,11 @@ named! {
 }
 
 pub(crate) fn decide(
-    state: &crate::State,
+    all: &impl AsRef<State>,
     now: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let state = &state.backups;
+    let state = all.as_ref();
     let event = match command {
         Command::ConfigureBackups { policy, is_copy } => {
             policy.check().map_err(Rejection::Invalid)?;

@@ -152,6 +152,13 @@ fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
             request(&mut harness, Command::AdvanceTransfer { number, phase })
                 .expect("the next phase");
         }
-        assert!(target != source && serving_on(&mut harness) == [target]);
+        // An exclusive writer waits until the former one is unreachable.
+        harness.pass_ms(600_000);
+        let (serving, reason) = (serving_on(&mut harness), super::reason(&harness, "a/db"));
+        assert!(
+            target != source && serving == [target],
+            "{is_abandoned} {reason:?} {:?}",
+            harness.instances("a/db")
+        );
     }
 }
