@@ -101,7 +101,7 @@ fn read_newest<T>(
         match repository.dump(name, Some(&snapshot), |it| Ok(read(it)))? {
             Ok(value) => return Ok((value, time)),
             Err(error) => {
-                say(&format!("warning: cannot use {name} from {time}: {}", chain(&error)))
+                say(&format!("warning: cannot use {name} from {time}: {}", chain(&error)));
             }
         }
     }
