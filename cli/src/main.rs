@@ -12,6 +12,7 @@ mod node;
 mod plain;
 mod say;
 mod table;
+mod times;
 mod verbs;
 
 use std::ffi::OsString;

@@ -2,6 +2,7 @@
 //! Both choose who gives way with [`heaviest`]. Amounts are in megabytes.
 #![forbid(unsafe_code)]
 
+pub mod names;
 #[cfg(test)]
 mod tests;
 

@@ -4,6 +4,7 @@
 pub(crate) mod agent;
 pub(crate) mod authorize;
 mod calls;
+pub(crate) mod fan_out;
 mod limits;
 pub(crate) mod relay;
 mod task;

@@ -1,0 +1,89 @@
+//! The names that people use for the tasks of services and jobs. The web UI's `shortName` follows the same rules.
+
+const UUID_LENGTH: usize = 36;
+/// How many of the last digits of an instance's UUID are in its name. They are random.
+const SUFFIX_LENGTH: usize = 6;
+
+/// Splits the id of an instance, or of its task or executor, into the service with underscores, the UUID and the rest.
+fn split_instance(id: &str) -> Option<(&str, &str, &str)> {
+    let (service, tail) = id.rsplit_once(".instance-")?;
+    let (uuid, rest) = tail.split_at_checked(UUID_LENGTH)?;
+    let is_uuid = uuid.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-');
+    (is_uuid && !service.is_empty()).then_some((service, uuid, rest))
+}
+
+/// Splits the id of a job's task into the job and `RUN.INDEX`.
+fn split_job(id: &str) -> Option<(&str, &str)> {
+    let ["ct", _, _, job, position] = id.split(['~', ':']).collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let (run, index) = position.split_once('.')?;
+    (run.parse::<u64>().is_ok() && index.parse::<u32>().is_ok()).then_some((job, position))
+}
+
+/// Names an instance of a service such as `/prod/web`: `web-3f2a91`.
+pub fn instance_name(service: &str, uuid: &str) -> String {
+    let last = service.rsplit(['/', '_']).next().unwrap_or(service);
+    format!("{last}-{}", uuid.get(uuid.len().saturating_sub(SUFFIX_LENGTH)..).unwrap_or(uuid))
+}
+
+/// Shortens an id to `web-3f2a91`, to `web-3f2a91/proxy` for a pod's container, or to `backup-7.0` for run 7 and index 0
+/// of a job. Any other id stays as it is.
+pub fn short_name(id: &str) -> String {
+    if let Some((job, position)) = split_job(id) {
+        return format!("{job}-{position}");
+    }
+    let Some((service, uuid, rest)) = split_instance(id) else { return id.to_owned() };
+    let instance = instance_name(service, uuid);
+    match rest.split('.').nth(1).filter(|it| it.starts_with(|it: char| it.is_ascii_lowercase())) {
+        Some(container) => format!("{instance}/{container}"),
+        None => instance,
+    }
+}
+
+/// Returns the service, such as `/prod/web`, or the job, such as `prod.backup`, that an id belongs to.
+pub fn workload_of(id: &str) -> Option<String> {
+    let job = split_job(id).map(|(job, _)| job.to_owned());
+    job.or_else(|| Some(format!("/{}", split_instance(id)?.0.replace('_', "/"))))
+}
+
+/// Returns whether a name selects a workload: as its own name, its group or its namespace.
+pub fn selects(name: &str, workload: &str) -> bool {
+    let rest = match workload.strip_prefix('/') {
+        Some(path) => path.strip_prefix(name.trim_matches('/')).map(|rest| (rest, '/')),
+        None => workload.strip_prefix(name).map(|rest| (rest, '.')),
+    };
+    rest.is_some_and(|(rest, separator)| rest.is_empty() || rest.starts_with(separator))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_have_a_short_name_and_a_workload() {
+        let instance = "prod_web.instance-0199c1f2-7a10-7000-8000-1c2d3e3f2a91";
+        for (id, name, workload) in [
+            (instance.to_owned(), "web-3f2a91", Some("/prod/web")),
+            (format!("{instance}._app.1"), "web-3f2a91", Some("/prod/web")),
+            (format!("{instance}.2"), "web-3f2a91", Some("/prod/web")),
+            (format!("{instance}.proxy.1"), "web-3f2a91/proxy", Some("/prod/web")),
+            ("ct~18~0~prod.backup~7.0".into(), "prod.backup-7.0", Some("prod.backup")),
+            ("ct:18:0:backup:7.0".into(), "backup-7.0", Some("backup")),
+            ("ct:18:0:backup:".into(), "ct:18:0:backup:", None),
+            ("web.instance-é".into(), "web.instance-é", None),
+        ] {
+            assert_eq!((&*short_name(&id), workload_of(&id).as_deref()), (name, workload));
+        }
+    }
+
+    #[test]
+    fn names_select_whole_segments() {
+        let selected = |name| ["/prod/web", "prod.backup"].map(|it| selects(name, it));
+        assert_eq!(selected("prod"), [true, true]);
+        assert_eq!(selected("/prod"), [true, false]);
+        assert_eq!(selected("prod/web"), [true, false]);
+        assert_eq!(selected("prod.backup"), [false, true]);
+        assert_eq!(selected("pro"), [false, false]);
+    }
+}

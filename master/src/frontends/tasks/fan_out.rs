@@ -1,0 +1,64 @@
+//! Sends one request to many agents, for the data that only they store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
+use http::StatusCode;
+use http::request::Parts;
+use serde::de::DeserializeOwned;
+use statemachine::agent::Agent;
+use tokio::time::{Instant, timeout_at};
+
+use super::agent::Link;
+use crate::frontends::http::body::ApiError;
+use crate::frontends::ui::proxy;
+use crate::service::master::Master;
+
+/// How many agents one client's request waits for at a time.
+const CONCURRENCY: usize = 32;
+/// The time for one agent, so that a host that has just failed delays the others' data only briefly.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for all agents. It is below the CLI's timeout.
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+/// Gets a JSON document from the path of each agent, and yields it or the cause of its absence, in order of arrival.
+pub(crate) fn get<'a, T: DeserializeOwned + Send + 'static>(
+    master: &'a Master,
+    client: &'a Parts,
+    requests: Vec<(Arc<Agent>, String)>,
+) -> BoxStream<'a, (Arc<Agent>, Result<T, String>)> {
+    let end = Instant::now() + TOTAL_TIMEOUT;
+    let ask = move |(agent, path): (Arc<Agent>, String)| {
+        let asked = async move {
+            let deadline = end.min(Instant::now() + AGENT_TIMEOUT);
+            let result = timeout_at(deadline, get_one(master, client, &agent, &path)).await;
+            (agent, result.unwrap_or_else(|_| Err("the agent did not respond in time".into())))
+        };
+        asked.boxed()
+    };
+    futures::stream::iter(requests).map(ask).buffer_unordered(CONCURRENCY).boxed()
+}
+
+async fn get_one<T: DeserializeOwned>(
+    master: &Master,
+    client: &Parts,
+    agent: &Agent,
+    path: &str,
+) -> Result<T, String> {
+    let cause = |error| match error {
+        ApiError::BadGateway(text) | ApiError::Forbidden(text) => text,
+        _ => "the agent is unreachable".to_owned(),
+    };
+    let link = Link::to(master, client, Some(agent.id)).map_err(cause)?;
+    let response = link.get(path).await.map_err(cause)?;
+    match response.status() {
+        StatusCode::OK => proxy::json(response, RESPONSE_BYTES_MAX)
+            .await
+            .ok_or_else(|| "cannot read the agent's response".into()),
+        StatusCode::NOT_FOUND => Err("the agent's version does not support this".into()),
+        status => Err(format!("the agent returned {status}")),
+    }
+}
