@@ -10,6 +10,7 @@ use protocol_server::metrics::{Metrics, host};
 use serde_json::{Value, json};
 
 use super::Api;
+use super::access::Caller;
 use super::classic::used;
 use super::reply::{self, Reply};
 use crate::runtime::event_loop::AgentData;
@@ -36,6 +37,15 @@ pub(super) fn all(api: &Api) -> Metrics {
     host::add(&mut metrics);
     api.access.security.add_metrics(&mut metrics);
     api.access.modules.all.add_metrics(&mut metrics);
+    metrics
+}
+
+/// Also collects the metrics of each instance, if the caller may view all containers.
+pub(super) fn with_tasks(api: &Api, caller: &Caller) -> Metrics {
+    let mut metrics = all(api);
+    if let (Some(recorder), Ok(())) = (&api.usage, super::usage::authorize(caller)) {
+        recorder.add_metrics(&mut metrics);
+    }
     metrics
 }
 
@@ -149,6 +159,6 @@ pub(super) fn snapshot(api: &Api) -> Value {
 }
 
 /// Renders the Prometheus text format, in which `slave/tasks_running` is `mesolith_agent_tasks_running`.
-pub(super) fn prometheus(api: &Api) -> Reply {
-    reply::metrics(all(api).prometheus())
+pub(super) fn prometheus(api: &Api, caller: &Caller) -> Reply {
+    reply::metrics(with_tasks(api, caller).prometheus())
 }

@@ -16,6 +16,7 @@ mod port_forward;
 mod reply;
 mod request;
 mod routes;
+mod usage;
 mod v0;
 mod view_filter;
 mod views;
@@ -67,6 +68,7 @@ use self::request::Query;
 use crate::runtime::event_loop::SharedData;
 use crate::runtime::gc;
 use crate::runtime::health::Health;
+use crate::runtime::usage::Recorder;
 
 /// Maximum number of connections. Each executor holds one and opens a second for its calls. Beyond the limit, the
 /// connections that have been idle longest are evicted.
@@ -96,6 +98,7 @@ pub(crate) struct Api {
     start_time: f64,
     recovery_time: Duration,
     sandboxes: Arc<gc::Counts>,
+    usage: Option<Arc<Recorder>>,
     access: Access,
     /// The blobs of pushed images, and the session whose token signs the tickets for them.
     images: Option<(images::Node, task_secrets::Store)>,
@@ -120,6 +123,7 @@ impl Api {
             start_time: now(),
             recovery_time: Duration::ZERO,
             sandboxes: Arc::default(),
+            usage: None,
             access: Access::default(),
             images: None,
             volumes: None,
@@ -129,6 +133,11 @@ impl Api {
     /// Sets the source of the metric `slave/healthy`.
     pub(crate) fn with_health(self, health: &Health) -> Self {
         Self { fault: health.subscribe(), ..self }
+    }
+
+    /// Serves the history of usage, and the metrics of each instance.
+    pub(crate) fn with_usage(self, recorder: Arc<Recorder>) -> Self {
+        Self { usage: Some(recorder), ..self }
     }
 
     /// Serves volumes to the agents that they move to.
@@ -432,8 +441,11 @@ async fn read(
             reply::view(&masked(classic::containers(api, caller, query).await?), query)
         }
         () if is("/metrics/snapshot") => reply::view(&metrics::snapshot(api), query),
-        () if is("/metrics/prometheus") => reply::metrics(metrics::all(api).exposition()),
-        () if is("/metrics") => metrics::prometheus(api),
+        () if is("/metrics/prometheus") => {
+            reply::metrics(metrics::with_tasks(api, caller).exposition())
+        }
+        () if is("/metrics") => metrics::prometheus(api, caller),
+        () if is("/usage") => usage::history(api, caller, query)?,
         () if is("/system/stats.json") => {
             reply::view(&serde_json::json!(host::statistics()), query)
         }

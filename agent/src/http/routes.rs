@@ -22,6 +22,7 @@ pub(super) const PREFIXES: &[&str] = &[
     "/routes",
     "/state",
     "/system/stats.json",
+    "/usage",
     "/version",
     "/volumes/export",
     "/volumes/import",

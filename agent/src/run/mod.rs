@@ -39,7 +39,7 @@ use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::Oversubscription;
 use crate::runtime::recovery_fence::RecoveryFence;
 use crate::runtime::session::Session;
-use crate::runtime::{eviction, gc, history_file, info};
+use crate::runtime::{eviction, gc, history_file, info, usage};
 
 /// Runs an agent until `shutdown` completes. Its tasks keep running, and an agent with the same work directory recovers
 /// them.
@@ -101,6 +101,9 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let secret_store = containerizer.secret_store();
     let health = Arc::new(Health::new(&config));
     health.check().await;
+    let meter =
+        usage::Meter { cgroups: cgroups.clone().ok(), containerizer: containerizer.clone() };
+    let recorder = Arc::new(usage::Recorder::new(config.work_dir.clone(), meter));
     let mut event_loop = EventLoop {
         data: SharedData::with_history(state, history),
         settings: Settings {
@@ -120,6 +123,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             Arc::clone(&volumes),
             Arc::clone(&health),
         ),
+        usage: Arc::clone(&recorder),
         parked: VecDeque::new(),
         deferred: None,
     };
@@ -134,6 +138,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     containerizer.watch_disk(min_free.max(reserve.saturating_mul(2)));
     let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
     let _monitors = eviction::start(&config, cgroups.clone().ok(), monitored);
+    let samplers = usage::start(&recorder, &event_loop.data);
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());
@@ -151,6 +156,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         Api::new(config.clone(), address, event_loop.data.clone(), containerizer, inputs.clone())
             .recovered_in(began.elapsed())
             .with_health(&health)
+            .with_usage(Arc::clone(&recorder))
             .with_images(pushed, secret_store.clone())
             .with_volumes(volumes)
             .guarded_by(access);
@@ -158,7 +164,12 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
     let estimates = oversubscription.run(event_loop.data.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
-    let proxied = Box::pin(crate::runtime::ingress::run(&config, config.ip, feed.clone()));
+    let proxied = Box::pin(crate::runtime::ingress::run(
+        &config,
+        config.ip,
+        feed.clone(),
+        Arc::clone(&recorder),
+    ));
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(
@@ -197,6 +208,8 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = estimates => Ok(()),
         () = stop.cancelled() => Ok(()),
     };
+    drop(samplers);
+    recorder.flush();
     // An agent that has left the cluster has no containers. One that only stops leaves their network running.
     if !stop.is_cancelled()
         && matches!(ended, Ok(()) | Err(RunError::Removed(_) | RunError::Gone(_)))

@@ -65,6 +65,7 @@ pub(crate) struct EventLoop {
     pub(crate) log: Log,
     pub(crate) inputs: mpsc::Receiver<Input>,
     pub(crate) effects: Effects,
+    pub(crate) usage: Arc<super::usage::Recorder>,
     /// Effects that wait for a commit, in order, each group with its batch number.
     pub(crate) parked: VecDeque<(u64, Vec<Effect>)>,
     /// Events that are applied but not submitted to the checkpoint yet, and when they are due.
@@ -98,6 +99,9 @@ impl EventLoop {
 
     /// Processes the inputs and the expired timers, and submits their events to the checkpoint.
     fn transition(&mut self, inputs: Vec<Input>) -> Result<(), CheckpointError> {
+        for input in &inputs {
+            self.usage.observe(input);
+        }
         let shortages = admit(&inputs, &self.data.read().state, &mut self.log);
         let modules = Arc::clone(&self.modules);
         self.decide(|transition| {

@@ -12,12 +12,19 @@ use ingress::report::TOPIC;
 use network::feed::{Feed, Table};
 use tokio::sync::watch;
 
+use super::usage::Recorder;
+
 /// The directory of the proxies, below the work directory.
 const DIRECTORY: &str = "ingress";
 const DEFAULT_THREADS_MAX: usize = 8;
 
 /// Never completes. `own` is the address of the agent's port.
-pub(crate) fn run(flags: &Flags, own: IpAddr, feed: Feed) -> impl Future<Output = ()> + use<> {
+pub(crate) fn run(
+    flags: &Flags,
+    own: IpAddr,
+    feed: Feed,
+    usage: Arc<Recorder>,
+) -> impl Future<Output = ()> + use<> {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let (given, everywhere) = (&flags.options.ingress, IpAddr::from(Ipv6Addr::UNSPECIFIED));
     let executable = flags.launcher_exe.clone().or_else(|| std::env::current_exe().ok());
@@ -35,8 +42,9 @@ pub(crate) fn run(flags: &Flags, own: IpAddr, feed: Feed) -> impl Future<Output 
     };
     async move {
         let (configs, received) = watch::channel(None);
+        let count = move |counts| usage.count_requests(counts);
         let supervising =
-            process::supervise(options, received, is_published, |it| feed.report(TOPIC, it));
+            process::supervise(options, received, is_published, count, |it| feed.report(TOPIC, it));
         tokio::join!(Box::pin(supervising), translate(&feed, configs));
     }
 }

@@ -23,6 +23,7 @@ pub(crate) mod tasks;
 mod tests;
 pub(crate) mod transport;
 pub(crate) mod ui;
+pub(crate) mod usage;
 pub(crate) mod v0;
 pub(crate) mod v1;
 pub(crate) mod workloads;

@@ -72,6 +72,8 @@ pub struct Service {
     pub routes: Vec<Route>,
     /// The traffic of the last minute, on all agents.
     pub traffic: Traffic,
+    /// How many requests have failed, if they are failing and no later ones have succeeded.
+    pub failing: Option<String>,
 }
 
 /// A URL that the ingress serves.

@@ -76,6 +76,9 @@ impl Traffic {
     }
 }
 
+/// A service, an instance, and its requests and errors. The instance is empty for requests that reached none.
+pub type InstanceCounts = Vec<(String, String, [u64; 2])>;
+
 /// The state of one proxy, and its traffic since it was last asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -84,6 +87,7 @@ pub struct Activity {
     pub busy: BTreeSet<String>,
     /// By service id.
     pub traffic: BTreeMap<String, Traffic>,
+    pub instances: InstanceCounts,
     pub connections: usize,
     /// The number of connections that were closed for lack of memory.
     pub shed: u64,
@@ -93,6 +97,7 @@ impl Activity {
     /// Adds the activity of another proxy or thread.
     pub fn merge(&mut self, other: Self) {
         self.busy.extend(other.busy);
+        self.instances.extend(other.instances);
         self.connections += other.connections;
         self.shed += other.shed;
         for (service, traffic) in other.traffic {

@@ -3,12 +3,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use task_samples::api::{FAILING_ERRORS_MIN, is_failing};
+
 use crate::report::{Tally, Traffic};
 
 /// The period of [`Statistics::recent`].
 const WINDOW: Duration = Duration::from_secs(60);
 /// The resolution of that period.
 const SLOT: Duration = Duration::from_secs(5);
+
+/// How long a service stays flagged if too few later requests show whether it has recovered.
+const FAILURE_RETENTION: Duration = Duration::from_secs(3600);
 
 /// The traffic of each service.
 #[derive(Debug, Default)]
@@ -23,6 +28,31 @@ struct Counts {
     total: Traffic,
     /// Oldest first.
     slots: VecDeque<(Instant, Traffic)>,
+    failure: Option<Failure>,
+}
+
+/// A time in which a service's requests fail.
+#[derive(Clone, Copy, Debug)]
+struct Failure {
+    /// The total traffic before it.
+    before: Traffic,
+    last_error_at: Instant,
+}
+
+impl Counts {
+    /// Flags the service or clears its flag, after its slots have gained requests.
+    fn assess(&mut self, gain: &Traffic, now: Instant) {
+        let mut minute = Traffic::default();
+        self.slots.iter().for_each(|(_, it)| minute.add(it));
+        self.failure.take_if(|it| now.duration_since(it.last_error_at) >= FAILURE_RETENTION);
+        let is_bad = is_failing(minute.requests(), minute.errors());
+        if !is_bad && minute.requests() - minute.errors() >= FAILING_ERRORS_MIN {
+            self.failure = None;
+        } else if gain.errors() > 0 && (is_bad || self.failure.is_some()) {
+            let before = self.failure.map_or(self.total.since(&minute), |it| it.before);
+            self.failure = Some(Failure { before, last_error_at: now });
+        }
+    }
 }
 
 impl Statistics {
@@ -40,6 +70,9 @@ impl Statistics {
                 Some((at, slot)) if now.duration_since(*at) < SLOT => slot.add(&gain),
                 _ => counts.slots.push_back((now, gain)),
             }
+            if gain.requests() > 0 {
+                counts.assess(&gain, now);
+            }
         }
         self.seen.insert(agent, tallies);
     }
@@ -55,6 +88,14 @@ impl Statistics {
         self.services.get(service).map(|it| it.total).unwrap_or_default()
     }
 
+    /// Returns the traffic since a service's requests began to fail, unless later ones have succeeded.
+    pub fn failing(&self, service: &str, now: Instant) -> Option<Traffic> {
+        let counts = self.services.get(service)?;
+        let failure =
+            counts.failure.filter(|it| now.duration_since(it.last_error_at) < FAILURE_RETENTION)?;
+        Some(counts.total.since(&failure.before))
+    }
+
     /// Returns a service's traffic of the last minute.
     pub fn recent(&self, service: &str, now: Instant) -> Traffic {
         let (slots, mut sum) = (self.services.get(service).map(|it| &it.slots), Traffic::default());
@@ -68,6 +109,28 @@ impl Statistics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_service_is_flagged_until_its_requests_succeed_again() {
+        let (mut statistics, start) = (Statistics::default(), Instant::now());
+        let mut traffic = Traffic::default();
+        for (second, status, count, expected) in [
+            (0, 200, 0, None),
+            (1, 200, 200, None),
+            (2, 502, 5, None),
+            (100, 502, 30, Some(30)),
+            (400, 502, 1, Some(31)),
+            (500, 200, 1, Some(31)),
+            (501, 200, 4, None),
+            (600, 503, 5, Some(5)),
+            (4200, 200, 0, None),
+        ] {
+            let now = start + Duration::from_secs(second);
+            (0..count).for_each(|_| traffic.record(status, 1));
+            statistics.observe(1, [("/a".into(), Tally { epoch: 1, traffic })].into(), now);
+            assert_eq!(statistics.failing("/a", now).map(|it| it.errors()), expected, "{second}");
+        }
+    }
 
     #[test]
     fn each_request_counts_once_despite_repeated_reports_and_restarts() {

@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
         "allocator huge_pages tools cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited counters meter values switchboard slot exec_in_container fork_server supervisor entry",
     ),
+    ("common/samples", "api frame table segments store"),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
         "scheduler/core",

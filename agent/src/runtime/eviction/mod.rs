@@ -10,7 +10,6 @@ mod results;
 mod workloads;
 
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
 
 use agent_config::Flags;
 use agent_containers::containerizer::mesos::MesosContainerizer;
@@ -22,6 +21,7 @@ pub(crate) use self::disk::reserve_bytes as disk_reserve_bytes;
 use self::memory::MemoryMonitor;
 use self::workloads::Workloads;
 use super::event_loop::SharedData;
+use super::periodic::repeat;
 
 /// Starts the monitors, which run until the result is dropped.
 pub(crate) fn start(
@@ -38,17 +38,6 @@ pub(crate) fn start(
     if let Some(cgroups) = cgroups {
         let mut memory = MemoryMonitor::new(config, cgroups, workloads);
         running.push(repeat("evict-memory", move || memory.check()));
-    }
-    running
-}
-
-/// Runs `check` on a thread, with the pauses that it returns.
-fn repeat(name: &str, mut check: impl FnMut() -> Duration + Send + 'static) -> mpsc::Sender<()> {
-    let (running, stopped) = mpsc::channel();
-    let run =
-        move || while stopped.recv_timeout(check()) == Err(mpsc::RecvTimeoutError::Timeout) {};
-    if let Err(error) = std::thread::Builder::new().name(name.into()).spawn(run) {
-        tracing::error!(name, %error, "cannot start a thread; reservations are not protected");
     }
     running
 }

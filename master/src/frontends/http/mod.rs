@@ -190,6 +190,9 @@ async fn dispatch_declared(feature: Feature, call: Call<'_>) -> Result<Response<
         Feature::Enroll => Box::pin(super::nodes::enroll(&call)).await,
         Feature::Nodes => Box::pin(super::nodes::administer(&call)).await,
         Feature::Keys => Box::pin(keys::handle(&call)).await,
+        Feature::Usage => {
+            Box::pin(super::usage::handle(call.master, call.parts, &call.permissions())).await
+        }
         Feature::Network => Box::pin(super::extensions::network::handle(&call)).await,
         Feature::Ingress => Box::pin(super::ingress::handle(&call)).await,
         Feature::Backups => Box::pin(super::backups::handle(&call)).await,

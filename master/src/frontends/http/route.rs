@@ -49,6 +49,7 @@ pub(crate) enum Feature {
     Nodes,
     Keys,
     Network,
+    Usage,
     Ingress,
     Images,
     Backups,
@@ -102,6 +103,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/tasks", Route::Tasks),
     ("api/volumes", Route::Volumes),
     ("api/network", Route::Declared(Feature::Network)),
+    ("api/usage", Route::Declared(Feature::Usage)),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("api/ingress", Route::Declared(Feature::Ingress)),
     ("api/backups", Route::Declared(Feature::Backups)),
@@ -195,6 +197,7 @@ impl Route {
             Self::Declared(
                 Feature::Description
                 | Feature::Network
+                | Feature::Usage
                 | Feature::Ingress
                 | Feature::Images
                 | Feature::Backups,

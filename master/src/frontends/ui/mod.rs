@@ -45,6 +45,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
             status::unhealthy_agents(master, parts, request).await
         }
         (&Method::GET, "takeover") => status::takeover(master, parts).await,
+        (&Method::GET, "usage") => Box::pin(usage(master, parts)).await,
         (&Method::GET, "network") => {
             from_leader(master, parts, |master, it| {
                 respond(&routes::NETWORK, &overview(master, it, false))
@@ -97,6 +98,12 @@ async fn from_leader(
     };
     let response = builtin::read(master, render).await;
     response.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
+}
+
+/// Serves the history of usage under the authentication of its own route.
+async fn usage(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, ApiError> {
+    let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
+    super::usage::handle(master, parts, &master.access.permissions(principal.as_ref())).await
 }
 
 async fn viewer(master: &Master, parts: &Parts) -> Viewer {

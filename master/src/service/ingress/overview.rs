@@ -98,7 +98,11 @@ fn service(master: &Master, snapshot: &Snapshot, service: &Service) -> api::Serv
         p50_ms: recent.quantile_ms(0.5),
         p99_ms: recent.quantile_ms(0.99),
     };
-    api::Service { id: service.id.to_string(), routes: routes.collect(), traffic }
+    let failing = master.ingress.lock().statistics.failing(service.id.as_str(), Instant::now());
+    let failing = failing.map(|it| {
+        format!("{} of the last {} requests failed with a 5xx status", it.errors(), it.requests())
+    });
+    api::Service { id: service.id.to_string(), routes: routes.collect(), traffic, failing }
 }
 
 /// Lists the ingress hosts.

@@ -1,5 +1,7 @@
 //! Metrics of the ingress's traffic, certificates and proxies.
 
+use std::time::Instant;
+
 use ingress::report::LATENCY_BOUNDS_US;
 use protocol_server::metrics::{Kind, Labelled, Metrics};
 use scheduler_core::ingress::routes;
@@ -26,6 +28,8 @@ pub(super) fn add(metrics: &mut Metrics, master: &Master, snapshot: &Snapshot) {
             set(Kind::Counter, &[name, ("status", class)], "requests", count as f64);
         }
         set(Kind::Counter, &[name], "latency_secs", traffic.latency_sum_us as f64 / 1e6);
+        let failing = master.ingress.lock().statistics.failing(service.id.as_str(), Instant::now());
+        set(Kind::Gauge, &[name], "requests_failing", f64::from(u8::from(failing.is_some())));
         let bounds = LATENCY_BOUNDS_US.map(|it| (it as f64 / 1e6).to_string());
         let mut sum = 0.0;
         for (bound, count) in

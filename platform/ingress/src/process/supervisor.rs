@@ -14,7 +14,7 @@ use super::link::{self, Link};
 use super::tallies::Tallies;
 use crate::config::{self, Config};
 use crate::proxy::{Listeners, listen};
-use crate::report::{Activity, Report};
+use crate::report::{Activity, InstanceCounts, Report};
 
 /// The time between reports, and between attempts to open a port or start a proxy.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -48,6 +48,7 @@ pub async fn supervise(
     options: Options,
     mut configs: watch::Receiver<Option<Arc<Config>>>,
     is_published: impl Fn(u16) -> bool + Send + 'static,
+    count: impl Fn(InstanceCounts) + Send + 'static,
     publish: impl Fn(&Report),
 ) {
     let file = std::fs::metadata(&options.executable);
@@ -57,6 +58,7 @@ pub async fn supervise(
         options,
         build,
         is_published: Box::new(is_published),
+        count: Box::new(count),
         listeners: Listeners::default(),
         links: Vec::new(),
         started: None,
@@ -93,6 +95,8 @@ struct Supervisor {
     options: Options,
     build: String,
     is_published: Box<dyn Fn(u16) -> bool + Send>,
+    /// Receives the requests of each instance since its last call.
+    count: Box<dyn Fn(InstanceCounts) + Send>,
     /// The agent keeps them open, so that connections wait in their queues while a crashed proxy is replaced.
     listeners: Listeners,
     links: Vec<Link>,
@@ -141,6 +145,7 @@ impl Supervisor {
                 self.crashed_at = Some(Instant::now());
             }
         }
+        (self.count)(all.instances);
         self.shed_at = (all.shed > 0).then(Instant::now).or(self.shed_at);
         let is_recent =
             |at: Option<Instant>| at.is_some_and(|it| it.elapsed() < INCIDENT_RETENTION);

@@ -46,6 +46,8 @@ pub(super) struct Exchange {
     pub(super) rule: Rc<Rule>,
     pub(super) began: Instant,
     pub(super) first: Option<Rc<Upstream>>,
+    /// The instance that was tried last.
+    pub(super) instance: Option<Rc<str>>,
     /// The connection to `first` on which the client has logged in.
     pub(super) private: Option<Sender>,
     /// The client's address, if no other client may use the connection afterwards.
@@ -69,6 +71,7 @@ impl Exchange {
         let mut reused = self.private.take().or_else(|| upstream.reuse(self.began));
         let hints = Hints::default();
         while !client.account.is_shed() {
+            self.instance = Some(upstream.instance.clone());
             let is_new = reused.is_none();
             let sender = match reused.take() {
                 None => Box::pin(upstream.connect(&client.shared)).await,

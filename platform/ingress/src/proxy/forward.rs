@@ -75,7 +75,11 @@ impl Routed {
             Step::Send(mut exchange, request) => {
                 let reply = exchange.send(client, request, inform).await.unwrap_or_else(refuse);
                 let latency_us = exchange.began.elapsed().as_micros() as u64;
-                exchange.rule.traffic.borrow_mut().record(reply.status().as_u16(), latency_us);
+                exchange.rule.traffic.borrow_mut().record(
+                    exchange.instance.clone(),
+                    reply.status().as_u16(),
+                    latency_us,
+                );
                 reply
             }
         };
@@ -173,6 +177,7 @@ fn prepare(
         rule: target.rule.clone(),
         began,
         first: first.or_else(|| target.choose(began, &[], &affinity)),
+        instance: None,
         private,
         owner: is_private.then(|| origin.client.clone()),
         affinity,

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct Table {
     upstreams: HashMap<(String, SocketAddr, bool), Weak<Upstream>>,
     /// The instances of `upstreams` that are not in the configuration.
     withdrawn: HashSet<String>,
-    traffic: HashMap<String, Rc<RefCell<Traffic>>>,
+    traffic: HashMap<String, Rc<RefCell<Counts>>>,
     /// The first round-robin position. Workers get connections in turn, so with the same one they would choose alike.
     start: usize,
 }
@@ -48,7 +48,24 @@ pub(super) struct Rule {
     pub(super) route: Route,
     /// The value of `Strict-Transport-Security`.
     pub(super) hsts: Option<HeaderValue>,
-    pub(super) traffic: Rc<RefCell<Traffic>>,
+    pub(super) traffic: Rc<RefCell<Counts>>,
+}
+
+/// The responses of a service since the last report.
+#[derive(Default)]
+pub(super) struct Counts {
+    all: Traffic,
+    /// The requests and errors of each instance.
+    instances: BTreeMap<Option<Rc<str>>, [u64; 2]>,
+}
+
+impl Counts {
+    pub(super) fn record(&mut self, instance: Option<Rc<str>>, status: u16, latency_us: u64) {
+        self.all.record(status, latency_us);
+        let [requests, errors] = self.instances.entry(instance).or_default();
+        *requests += 1;
+        *errors += u64::from(status >= 500);
+    }
 }
 
 #[derive(Default)]
@@ -156,10 +173,17 @@ impl Table {
         self.upstreams.retain(|_, it| it.strong_count() > 0);
         let known = self.upstreams.keys().map(|(instance, ..)| instance);
         let busy = known.filter(|it| self.withdrawn.contains(*it)).cloned().collect();
-        let counted = self.traffic.iter().filter(|(_, it)| it.borrow().requests() > 0);
-        let traffic = counted.map(|(id, it)| (id.clone(), it.take())).collect();
+        let mut activity = Activity { busy, ..Activity::default() };
+        for (id, counts) in self.traffic.iter().filter(|(_, it)| it.borrow().all.requests() > 0) {
+            let Counts { all, instances } = counts.take();
+            activity.traffic.insert(id.clone(), all);
+            for (instance, counts) in instances {
+                let instance = instance.as_deref().unwrap_or_default().to_owned();
+                activity.instances.push((id.clone(), instance, counts));
+            }
+        }
         self.traffic.retain(|_, it| Rc::strong_count(it) > 1);
-        Activity { busy, traffic, ..Activity::default() }
+        activity
     }
 
     pub(super) fn close_idle_connections(&self) {

@@ -49,6 +49,7 @@ impl<F: Future + 'static> hyper::rt::Executor<F> for LocalExecutor {
 /// A port of an instance. Only the routing table and running requests hold it, so it exists as long as it is in use.
 pub(super) struct Upstream {
     pub(super) address: SocketAddr,
+    pub(super) instance: Rc<str>,
     /// Names the instance in a cookie.
     pub(super) token: u64,
     /// Whether the instance has left the configuration.
@@ -145,7 +146,8 @@ impl Upstream {
     pub(super) fn new(endpoint: &Endpoint, is_h2c: bool) -> Self {
         let (is_withdrawn, idle, avoided_until, sockets) = Default::default();
         let (address, token) = (endpoint.address, sticky::token(endpoint.instance.as_bytes()));
-        Self { address, token, is_withdrawn, is_h2c, idle, avoided_until, sockets }
+        let instance = endpoint.instance.as_str().into();
+        Self { address, instance, token, is_withdrawn, is_h2c, idle, avoided_until, sockets }
     }
 
     /// Records whether the instance has left the configuration.

@@ -124,6 +124,9 @@ routes! {
     /// Cancel a move or a restore that has not changed its volumes yet
     CANCEL_TRANSFER = DELETE "api/backups/transfers/{number}", () => (), Member, SMALL, Safe;
 
+    /// Show the history of CPU, memory, disk, OOM kills and requests
+    USAGE = GET "api/usage" [name, host, since, until, last, points, by], () => task_samples::api::Usage, Member, SMALL, Safe;
+
     /// List the pushed images
     IMAGES = GET "api/images", () => Images, Member, SMALL, Safe;
     /// Name an image, or list the blobs that it lacks

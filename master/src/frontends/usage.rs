@@ -1,0 +1,139 @@
+//! `/api/usage`: adds up the histories of the agents, as far as a principal may view them.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use futures::StreamExt;
+use http::Response;
+use http::request::Parts;
+use protocol::access::Action;
+use statemachine::agent::Agent;
+use task_samples::api::{Missing, POINTS_MAX, Query, Usage};
+use task_samples::table::{Rows, Scope, Selection, Table};
+use task_usage::names::selects;
+
+use crate::auth::Permissions;
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::call::respond;
+use crate::frontends::http::{leader, route};
+use crate::frontends::tasks::agent::pair;
+use crate::frontends::tasks::fan_out;
+use crate::service::builtin::{self, Snapshot};
+use crate::service::master::Master;
+
+const DEFAULT_RANGE_MS: u64 = 3_600_000;
+const DEFAULT_POINTS: u64 = 120;
+/// The limit on a request's target, which must fit into the head of a request to an agent.
+const TARGET_BYTES_MAX: usize = 24 << 10;
+
+pub(crate) async fn handle(
+    master: &Arc<Master>,
+    parts: &Parts,
+    permissions: &Permissions,
+) -> Result<Response<Body>, ApiError> {
+    let query = parse(parts.uri.query().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    Ok(respond(&routes::USAGE, &collect(master, parts, permissions, &query).await?))
+}
+
+fn parse(text: &str) -> Result<Query, String> {
+    let invalid =
+        |name: &str, expected: &str| format!("invalid parameter '{name}': expected {expected}");
+    let number = |name: &str| {
+        let parsed = route::parameter(text, name).map(|it| it.parse::<u64>()).transpose();
+        parsed.map_err(|_| invalid(name, "a whole number"))
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let until = number("until")?.unwrap_or(now);
+    let since = number("since")?
+        .unwrap_or(until.saturating_sub(number("last")?.unwrap_or(DEFAULT_RANGE_MS)));
+    let points = number("points")?.unwrap_or(DEFAULT_POINTS);
+    if since > until {
+        return Err(invalid("since", "a time before 'until'"));
+    } else if !(1..=POINTS_MAX).contains(&points) {
+        return Err(invalid("points", &format!("1 to {POINTS_MAX}")));
+    }
+    let by = route::parameter(text, "by").unwrap_or_else(|| "instance".into());
+    let by = serde_json::from_value(by.into())
+        .map_err(|_| invalid("by", "instance, workload, host or total"))?;
+    let [name, host] = ["name", "host"].map(|it| route::parameter(text, it).unwrap_or_default());
+    Ok(Query { name, host, since, until, points, by })
+}
+
+/// Asks the agents. Those that do not respond are listed in the result.
+pub(crate) async fn collect(
+    master: &Arc<Master>,
+    parts: &Parts,
+    permissions: &Permissions,
+    query: &Query,
+) -> Result<Usage, ApiError> {
+    // A master that is cut off would not learn of revocations.
+    leader::leader(master)?;
+    let (viewer, asked) = (permissions.clone(), query.clone());
+    let plan = move |master: &Master, snapshot: &Snapshot| {
+        (select(master, snapshot, &viewer, &asked), agents(snapshot, &asked.host))
+    };
+    let planned = builtin::read(master, plan).await;
+    let (selection, agents) =
+        planned.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))?;
+    if agents.is_empty() && !query.host.is_empty() {
+        return Err(ApiError::Unknown(format!("No agent is named '{}'", query.host)));
+    }
+    let path = format!("/usage?{}", pair("selection", &serde_json::json!(selection).to_string()));
+    if path.len() > TARGET_BYTES_MAX {
+        return Err(ApiError::BadRequest(
+            "The name is too long, or selects too many workloads".into(),
+        ));
+    }
+    let requests = agents.into_iter().map(|agent| (agent, path.clone())).collect();
+    let mut responses = fan_out::get::<Rows>(master, parts, requests);
+    let (mut table, mut missing) = (Table::default(), Vec::new());
+    while let Some((agent, response)) = responses.next().await {
+        let hostname = agent.description.hostname.to_string();
+        match response {
+            Ok(rows) => table.merge(query.by, &hostname, rows),
+            Err(cause) => missing.push(Missing { hostname, cause }),
+        }
+    }
+    missing.sort_by(|one, other| one.hostname.cmp(&other.hostname));
+    let (Selection { since, until, step_ms, .. }, truncated) = (selection, table.is_truncated);
+    Ok(Usage { since, until, step_ms, series: table.into_series(), missing, truncated })
+}
+
+fn agents(snapshot: &Snapshot, host: &str) -> Vec<Arc<Agent>> {
+    let state = &snapshot.machines.cluster.state;
+    let named = state.find_agent(host);
+    let is_named = |it: &&Arc<Agent>| {
+        host.is_empty() || Some(it.id) == named || *it.description.hostname == *host
+    };
+    state.agents.values().filter(is_named).cloned().collect()
+}
+
+/// Limits a query to the principal's namespaces and, if the ACLs allow statistics, to the definitions that they show.
+fn select(
+    master: &Master,
+    snapshot: &Snapshot,
+    permissions: &Permissions,
+    query: &Query,
+) -> Selection {
+    let (context, mut selection) = (snapshot.context(master, permissions), Selection::new(query));
+    let own = context.state.framework.and_then(|id| context.view.cluster.frameworks.get(&id));
+    selection.framework = own.map(|it| it.wire_id.to_string()).unwrap_or_default();
+    let has_statistics = permissions.check(Action::GetEndpoints, Some("/containers")).is_ok();
+    if has_statistics && permissions.can_view_all() {
+        return selection;
+    }
+    let created = |(name, _): (&str, bool)| (name.to_owned(), permissions.creation_time(name));
+    let mut scope =
+        Scope { namespaces: permissions.namespaces().map(created).collect(), ..Scope::default() };
+    if has_statistics {
+        let services = context.state.services.values().filter(|it| context.may_view_service(it));
+        let jobs = context.state.jobs.values().filter(|it| context.may_view_job(it));
+        let all = services.map(|it| it.id.to_string()).chain(jobs.map(|it| it.name.to_string()));
+        let name =
+            task_usage::names::workload_of(&query.name).unwrap_or_else(|| query.name.clone());
+        let named = all.filter(|it| name.is_empty() || selects(&name, it));
+        scope.workloads =
+            named.filter(|it| !scope.namespaces.keys().any(|own| selects(own, it))).collect();
+    }
+    Selection { scope: Some(scope), ..selection }
+}
