@@ -15,6 +15,14 @@ pub(crate) fn until(text: &str) -> Result<u64, String> {
     Ok(milliseconds(time.since_epoch.saturating_add(time.precision)) - 1)
 }
 
+/// Parses a duration for a flag of Docker's, where a plain number is in seconds.
+pub(crate) fn seconds(text: &str) -> Result<u32, String> {
+    text.parse().or_else(|_| {
+        let duration = protocol::duration_text::parse(text).map_err(|error| error.to_string())?;
+        Ok(duration.as_secs_f64().ceil() as u32)
+    })
+}
+
 fn milliseconds(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }

@@ -13,7 +13,7 @@ use super::address::Address;
 use super::source::MasterSource;
 
 /// The masters of a command without `--master` and without a context.
-const DEFAULT_MASTER: &str = "127.0.0.1";
+pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1";
 /// A refresh must not noticeably delay the end of a command.
 pub(super) const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 

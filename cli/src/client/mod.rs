@@ -36,14 +36,16 @@ mod volumes;
 pub(crate) use address::Address;
 pub(crate) use audit_stream::AuditStreamError;
 pub(crate) use containers::{ContainerError, ContainerOutput, Containers};
-pub(crate) use context::{default_masters, masters_of, selected as selected_context};
+pub(crate) use context::{
+    DEFAULT_MASTER, default_masters, masters_of, selected as selected_context,
+};
 pub(crate) use daemon_flags::{FlagsError, read_flags};
 pub(crate) use download::Download;
 pub(crate) use events::{EventStream, StreamError};
 pub(crate) use files::{read_ca, read_small, read_token};
 pub(crate) use leader::{LOGIN_HINT, Leader};
 pub(crate) use login::{discover, refresh_context};
-pub(crate) use operator::{OperatorError, Undecided, is_unavailable, is_undecided};
+pub(crate) use operator::{OperatorError, Undecided, has_no_leader, is_unavailable, is_undecided};
 pub(crate) use pinning::{ca_hash, explain_trust, fetch_ca};
 pub(crate) use relay::{AgentRoute, AgentTarget, RouteError, listen_address};
 pub(crate) use resolve::{can_appear, sendable};

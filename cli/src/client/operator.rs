@@ -48,6 +48,12 @@ pub(crate) enum OperatorError {
 #[error("{0}")]
 pub(crate) struct Undecided(pub(crate) String);
 
+/// Returns whether masters responded, but none of them leads.
+pub(crate) fn has_no_leader(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(LeaderError::NoLeader(..)))
+        || matches!(error.downcast_ref(), Some(OperatorError::Leader(LeaderError::NoLeader(..))))
+}
+
 /// Returns whether an error means that a change may or may not have been applied.
 pub(crate) fn is_undecided(error: &anyhow::Error) -> bool {
     let of_call = error.downcast_ref::<OperatorError>();

@@ -4,6 +4,7 @@
 //! message can report every problem.
 
 mod command_line;
+pub(crate) mod common;
 pub(crate) mod entry_points;
 mod environment;
 mod etc;

@@ -99,6 +99,7 @@ impl FromArgMatches for Daemon {
 enum Verb {
     #[command(visible_alias = "ls")]
     List(AgentList),
+    #[command(alias = "inspect")]
     Show(AgentShow),
     /// Stop offering an agent's resources and kill its tasks gracefully
     #[command(after_help = DRAINING)]

@@ -35,7 +35,10 @@ struct Report {
     hostname: String,
     port: i32,
     state: &'static str,
+    /// The version of Mesos's API.
     version: String,
+    /// The agent's own version, as the web UI shows it.
+    release: Option<String>,
     registered: Option<String>,
     domain: Option<String>,
     attributes: BTreeMap<String, String>,
@@ -79,7 +82,12 @@ impl AgentShow {
             Some(_) => agent_drain_report::lines(&leader, &agent_id).await.unwrap_or_default(),
             None => Vec::new(),
         };
+        let listed =
+            leader.query::<serde_json::Value>("agents", &[("agent_id", agent_id.clone())]).await;
         Ok(Report {
+            release: listed
+                .ok()
+                .and_then(|it| Some(it["items"][0]["version"].as_str()?.to_owned())),
             drain,
             agent_id,
             hostname: info.hostname.clone(),
@@ -130,7 +138,7 @@ impl fmt::Display for Report {
                 ("Host", &self.hostname),
                 ("Port", &self.port.to_string()),
                 ("State", self.state),
-                ("Version", &self.version),
+                ("Version", self.release.as_ref().unwrap_or(&self.version)),
                 ("Registered", self.registered.as_deref().unwrap_or_default()),
                 ("Domain", self.domain.as_deref().unwrap_or_default()),
                 ("Attributes", &details::pairs(&self.attributes)),

@@ -10,6 +10,32 @@ const EXAMPLES: &str = "\
 Example:
   mesolith completions bash > /etc/bash_completion.d/mesolith";
 
+/// Extends clap's function with the names of services and jobs.
+const BASH_NAMES: &str = r#"
+_mesolith_with_names() {
+    local kinds kind name
+    case "${COMP_WORDS[*]:1:COMP_CWORD-1}" in
+        *" "*" "* | *" apply" | *" import" | *" adopt" | *" list" | *" ls") ;;
+        "service "* | port-forward) kinds=service ;;
+        "job "*) kinds=job ;;
+        ps | top | logs | why) kinds="service job" ;;
+    esac
+    if [[ -z $kinds || $2 == -* ]]; then
+        _mesolith "$@"
+        return
+    fi
+    COMPREPLY=()
+    for kind in $kinds; do
+        while read -r name _; do
+            [[ $2 == /* ]] || name=${name#/}
+            [[ $name == "$2"* ]] && COMPREPLY+=("$name")
+        done < <(timeout 2 "$1" "$kind" list 2>/dev/null | sed '1d; /^$/,$d')
+    done
+    return 0
+}
+complete -F _mesolith_with_names -o bashdefault -o default mesolith
+"#;
+
 /// Print a completion script for a shell
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -43,6 +69,9 @@ impl Completions {
         let mut script = Vec::new();
         let mut command = visible(&super::Arguments::command());
         clap_complete::generate(self.shell, &mut command, "mesolith", &mut script);
+        if self.shell == Shell::Bash {
+            script.extend(BASH_NAMES.bytes());
+        }
         io::stdout().write_all(&script)?;
         Ok(ExitCode::SUCCESS)
     }

@@ -37,13 +37,15 @@ impl Masters {
     }
 }
 
-/// Returns the masters of `MESOLITH_MASTER` or of the context, before the command line is parsed.
-pub(super) fn default_master() -> Option<OsString> {
-    std::env::var_os("MESOLITH_MASTER").or_else(|| {
-        let (all, name) = (Contexts::load().ok()?, std::env::var("MESOLITH_CONTEXT").ok());
+/// Returns the masters of `MESOLITH_MASTER`, of the context or of `mesolith local`, before the command line is parsed.
+pub(super) fn default_master(context: Option<String>) -> OsString {
+    let configured = std::env::var_os("MESOLITH_MASTER").or_else(|| {
+        let (all, name) =
+            (Contexts::load().ok()?, context.or_else(|| std::env::var("MESOLITH_CONTEXT").ok()));
         let (_, context) = all.select(name.as_deref(), &[]).ok()??;
         Some(context.addresses().cloned().collect::<Vec<_>>().join(",").into())
-    })
+    });
+    configured.unwrap_or_else(|| client::DEFAULT_MASTER.into())
 }
 
 /// The connection and output flags of a listing.

@@ -40,7 +40,7 @@ pub(crate) struct Events {
     from: Option<u64>,
 
     /// Keep printing new events until interrupted
-    #[arg(long)]
+    #[arg(long, short)]
     follow: bool,
 
     /// Print one JSON object per line

@@ -21,6 +21,7 @@ mod framework_explain;
 mod framework_grant;
 mod framework_list;
 mod framework_teardown;
+mod help;
 mod holdings;
 mod image;
 mod ingress;
@@ -42,6 +43,7 @@ mod node_upgrade;
 mod outcome;
 mod people;
 mod preemption;
+mod ps;
 mod queue;
 mod quorum;
 mod reference;
@@ -62,6 +64,7 @@ mod task_row;
 mod task_show;
 mod task_slot;
 mod task_updates;
+mod top;
 mod volume;
 mod volume_list;
 mod webhook;
@@ -82,15 +85,12 @@ use crate::say;
 const HELP_WIDTH: usize = 100;
 const EXAMPLES: &str = "\
 Examples:
-  mesolith local -- 'echo hello from $(hostname)'   # run one task on a temporary cluster
-  mesolith local --masters 3 --agents 2             # run a cluster until Ctrl-C
-  mesolith execute --cpus 0.5 'sleep 5; date'       # run a task on it
+  sudo mesolith init                                # create a cluster
+  mesolith compose up -d                            # deploy ./compose.yaml
   mesolith service run web -n 3 -- COMMAND          # keep three instances running
   mesolith job run a --schedule @daily -- COMMAND   # run a command every day
-  mesolith status
-  mesolith task show ID                             # why did it fail?
-  mesolith events --follow                          # stream the cluster's events
-  mesolith replay log DIR                           # read a master's journal
+  mesolith top web --since 12h                      # what did it use?
+  mesolith help service update                      # the flags of a command
 
 Exit codes: 0 success; 1 failure, explained on stderr; 2 usage error; 3 a change was not confirmed
 and may or may not have been applied. `execute` and `replay` document their own codes.";
@@ -144,6 +144,8 @@ pub(crate) enum Verb {
     Secret(secret::Secret),
     Image(image::Image),
     Ingress(ingress::Ingress),
+    Ps(ps::Ps),
+    Top(top::Top),
     Queue(queue::Queue),
     Preemption(preemption::Preemption),
     Webhook(webhook::Webhook),
@@ -182,6 +184,7 @@ pub(crate) enum Verb {
 pub(crate) enum Task {
     #[command(visible_alias = "ls")]
     List(task_list::TaskList),
+    #[command(alias = "inspect")]
     Show(task_show::TaskShow),
     Kill(task_kill::TaskKill),
     #[command(visible_alias = "logs")]
@@ -243,13 +246,15 @@ fn command_for(words: &[OsString]) -> Command {
         let root = Command::new("mesolith").max_term_width(HELP_WIDTH);
         return Submission::augment_subcommands(Global::augment_args(root));
     }
-    flags::accept_booleans(Arguments::command())
+    help::grouped(flags::accept_booleans(Arguments::command()))
 }
 
 /// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let command = command_for(&words);
-    let words = replay::supply_dir(words, &command, connection::default_master);
+    let words = flags::common::move_behind_command(&command, words);
+    let context = flags::common::context(&words);
+    let words = replay::supply_dir(words, &command, || Some(connection::default_master(context)));
     let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
     let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
         Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
@@ -285,6 +290,8 @@ impl Verb {
             Self::Network(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
             Self::Image(verb) => verb.run(),
+            Self::Ps(verb) => verb.run(),
+            Self::Top(verb) => verb.run(),
             Self::Queue(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
             Self::Webhook(verb) => verb.run(),
@@ -336,6 +343,36 @@ mod tests {
     #[test]
     fn clap_definitions_are_consistent() {
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn help_lists_every_command_once_and_starts_with_init_and_compose() {
+        let help = parse("mesolith --help").expect_err("help").to_string();
+        let entries = help.lines().filter_map(|it| it.strip_prefix("  ")?.split(' ').next());
+        let entries: Vec<_> = entries.collect();
+        assert_eq!(entries[..2], ["init", "compose"]);
+        for command in Arguments::command().get_subcommands().filter(|it| !it.is_hide_set()) {
+            let name = command.get_name();
+            assert_eq!(entries.iter().filter(|it| **it == name).count(), 1, "{name} in help.rs");
+        }
+    }
+
+    #[test]
+    fn common_flags_may_precede_the_command() {
+        for (line, expected) in [
+            (
+                "m --context job --json compose -p ps ps web",
+                "m compose -p ps ps --context job --json web",
+            ),
+            ("m --master=a:1 agent --json list", "m agent list --master=a:1 --json"),
+            ("m --context a task exec t jq --json", "m task exec --context a t jq --json"),
+            ("m agent --master a:1 --work_dir d", "m agent --master a:1 --work_dir d"),
+            ("m --context", "m --context"),
+        ] {
+            let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
+            let moved = flags::common::move_behind_command(&Arguments::command(), words(line));
+            assert_eq!(moved, words(expected));
+        }
     }
 
     #[test]
@@ -453,6 +490,13 @@ mod tests {
             "mesolith role ls",
             "mesolith volume ls",
             "mesolith version",
+            "mesolith events -f",
+            "mesolith replay log",
+            "mesolith service inspect web",
+            "mesolith service run web --mem 1G --volume data=2GiB -- true",
+            "mesolith job run a --mem 1.5g --disk 512 -- true",
+            "mesolith compose up --wait-timeout 5m",
+            "mesolith compose stop -t 30",
         ] {
             parse(line).expect(line);
         }

@@ -7,6 +7,7 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use scheduler_api::types::{self, Preemptible, Victim};
 use serde::Serialize;
+use task_usage::names::short_name;
 
 use super::details::section;
 use super::{Masters, block_on};
@@ -86,7 +87,7 @@ impl Row for EvictionRow<'_> {
 
     fn cells(&self) -> Vec<String> {
         let Victim { at, task_id, role, claimant, .. } = self.0;
-        [at, task_id, role, claimant].map(String::clone).into()
+        [at, &short_name(task_id), role, claimant].map(String::clone).into()
     }
 }
 

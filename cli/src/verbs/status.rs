@@ -10,7 +10,7 @@ use scheduler_api::types::Undefined;
 use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on, details, quorum};
-use crate::client::{Address, Leader, TakeoverStatus};
+use crate::client::{Address, Leader, TakeoverStatus, has_no_leader};
 use crate::table::{self, Row};
 
 /// Summarize the cluster: leader, masters, agents, frameworks, tasks and resources
@@ -49,7 +49,7 @@ struct Report {
     completed_tasks: Counts,
     resources: Vec<Usage>,
     unhealthy_agents: Vec<UnhealthyAgent>,
-    /// Faults of hosts and data without a recent backup, as far as the principal may see them.
+    /// Faults of hosts, failing requests and data without a recent backup, as far as the principal may see them.
     problems: Vec<Problem>,
     /// The built-in scheduler's tasks and volumes that no definition covers.
     undefined: Vec<Undefined>,
@@ -113,11 +113,41 @@ impl Row for Usage {
 
 impl Status {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let report =
-            block_on(report(self.masters.leader())).context("cannot read the cluster's status")?;
+        let report = block_on(report(self.masters.leader()));
+        if report.as_ref().is_err_and(has_no_leader) && !self.json.is_set {
+            block_on(print_without_leader(self.masters.leader()))?;
+        }
+        let report = report.context("cannot read the cluster's status")?;
         table::print_report(&report, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+#[derive(Deserialize)]
+struct Members {
+    items: Vec<Member>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Member {
+    address: String,
+    state: String,
+}
+
+impl Row for Member {
+    const HEADINGS: &'static [&'static str] = &["MASTER", "STATE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.address.clone(), self.state.clone()]
+    }
+}
+
+/// Prints what any reachable master knows.
+async fn print_without_leader(masters: Leader) -> anyhow::Result<()> {
+    if let Ok(Members { items }) = masters.query("quorum", &[]).await {
+        table::print(&items, false)?;
+    }
+    Ok(super::service::print_last_known(&masters).await?)
 }
 
 async fn report(masters: Leader) -> anyhow::Result<Report> {
@@ -193,7 +223,14 @@ async fn problems(leader: &Leader) -> Vec<Problem> {
         .await
         .into_iter()
         .map(|(host, problem)| Problem { host, problem });
-    hosts.flat_map(of).chain(unprotected).collect()
+    let routed = leader.call(routes::INGRESS).await.unwrap_or_default().services.into_iter();
+    let failing = routed.filter_map(|it| {
+        Some(Problem {
+            host: it.routes.first()?.host.clone(),
+            problem: format!("{}: {}", it.id, it.failing?),
+        })
+    });
+    hosts.flat_map(of).chain(unprotected).chain(failing).collect()
 }
 
 /// No metric counts unhealthy tasks, so this queries the task table.

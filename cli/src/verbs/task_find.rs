@@ -8,6 +8,7 @@ use protocol::v1::Task;
 use protocol::v1::master::call::Type;
 use replay::Unknown;
 use scheduler_core::model::JobTask;
+use task_usage::names::{short_name, workload_of};
 
 use super::{Masters, task_slot};
 use crate::client::Leader;
@@ -25,7 +26,7 @@ pub(super) struct TaskSelector {
     #[arg(long)]
     framework: Option<String>,
 
-    /// Task id, or a unique id prefix or name; active tasks take precedence
+    /// Task name as `ps` prints it, or its id or a unique id prefix; active tasks take precedence
     #[arg(value_name = "TASK")]
     pub(super) task: String,
 }
@@ -65,8 +66,14 @@ pub(super) async fn find(
     };
     let all: Vec<_> = all.filter(|(task, _)| of_framework(task)).collect();
     let mut id = name.to_owned();
-    if JobTask::parse(name).is_none() {
-        let (mut task, _) = choose(name, &all)?;
+    if !all.iter().any(|(task, _)| task.task_id.value == name || task.name == name) {
+        id = task_slot::latest_attempt(leader, name)
+            .await
+            .or_else(|| expand(name, &all))
+            .unwrap_or(id);
+    }
+    if JobTask::parse(&id).is_none() {
+        let (mut task, _) = choose(&id, &all)?;
         task_slot::rename(leader, std::slice::from_mut(&mut task)).await?;
         id = task.task_id.value;
     }
@@ -74,11 +81,26 @@ pub(super) async fn find(
     index.filter(|(task, _)| of_framework(task)).map_or_else(|| choose(&id, &all), Ok)
 }
 
+/// Returns the id of the active or else the latest task with a short name, which the restarts of an instance share.
+fn expand(name: &str, all: &[(Task, bool)]) -> Option<String> {
+    let ids = all.iter().map(|(task, is_completed)| (&task.task_id.value, *is_completed));
+    let named: Vec<_> = ids.filter(|(id, _)| short_name(id) == name).collect();
+    let (id, _) = named.iter().max_by_key(|(_, is_completed)| !is_completed)?;
+    let is_unique = named.iter().all(|(other, is_completed)| {
+        other == id || *is_completed && workload_of(other) == workload_of(id)
+    });
+    is_unique.then(|| (*id).clone())
+}
+
 /// Selects the task that a name refers to.
 fn choose(requested: &str, all: &[(Task, bool)]) -> anyhow::Result<(Task, bool)> {
     let id = |task: &Task| task.task_id.value.clone();
-    let is_match =
-        |(task, _): &&(Task, bool)| id(task).starts_with(requested) || task.name == requested;
+    let is_match = |(task, _): &&(Task, bool)| {
+        let short = short_name(&task.task_id.value);
+        // The name of a pod's instance matches its containers.
+        let names = [task.name.as_str(), &short, short.split('/').next().unwrap_or_default()];
+        id(task).starts_with(requested) || names.contains(&requested)
+    };
     let (completed, active): (Vec<_>, Vec<_>) = all.iter().filter(is_match).partition(|it| it.1);
     let matches = if active.is_empty() { completed } else { active };
     // The complete id of one index is a prefix of others.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use protocol::v1::master::call::Type;
+use task_usage::names::{selects, workload_of};
 
 use super::task_row::{Names, TaskRow, WideTaskRow};
 use super::{Listing, block_on};
@@ -20,7 +21,22 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TaskList {
     #[command(flatten)]
-    listing: Listing,
+    filter: TaskFilter,
+
+    /// Only tasks of this service, job, application or namespace
+    #[arg(long, visible_alias = "job", value_name = "NAME")]
+    service: Option<String>,
+
+    /// Show the ids of tasks, agents and frameworks, and the time of the last update
+    #[arg(long, short)]
+    wide: bool,
+}
+
+/// The flags that `task list` and `ps` share.
+#[derive(Debug, Args)]
+pub(super) struct TaskFilter {
+    #[command(flatten)]
+    pub(super) listing: Listing,
 
     /// Include the completed tasks that the master retains
     #[arg(long, short)]
@@ -31,30 +47,29 @@ pub(crate) struct TaskList {
     framework: Option<String>,
 
     /// Only tasks on this agent, by id, id suffix or hostname
-    #[arg(long)]
+    #[arg(long, visible_alias = "host")]
     agent: Option<String>,
-
-    /// Also show the time of the last update, the agent id and the framework id
-    #[arg(long, short)]
-    wide: bool,
 }
 
 impl TaskList {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let rows = block_on(self.rows()).context("cannot list tasks")?;
+        let rows =
+            block_on(self.filter.rows(self.service.as_deref())).context("cannot list tasks")?;
         let printed = if self.wide {
             table::print(
                 &rows.into_iter().map(WideTaskRow).collect::<Vec<_>>(),
-                self.listing.json.is_set,
+                self.filter.listing.json.is_set,
             )
         } else {
-            table::print(&rows, self.listing.json.is_set)
+            table::print(&rows, self.filter.listing.json.is_set)
         };
         printed.context("cannot print tasks")?;
         Ok(ExitCode::SUCCESS)
     }
+}
 
-    async fn rows(&self) -> anyhow::Result<Vec<TaskRow>> {
+impl TaskFilter {
+    pub(super) async fn rows(&self, workload: Option<&str>) -> anyhow::Result<Vec<TaskRow>> {
         let leader = self.listing.leader();
         let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
         let names = Names::fetch(&leader).await?;
@@ -69,6 +84,11 @@ impl TaskList {
             };
             tasks.retain(|task| is_named(&task.agent_id.value));
             ensure!(!tasks.is_empty() || hostnames.keys().any(is_named), "no such agent: {name}");
+        }
+        if let Some(name) = workload {
+            tasks.retain(|task| {
+                workload_of(&task.task_id.value).is_some_and(|it| selects(name, &it))
+            });
         }
         if let Some(name) = &self.framework {
             let id = leader.find_framework(name).await?;

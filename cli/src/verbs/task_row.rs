@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protocol::v1::Task;
 use protocol::v1::master::call::Type;
 use serde::Serialize;
+use task_usage::names::{short_name, workload_of};
 
 use super::details;
 use crate::client::Leader;
@@ -40,6 +41,9 @@ pub(super) async fn hostnames(leader: &Leader) -> anyhow::Result<BTreeMap<String
 #[derive(Debug, Serialize)]
 pub(super) struct TaskRow {
     pub(super) task_id: String,
+    pub(super) short_name: String,
+    /// The service or job.
+    pub(super) workload: Option<String>,
     pub(super) name: String,
     pub(super) state: &'static str,
     /// The latest result of the health check, if the task has one.
@@ -69,6 +73,8 @@ impl TaskRow {
         let is_terminal = task.state().is_terminal();
         Self {
             task_id: task.task_id.value.clone(),
+            short_name: short_name(&task.task_id.value),
+            workload: workload_of(&task.task_id.value),
             name: task.name.clone(),
             state: task.state().as_str_name(),
             healthy: task.statuses.iter().rev().find_map(|status| status.healthy),
@@ -113,8 +119,8 @@ impl Row for TaskRow {
         let framework =
             if self.framework_name.is_empty() { &self.framework_id } else { &self.framework_name };
         vec![
-            self.task_id.clone(),
-            or_dash(&self.name),
+            self.short_name.clone(),
+            or_dash(self.workload.as_ref().unwrap_or(&self.name)),
             self.state.into(),
             health.into(),
             or_dash(self.hostname.as_deref().unwrap_or_default()),
@@ -143,6 +149,7 @@ impl Row for WideTaskRow {
     fn cells(&self) -> Vec<String> {
         let Self(task) = self;
         let mut cells = task.cells();
+        cells.splice(..2, [task.task_id.clone(), or_dash(&task.name)]);
         let framework = cells.pop();
         let updated = task.updated.as_deref().unwrap_or_default();
         cells.extend([updated, &task.agent_id, &task.framework_id].map(or_dash));

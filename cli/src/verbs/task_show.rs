@@ -95,7 +95,7 @@ impl fmt::Display for Report {
             out,
             &[
                 ("Task", &task.task_id),
-                ("Name", &task.name),
+                ("Name", if task.workload.is_some() { &task.short_name } else { &task.name }),
                 ("State", task.state),
                 ("Reason", task.reason.unwrap_or_default()),
                 ("Message", task.message.as_deref().unwrap_or_default()),

@@ -113,6 +113,19 @@ pub(super) async fn find(
     Ok(Some((task, state.is_terminal())))
 }
 
+/// Returns the id of the latest attempt with a short name such as `backup-7.0`.
+pub(super) async fn latest_attempt(leader: &Leader, name: &str) -> Option<String> {
+    let (job, position) = name.rsplit_once('-')?;
+    let (run, index) = position.split_once('.')?;
+    let (run, index) = (run.parse::<u64>().ok()?, index.parse::<u32>().ok()?);
+    let page = leader
+        .call(routes::ATTEMPTS.at(&format!("{job}/{run}")).query("index", &index))
+        .await
+        .ok()?;
+    let ids = page.attempts.into_iter().map(|attempt| attempt.task_id);
+    ids.max_by_key(|id| JobTask::parse(id).map(|it| it.attempt))
+}
+
 /// Reads an attempt once it has ended or is its slot's last.
 async fn settled(
     leader: &Leader,

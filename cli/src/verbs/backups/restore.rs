@@ -1,7 +1,6 @@
 //! `mesolith service restore` and `mesolith compose restore`.
 
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use backup::api::{Selection, Started};
 use clap::Args;
@@ -10,13 +9,12 @@ use super::report::{span, time};
 use super::transfers::follow;
 use crate::client::Leader;
 use crate::say::say;
-use crate::verbs::init::parse_duration;
 
 /// Which backup to restore.
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct RestoreFlags {
     /// Use the newest backup up to this time: 2030-01-31T12:00:00Z, or an age such as 2hrs. Default: now
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = crate::times::until)]
     at: Option<u64>,
 
     /// Restore only the volumes whose host is lost, and leave the others as they are
@@ -26,18 +24,6 @@ pub(in crate::verbs) struct RestoreFlags {
     /// Show which backups would be used, and change nothing
     #[arg(long)]
     dry_run: bool,
-}
-
-/// A time includes its whole second, because `backup list` shows seconds.
-fn parse_time(text: &str) -> Result<u64, &'static str> {
-    let stated = humantime::parse_rfc3339(text)
-        .ok()
-        .map(|it| it + Duration::from_millis(if text.contains('.') { 0 } else { 999 }));
-    let time = stated.or_else(|| SystemTime::now().checked_sub(parse_duration(text).ok()?));
-    let since = time.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-    since
-        .map(|it| it.as_millis() as u64)
-        .ok_or("expected a time in UTC such as 2030-01-31T12:00:00Z, or an age such as 2hrs")
 }
 
 impl RestoreFlags {

@@ -21,6 +21,9 @@ pub(super) struct Config {
     #[arg(long, default_value = "yaml", value_parser = ["yaml", "json"])]
     format: String,
 
+    #[command(flatten)]
+    json: crate::table::JsonFlag,
+
     /// Only check the files
     #[arg(long, short)]
     quiet: bool,
@@ -36,7 +39,7 @@ impl Config {
             Project::load(&Options { omits_others: true, ..flags.options(&self.names)? })?;
         warn(&project.warnings);
         let mut out = io::BufWriter::new(io::stdout());
-        match self.format.as_str() {
+        match if self.json.is_set { "json" } else { self.format.as_str() } {
             _ if self.quiet => {}
             _ if self.services => {
                 project

@@ -29,7 +29,7 @@ struct Selection {
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct GracePeriod {
     /// Time between the stop signal and SIGKILL, instead of that in the files
-    #[arg(long = "timeout", short = 't', value_name = "SECONDS")]
+    #[arg(long = "timeout", short = 't', value_name = "SECONDS", value_parser = crate::times::seconds)]
     pub(super) seconds: Option<u32>,
 }
 

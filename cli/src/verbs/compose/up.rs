@@ -82,7 +82,7 @@ pub(super) struct Up {
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct Timeout {
     /// Exit with 1, and leave the deployment running, once its instances have failed or found no agent for this long
-    #[arg(long, value_name = "SECONDS", default_value_t = 180)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 180, value_parser = crate::times::seconds)]
     wait_timeout: u32,
 }
 

@@ -14,6 +14,7 @@ mod template;
 use scheduler_api::template::{Amount, Seconds};
 use scheduler_api::types::Victim;
 use serde_json::Value;
+use task_usage::names::short_name;
 
 pub(super) use self::condition::IfVersion;
 pub(super) use self::contents::ContentFlags;
@@ -51,6 +52,11 @@ pub(super) fn amount(text: &str) -> Result<Amount, String> {
     number(text)?.try_into()
 }
 
+/// Parses a flag's size. A plain number is in megabytes.
+pub(super) fn megabytes(text: &str) -> Result<Amount, String> {
+    number(text).or_else(|_| protocol::size_text::parse_megabytes(text))?.try_into()
+}
+
 /// Parses a flag's duration.
 pub(super) fn seconds(text: &str) -> Result<Seconds, String> {
     let duration = protocol::duration_text::parse(text).map_err(|error| error.to_string())?;
@@ -67,7 +73,12 @@ pub(super) fn warn_of_ignored(fields: &[String], label: &str) {
 /// Formats the evictions of a dry run.
 pub(super) fn evictions(victims: &[Victim]) -> impl Iterator<Item = String> {
     let line = |it: &Victim| {
-        format!("  would evict {} (role {}, priority {})", it.task_id, it.role, it.priority)
+        format!(
+            "  would evict {} (role {}, priority {})",
+            short_name(&it.task_id),
+            it.role,
+            it.priority
+        )
     };
     victims.iter().map(line)
 }

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use clap::Args;
 use scheduler_api::types::{Attempt, Job, JobSummary, Run, RunDetail, Skip};
 use serde::Serialize;
+use task_usage::names::short_name;
 
 use super::target::{find, read_run, run_id, runs_after, select, tasks};
 use super::usage::describe_usage;
@@ -160,7 +161,7 @@ impl Row for Attempt {
     fn cells(&self) -> Vec<String> {
         let rest = [&self.state, &self.host, &self.retry_at, &self.message]
             .map(|it| optional(it.as_ref()));
-        [self.index.to_string(), self.task_id.clone()].into_iter().chain(rest).collect()
+        [self.index.to_string(), short_name(&self.task_id)].into_iter().chain(rest).collect()
     }
 }
 

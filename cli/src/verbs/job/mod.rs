@@ -56,6 +56,7 @@ enum Verb {
     #[command(visible_alias = "ls")]
     List(inspect::List),
     #[command(visible_alias = "history")]
+    #[command(alias = "inspect")]
     Show(inspect::Show),
     Runs(inspect::ListRuns),
     Failed(inspect::Failed),

@@ -15,7 +15,7 @@ use super::target::find_if_any;
 use crate::client::Leader;
 use crate::verbs::definitions::network::NetworkFlag;
 use crate::verbs::definitions::{
-    ContentFlags, amount, container, number, pair, placement, seconds,
+    ContentFlags, amount, container, megabytes, number, pair, placement, seconds,
 };
 
 /// Create or replace a job without a file
@@ -106,12 +106,12 @@ pub(super) struct Define {
     #[arg(long, default_value = "0.1", value_parser = amount)]
     cpus: Amount,
 
-    /// Memory per task, in MB
-    #[arg(long, value_name = "MB", default_value = "128", value_parser = amount)]
+    /// Memory per task, in MB or with a unit
+    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = megabytes)]
     mem: Amount,
 
-    /// Disk space per task, in MB
-    #[arg(long, value_name = "MB", default_value = "0", value_parser = amount)]
+    /// Disk space per task, in MB or with a unit
+    #[arg(long, value_name = "SIZE", default_value = "0", value_parser = megabytes)]
     disk: Amount,
 
     /// GPUs per task

@@ -23,7 +23,7 @@ pub(super) struct Remote {
     _security: RemoteSecurity,
 
     /// Query a running master and omit DIR (log, show, state, diff, why and why-not) [default without DIR:
-    /// `MESOLITH_MASTER`]
+    /// as for other commands]
     #[arg(
         long = "master",
         global = true,

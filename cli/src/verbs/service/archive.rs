@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use scheduler_api::types::{Volume, VolumeState, Volumes};
+use task_usage::names::short_name;
 use tokio::fs::File;
 
 use super::target::ServiceId;
@@ -24,7 +25,7 @@ struct Target {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Index or id of the instance, from `service volumes`; required if there are several
+    /// Index, name or id of the instance, from `service volumes`; required if there are several
     #[arg(long)]
     instance: Option<String>,
 
@@ -42,7 +43,9 @@ impl Target {
     async fn find(&self, leader: &Leader, if_used: Option<&str>) -> anyhow::Result<AgentVolume> {
         let Volumes { mut volumes, .. } = leader.call(routes::VOLUMES).await?;
         let is_instance = |it: &Volume, wanted: &String| {
-            it.instance == *wanted || it.index.is_some_and(|it| it.to_string() == *wanted)
+            it.instance == *wanted
+                || short_name(&it.instance) == *wanted
+                || it.index.is_some_and(|it| it.to_string() == *wanted)
         };
         let service = match leader.call(routes::SERVICE.at(&self.id.0)).await {
             Err(error) if ServiceError::is_not_found(&error) => None,

@@ -7,6 +7,7 @@ use clap::Args;
 use protocol::v1::Task;
 use protocol::v1::master::call::Type;
 use scheduler_api::types::{InstanceState, Service};
+use task_usage::names::short_name;
 
 use super::target::ServiceId;
 use crate::client::{AgentTarget, Leader};
@@ -57,7 +58,7 @@ impl Exec {
         let task = self.choice.task(leader, &service).await?;
         let id = &task.task_id.value;
         if service.instances.len() > 1 {
-            say(&format!("==> {id} <=="));
+            say(&format!("==> {} <==", short_name(id)));
         }
         let container =
             container_id(&task).with_context(|| format!("task {id} has no container"))?;

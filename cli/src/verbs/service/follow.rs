@@ -12,6 +12,7 @@ use scheduler_api::types::{
     ServiceSummary,
 };
 
+use super::delays::Delays;
 use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::plain::plain;
@@ -94,6 +95,7 @@ impl WaitFlags {
     async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
         let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
         let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
+        let mut delays = Delays::default();
         loop {
             let DeploymentProgress { deployment, pending } =
                 match leader.call(routes::DEPLOYMENT.at(id)).await {
@@ -121,6 +123,10 @@ impl WaitFlags {
                 if has_failed && printed.len() < OUTPUTS_MAX && printed.insert(service.id.clone()) {
                     print_output(leader, &service.id, &deployment).await;
                 }
+            }
+            if let Some(cause) = delays.explain(leader, &pending).await {
+                say(&format!("deployment {id} cannot continue, and keeps waiting: {cause}"));
+                return Ok(End::TimedOut);
             }
             let is_paused = |it: &ServiceSummary| {
                 it.state == ServiceState::Canary && it.waiting + it.staged == 0
@@ -214,8 +220,10 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     } else {
         format!("{id}: {} of {desired} ready", service.updated)
     };
+    let old = service.serving.saturating_sub(service.updated);
     let counts = [
         (if service.step { 0 } else { service.completed }, "exited"),
+        (if service.state == ServiceState::Removing { 0 } else { old }, "old serving"),
         (service.staged, "starting"),
         (service.unhealthy, "unhealthy"),
         (service.stopping, "stopping"),

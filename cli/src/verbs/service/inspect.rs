@@ -7,16 +7,18 @@ use std::process::ExitCode;
 use clap::Args;
 use ingress::api::Overview;
 use scheduler_api::types::{
-    Deployment, Instance, Service, ServiceSummary, UndefinedWorkloads, Version,
+    Deployment, Instance, Service, ServiceSummary, Services, UndefinedWorkloads, Version,
 };
 use serde::Serialize;
+use task_usage::names::short_name;
 
 use super::target::{ServiceId, Target, change};
-use crate::client::Leader;
+use crate::client::{Leader, has_no_leader};
+use crate::say::say;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
 use crate::verbs::details::{fields, section};
-use crate::verbs::ingress::report::Summary;
+use crate::verbs::ingress::report::{Summary, degrade, flag_failing_requests};
 
 /// List services with their health
 #[derive(Debug, Args)]
@@ -62,7 +64,7 @@ impl Row for Instance {
         let index = self.index.map(|it| format!("index {it}"));
         let detail: Vec<&str> = index.as_deref().into_iter().chain(first).chain(causes).collect();
         let (host, ports) = (or_dash(&self.host), or_dash(&ports.join(",")));
-        vec![self.id.clone(), self.state.to_string(), host, ports, detail.join("; ")]
+        vec![short_name(&self.id), self.state.to_string(), host, ports, detail.join("; ")]
     }
 }
 
@@ -110,11 +112,11 @@ impl fmt::Display for Report {
         let update_failure = service.update_failure.as_deref().unwrap_or_default();
         let is_repeated =
             |it: &&String| service.update_failure.is_some() && it.ends_with(update_failure);
-        let waiting = service.reason.as_ref().filter(|it| !is_repeated(it)).map(|reason| {
-            match service.waiting {
-                0 => reason.clone(),
-                count => format!("{count} instances: {reason}"),
-            }
+        let failing = self.ingress.as_ref().and_then(|it| it.services.first()?.failing.as_ref());
+        let reason = service.reason.as_ref().filter(|it| !is_repeated(it) && Some(*it) != failing);
+        let waiting = reason.map(|reason| match service.waiting {
+            0 => reason.clone(),
+            count => format!("{count} instances: {reason}"),
         });
         let evacuating = (service.evacuating > 0)
             .then(|| format!("{} instances wait for their replacements", service.evacuating));
@@ -132,6 +134,7 @@ impl fmt::Display for Report {
                 ("Instances", &counts),
                 ("URL", &ingress.urls),
                 ("Traffic", &ingress.traffic),
+                ("Failing", failing.map_or("", String::as_str)),
                 ("Certificate", &ingress.certificates),
                 ("Ingress problem", &ingress.problems),
                 ("Command", &outline.command),
@@ -147,7 +150,10 @@ impl fmt::Display for Report {
                 ("Draining", &evacuating.unwrap_or_default()),
                 ("Failed update", &update_failure.replace('\n', " ")),
                 ("Last failure", &failure.unwrap_or_default().replace('\n', " ")),
-                ("Failed task", service.last_failure.as_ref().map_or("", |it| &it.task_id)),
+                (
+                    "Failed task",
+                    &short_name(service.last_failure.as_ref().map_or("", |it| &it.task_id)),
+                ),
             ],
         )?;
         section(f, &self.service.instances)
@@ -172,9 +178,24 @@ fn network_of(service: &Service) -> String {
     std::iter::once(name).chain(published).collect::<Vec<_>>().join(", ")
 }
 
+/// Prints the services as any reachable master has them, as the web UI does while there is no leader.
+pub(crate) async fn print_last_known(masters: &Leader) -> io::Result<()> {
+    let Ok(Services { services }) = masters.query("workloads/services", &[]).await else {
+        return Ok(());
+    };
+    say("the masters have no leader; tasks keep running, and this is the last known state");
+    table::print(&services, false)
+}
+
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        table::print(&leader.call(routes::SERVICES).await?.services, self.json.is_set)?;
+        let listed = leader.call(routes::SERVICES).await;
+        if listed.as_ref().is_err_and(has_no_leader) && !self.json.is_set {
+            print_last_known(leader).await?;
+        }
+        let mut services = listed?.services;
+        flag_failing_requests(leader, services.iter_mut().collect()).await;
+        table::print(&services, self.json.is_set)?;
         if !self.json.is_set {
             let UndefinedWorkloads { workloads } = leader.call(routes::UNDEFINED).await?;
             if !workloads.is_empty() {
@@ -188,20 +209,25 @@ impl List {
 impl Inspect {
     pub(super) async fn show(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         match self.id.resolve(leader).await? {
-            Target::Service(service) => {
-                let mut ingress = None;
+            Target::Service(mut service) => {
+                let mut ingress: Option<Overview> = None;
                 if !service.template.routes.is_empty() {
                     ingress = Some(
                         leader.call(routes::INGRESS.query("service", &service.summary.id)).await?,
                     );
                 }
+                let routed = ingress.as_ref().and_then(|it| it.services.first());
+                degrade(&mut service.summary, routed.and_then(|it| it.failing.as_ref()));
                 let report = Report { service: *service, ingress };
                 table::print_report(&report, self.json.is_set)?;
                 if !self.json.is_set {
                     super::logs::print_failure(leader, &report.service).await;
                 }
             }
-            Target::Group(members) => table::print(&members, self.json.is_set)?,
+            Target::Group(mut members) => {
+                flag_failing_requests(leader, members.iter_mut().collect()).await;
+                table::print(&members, self.json.is_set)?;
+            }
         }
         Ok(ExitCode::SUCCESS)
     }

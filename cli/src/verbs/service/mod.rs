@@ -4,7 +4,9 @@ mod adopt;
 mod apply;
 mod archive;
 mod change;
+mod delays;
 mod deploy;
+mod deployments;
 mod differences;
 mod exec;
 mod follow;
@@ -15,6 +17,7 @@ mod port_forward;
 mod run;
 mod submissions;
 mod target;
+mod update;
 mod volumes;
 
 use std::process::ExitCode;
@@ -24,6 +27,7 @@ use clap::{Args, Subcommand};
 
 pub(super) use self::deploy::{DeployFlags, Submission, ensure_allowed, print_prediction};
 pub(super) use self::follow::WaitFlags;
+pub(super) use self::inspect::print_last_known;
 pub(super) use self::logs::task_ids;
 pub(crate) use self::port_forward::PortForward;
 use super::{Masters, block_on};
@@ -35,6 +39,7 @@ canaries wait for promotion, and with 1 otherwise. Ctrl-C leaves the deployment 
 Examples:
   mesolith service run web --instances 3 -- 'python3 -m http.server $PORT'
   mesolith service apply web.yaml
+  mesolith service update web --mem 1G
   mesolith service list
   mesolith service rollback web";
 
@@ -52,13 +57,16 @@ pub(crate) struct Service {
 #[derive(Debug, Subcommand)]
 enum Verb {
     Run(Box<run::Run>),
+    Update(Box<update::Update>),
     Apply(apply::Apply),
     #[command(visible_alias = "ls")]
     List(inspect::List),
     /// Show a service with its instances and what it waits for, or the services of a group
+    #[command(alias = "inspect")]
     Show(inspect::Inspect),
     /// List the versions of a service, with their changes and outcomes
     History(inspect::Inspect),
+    Deployments(deployments::Deployments),
     Scale(change::Scale),
     Restart(change::Restart),
     Rollback(change::Rollback),
@@ -93,6 +101,12 @@ impl Service {
             match self.verb {
                 Verb::Run(verb) => {
                     Box::pin(verb.run(leader)).await.context("cannot run the service")
+                }
+                Verb::Update(verb) => {
+                    Box::pin(verb.run(leader)).await.context("cannot update the service")
+                }
+                Verb::Deployments(verb) => {
+                    verb.run(leader).await.context("cannot list deployments")
                 }
                 Verb::Apply(verb) => verb.run(leader).await,
                 Verb::List(verb) => verb.run(leader).await.context("cannot list services"),

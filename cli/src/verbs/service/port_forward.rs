@@ -11,6 +11,7 @@ use futures::StreamExt;
 use futures::stream::{self, FuturesUnordered};
 use protocol::v1::Task;
 use scheduler_api::template::Port;
+use task_usage::names::short_name;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 
@@ -140,7 +141,10 @@ impl PortForward {
             writeln!(io::stdout(), "{} -> {port}", listener.local_addr()?)?;
             listeners.push((listener, mapping.remote.as_str()));
         }
-        say(&format!("forwarding to task {}; press Ctrl-C to stop", selected.task.task_id.value));
+        say(&format!(
+            "forwarding to task {}; press Ctrl-C to stop",
+            short_name(&selected.task.task_id.value)
+        ));
         let selected = &Mutex::new(selected);
         let mut accepted = stream::select_all(listeners.iter().map(|(listener, remote)| {
             stream::poll_fn(move |context| {
@@ -230,7 +234,7 @@ impl PortForward {
             }
             let before = std::mem::replace(&mut *selected.lock().await, current.clone());
             if before.task.task_id != current.task.task_id {
-                say(&format!("forwarding to task {}", current.task.task_id.value));
+                say(&format!("forwarding to task {}", short_name(&current.task.task_id.value)));
             }
             route = current.target.reach("access=port").await;
         }

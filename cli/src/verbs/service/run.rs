@@ -17,14 +17,14 @@ use super::volumes::VolumeFlag;
 use crate::client::Leader;
 use crate::verbs::definitions::network::ServiceNetworkFlags;
 use crate::verbs::definitions::{
-    ContentFlags, IfVersion, amount, container, pair, placement, seconds,
+    ContentFlags, IfVersion, amount, container, megabytes, pair, placement, seconds,
 };
 use crate::verbs::ingress::flags::RouteFlags;
 use crate::verbs::ingress::report::announce;
 
 const EXAMPLES: &str = "\
-Running it again with the same name replaces the definition in a rolling update. The command gets
-its port in $PORT.
+Running it again with the same name replaces the definition in a rolling update; `service update`
+changes single settings. The command gets its port in $PORT.
 
 Examples:
   mesolith service run web --instances 3 --health-http / -- 'python3 -m http.server $PORT'
@@ -52,8 +52,8 @@ pub(super) struct Run {
     #[arg(long, default_value = "0.1", value_parser = amount)]
     cpus: Amount,
 
-    /// Memory per instance, in MB
-    #[arg(long, value_name = "MB", default_value = "128", value_parser = amount)]
+    /// Memory per instance, in MB or with a unit
+    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = megabytes)]
     mem: Amount,
 
     /// GPUs per instance
@@ -86,9 +86,9 @@ pub(super) struct Run {
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<String>,
 
-    /// Persistent volume, such as /var/lib/db=1024 or `data:/var/lib/db=1024`; repeatable. With only a name, it is
+    /// Persistent volume, such as /var/lib/db=1024 or `data:/var/lib/db=10G`; repeatable. With only a name, it is
     /// in the sandbox, and in an image also at /NAME
-    #[arg(long, value_name = "[NAME][:/PATH]=MB")]
+    #[arg(long, value_name = "[NAME][:/PATH]=SIZE")]
     volume: Vec<VolumeFlag>,
 
     /// Health check: request this path from the first port every two seconds
@@ -205,14 +205,7 @@ impl Run {
     }
 
     fn health_check(&self) -> Option<HealthCheck> {
-        let http = self.health_http.as_ref().map(|path| Probe::Http {
-            port: PortReference::Index(0),
-            path: if path.starts_with('/') { path.clone() } else { format!("/{path}") },
-            host: self.health_host.clone(),
-            tls: false,
-            ipv6: false,
-            from: Vantage::Container,
-        });
+        let http = self.health_http.as_ref().map(|path| http_probe(path, self.health_host.clone()));
         let command = self.health_command.clone().map(|it| Probe::Command(Command::Shell(it)));
         http.or(command).map(HealthCheck::frequent)
     }
@@ -237,5 +230,17 @@ impl Run {
         };
         let ports = mapped.into_iter().map(mapping).collect::<anyhow::Result<_>>()?;
         Ok((Network::Bridge { labels: Labels::new() }, ports))
+    }
+}
+
+/// Builds the probe of `--health-http`.
+pub(super) fn http_probe(path: &str, host: Option<String>) -> Probe {
+    Probe::Http {
+        port: PortReference::Index(0),
+        path: if path.starts_with('/') { path.to_owned() } else { format!("/{path}") },
+        host,
+        tls: false,
+        ipv6: false,
+        from: Vantage::Container,
     }
 }

@@ -1,11 +1,13 @@
 //! `mesolith service volumes`, `wipe` and `move-volumes`, and the `--volume` flag.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::str::FromStr;
 
 use clap::Args;
 use scheduler_api::template::{self, Disk, Mount, MountSource};
 use scheduler_api::types::{MoveVolumes, Undefined, Volume, Volumes, WipeVolumes};
+use task_usage::names::short_name;
 
 use super::target::ServiceId;
 use crate::client::Leader;
@@ -36,7 +38,7 @@ impl Row for Volume {
             or_dash(&self.size.map(|it| format!("{it} MB")).unwrap_or_default()),
             or_dash(&self.host),
             or_dash(self.owner.as_deref().unwrap_or_default()),
-            self.instance.clone(),
+            short_name(&self.instance),
         ]
     }
 }
@@ -66,7 +68,7 @@ pub(super) struct Wipe {
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
-    /// Index or id of the instance, from `service volumes` or `service show`
+    /// Index, name or id of the instance, from `service volumes` or `service show`
     #[arg(value_name = "INSTANCE", required_unless_present = "retained")]
     instance: Option<String>,
 
@@ -77,7 +79,21 @@ pub(super) struct Wipe {
 
 impl Wipe {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let body = WipeVolumes { instance: self.instance.filter(|_| !self.retained) };
+        let mut instance = self.instance.filter(|_| !self.retained);
+        if let Some(name) = &mut instance {
+            let all = leader.call(routes::VOLUMES).await?.volumes.into_iter();
+            let named =
+                all.filter(|it| it.service == self.id.0 && short_name(&it.instance) == *name);
+            let mut ids: BTreeSet<String> = named.map(|it| it.instance).collect();
+            anyhow::ensure!(
+                ids.len() < 2,
+                "several instances are named {name}; use an index, or an id from --json"
+            );
+            if let Some(id) = ids.pop_first() {
+                *name = id;
+            }
+        }
+        let body = WipeVolumes { instance };
         leader.call(routes::WIPE_VOLUMES.at(&self.id.0).with(&body)).await?;
         say("the volumes are destroyed once they are unused and their agent is connected");
         Ok(ExitCode::SUCCESS)
@@ -122,7 +138,10 @@ impl FromStr for VolumeFlag {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (place, size) = text.rsplit_once('=').ok_or("expected NAME=MB or /PATH=MB")?;
-        let size = size.parse().map_err(|_| "the size must be a whole number of MB")?;
+        let size = size
+            .parse()
+            .or_else(|_| protocol::size_text::parse(size).map(|bytes| bytes.div_ceil(1 << 20)));
+        let size = size.map_err(|_| "the size must be a whole number of MB, or have a unit")?;
         let (name, path) = match place.split_once(':') {
             _ if place.starts_with('/') => (template::Volume::name_for(place), Some(place)),
             Some((name, path)) if path.starts_with('/') => (name.to_owned(), Some(path)),
