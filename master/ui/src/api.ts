@@ -7,6 +7,7 @@ import { sessionHeader } from "./session";
 import type { Status } from "./types";
 
 export const POLL_MS = 2000;
+const COSTLY_SPACING = 10;
 const READ_TIMEOUT_MS = 30_000;
 export const StatusContext = createContext<Status | undefined>(undefined);
 
@@ -90,8 +91,11 @@ export function refresh(): void {
   dispatchEvent(new Event("refresh"));
 }
 
-/** Fetches an endpoint, polls it while the tab is visible, and retries transient errors. An empty endpoint is not fetched. */
-export function useApi<T>(endpoint: string, params: Params, poll: boolean, timeoutMs = 120_000): Result<T> {
+/**
+ * Fetches an endpoint, polls it while the tab is visible, and retries transient errors. An empty endpoint is not fetched.
+ * For a costly endpoint, `poll` is the shortest pause, which grows with the time of a response.
+ */
+export function useApi<T>(endpoint: string, params: Params, poll: boolean | number, timeoutMs = 120_000): Result<T> {
   const key = url(endpoint, params);
   const [state, setState] = useState<{ key?: string; data?: T; error?: ApiError }>({});
   useEffect(() => {
@@ -102,18 +106,19 @@ export function useApi<T>(endpoint: string, params: Params, poll: boolean, timeo
       controller.abort();
       clearTimeout(timer);
     };
-    const schedule = (): void => {
-      timer = setTimeout(() => (document.hidden ? schedule() : load()), POLL_MS);
+    const schedule = (pauseMs = POLL_MS): void => {
+      timer = setTimeout(() => (document.hidden ? schedule() : load()), pauseMs);
     };
     const load = async (): Promise<void> => {
       cancel();
       const { signal } = (controller = new AbortController());
+      const began = performance.now();
       try {
         const init = { signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) };
         const data = await (await send(url(endpoint, { ...params, min_index: minIndex }), init)).json();
         if (signal.aborted) return;
         setState({ key, data });
-        if (poll) schedule();
+        if (poll) schedule(poll === true ? POLL_MS : Math.max(poll, COSTLY_SPACING * (performance.now() - began)));
       } catch (cause) {
         if (signal.aborted) return;
         const error = cause instanceof ApiError ? cause : new ApiError(0, "The response was interrupted.");

@@ -275,7 +275,7 @@ export type IngressOverview = {
   settings: IngressSettings;
 };
 export type IngressRoute = { endpoints: number; host: string; url: string; };
-export type IngressService = { id: string; routes: Array<IngressRoute>; traffic: Traffic; };
+export type IngressService = { failing: string | null; id: string; routes: Array<IngressRoute>; traffic: Traffic; };
 export type IngressSettings = {
   constraints: Array<string> | null;
   healthPath?: string | null;
@@ -432,6 +432,7 @@ export type MemberLevel = "viewer" | "operator" | "unknown";
 export type Methods = { authenticates: boolean; hasForm: boolean; hasPasswords: boolean; hasSso: boolean; };
 export type Milestone = "started" | "deployed";
 export type Missed = "skip" | "latest" | "all";
+export type MissingUsage = { cause: string; hostname: string; };
 export type Mount = { mode?: number | null; path: string; readOnly?: boolean; source: MountSource; };
 export type MountSource = { host: string; }
   | { volume: string; }
@@ -862,6 +863,26 @@ export type Update = {
   withdrawal: Seconds | null;
 };
 export type UploadedFiles = { digests: Array<string>; };
+export type UsageHistory = {
+  missing: Array<MissingUsage>;
+  series: Array<UsageSeries>;
+  since: number;
+  stepMs: number;
+  truncated: boolean;
+  until: number;
+};
+export type UsageSample = {
+  cpus: number | null;
+  diskBytes: number | null;
+  errors: number;
+  memoryBytes: number | null;
+  memoryLimitBytes: number;
+  memoryPeakBytes: number;
+  oomKills: number;
+  requests: number;
+  time: number;
+};
+export type UsageSeries = { hostname: string; instance: string; samples: Array<UsageSample>; workload: string; };
 export type Vantage = "container" | "client";
 export type Variable = string | { secret: string; };
 export type Version = {

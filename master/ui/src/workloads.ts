@@ -5,6 +5,9 @@ import { link, type Params } from "./router";
 /** What services and jobs share, for their editor. */
 export type Editable = Pick<Service | Job, "spec" | "definition" | "hasDocument" | "mayChange">;
 
+/** A service with what `useWorkloads` adds from the ingress. */
+type Observed = ServiceSummary & { failingRequests?: string };
+
 /** How long a task's failure counts as a problem of a service that serves again. */
 const RECENT_MS = 300_000;
 
@@ -36,7 +39,7 @@ export function ownerOf(taskId: string): { service?: string; job?: string } {
 
 /** Shortens the id of an instance or of its task, such as `web-3f2a91`, or of a job's task, such as `backup-7.0` for run 7 and index 0. */
 export function shortName(id: string): string {
-  const [, job, index] = /^ct~\d+~\d+~([^~]+)~(\d+\.\d+)$/.exec(id) ?? [];
+  const [, job, index] = /^ct[:~]\d+[:~]\d+[:~]([^:~]+)[:~](\d+\.\d+)$/.exec(id) ?? [];
   if (job) return `${job}-${index}`;
   const [, service, uuid, container] = /^(?:.*_)?(.+)\.instance-([0-9a-f-]{36})(?:\.([a-z][\w-]*))?/.exec(id) ?? [];
   return service ? `${service}-${uuid.slice(-6)}${container ? `/${container}` : ""}` : id;
@@ -59,35 +62,37 @@ export function isFailing({ deployment, lastFailure, version }: ServiceSummary):
 }
 
 /** Names how a service serves. Unlike its `state`, this does not hide an outage behind a deployment. */
-export function health(service: ServiceSummary): string {
+export function health(service: Observed): string {
   const { state, desired, serving, deployment, reason, unhealthy } = service;
   if (state === "removing" || state === "completed") return state;
   if (service.step)
     return state === "failed" || isFailing(service) ? "failed" : !deployment ? "idle" : service.queued ? "waiting" : "running";
   if (state === "suspended") return state;
-  if (serving + service.completed >= desired) return desired ? "healthy" : "suspended";
+  if (serving + service.completed >= desired) return !desired ? "suspended" : service.failingRequests ? "degraded" : "healthy";
   if (serving > 0) return "degraded";
   return service.queued || (deployment && !reason && !unhealthy && !isFailing(service)) ? "starting" : "down";
 }
 
 /** Explains why a service is not as it should be. */
-export function explanation(service: ServiceSummary): string | null {
+export function explanation(service: Observed): string | null {
   const { reason, unhealthy, lastFailure, deployment, desired, updated } = service;
   if (isFailing(service) && !service.waiting) return `new instances fail: ${lastFailure?.message}`;
   if (service.reasonCode === "backoff" && lastFailure) return `${lastFailure.message}; ${reason}`;
   if (reason) return reason;
   if (unhealthy) return `the health check fails for ${plural(unhealthy, "instance")}`;
+  if (service.failingRequests) return service.failingRequests;
   return deployment && !service.step && updated < desired ? "new instances have not become healthy yet" : null;
 }
 
 /** Rates what a service needs attention for, if anything. */
-export function problem(service: ServiceSummary, now: number): { state: string; detail: string | null } | undefined {
+export function problem(service: Observed, now: number): { state: string; detail: string | null } | undefined {
   const [own, detail, { lastFailure, deployment, waiting }] = [health(service), explanation(service), service];
   if (own === "removing" || own === "suspended") return;
   if (own === "down") return { state: own, detail };
   if (service.updateFailure) return { state: "update_failed", detail };
   if (isFailing(service) || (deployment && service.unhealthy)) return { state: "update_failing", detail };
   if (service.state === "canary") return { state: "canary", detail };
+  if (service.failingRequests) return { state: "requests_failing", detail: service.failingRequests };
   if (own === "degraded" && (!deployment || waiting || service.unhealthy)) return { state: own, detail };
   if (deployment && waiting) return { state: "update_waiting", detail };
   if (own !== "completed" && lastFailure && lastFailure.version >= service.version && now - Date.parse(lastFailure.timestamp) < RECENT_MS)

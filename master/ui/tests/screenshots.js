@@ -84,7 +84,7 @@ async function capture(suffix, viewport, colorScheme, { scheduler, deployment, f
           .click()
           .then(() => see("At the selected")),
     ],
-    application: ["/applications/shop", () => page.getByRole("img", { name: "Memory over time" }).waitFor()],
+    application: ["/applications/shop", () => page.getByRole("img", { name: /^Memory.* over time/ }).waitFor()],
     logs: ["/applications/shop?tab=logs", () => see("listening", "pre")],
     terminal: [
       "/services/shop/web?tab=terminal",
@@ -113,7 +113,7 @@ async function capture(suffix, viewport, colorScheme, { scheduler, deployment, f
     "why-no-offer": [`${framework}?tab=why`],
     agent: [agent],
     "agent-files": [`${agent}/browse?path=${framework}/executors/query/runs/latest`],
-    task: [task, () => page.getByRole("img", { name: "Memory over time" }).waitFor()],
+    task: [task, () => page.getByRole("img", { name: /^Memory.* over time/ }).waitFor()],
     "failed-task": [failed],
     stderr: [`${failed}?tab=stderr`],
     sandbox: [`${failed}?tab=sandbox`],

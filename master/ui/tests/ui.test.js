@@ -175,7 +175,7 @@ test("Mesos deep links lead to sandboxes, live output and usage", async () => {
   writeFileSync(`${cluster.dir}/more`, "");
   await see("second", "pre");
   await follow("Summary");
-  await page.getByRole("img", { name: "Memory over time" }).waitFor();
+  await page.getByRole("img", { name: /^Memory.* over time/ }).waitFor();
   await open(`/agents/${agent}?tab=log&position=0`);
   await see("registered", "pre");
   await open("/log?position=0");

@@ -2,7 +2,9 @@
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { stringify } from "yaml";
-import { type Result, StatusContext, useCluster } from "../api";
+import { type Result, StatusContext, useApi, useCluster } from "../api";
+import type { IngressOverview, Service, Services } from "../responses";
+import { route } from "../router";
 import type { Page } from "../types";
 import type { Editable } from "../workloads";
 import { paging } from "./table";
@@ -12,7 +14,15 @@ const FIRST = ["id", "name", "instances", "image", "cmd", "command", "schedule",
 
 /** Reads a route of the typed API at the selected moment. A past state has its `time`. */
 export function useWorkloads<T>(...path: string[]): Result<T & { time?: number }> {
-  return useCluster(`workloads/${path.map(encodeURIComponent).join("/")}`);
+  const result = useCluster<T & Partial<Service & Services & { time: number }>>(`workloads/${path.map(encodeURIComponent).join("/")}`);
+  // Only the leader knows whose requests fail, and only in the present.
+  const [{ data }, status] = [result, useContext(StatusContext)];
+  const hasTraffic = path[0] === "services" && (data?.services || data?.template?.routes) && status?.leader && !route().query.at;
+  const ingress = useApi<IngressOverview>(hasTraffic && !status.read_only ? "ingress" : "", { service: data?.id }, true).data;
+  const failing = new Map(hasTraffic ? ingress?.services.filter((it) => it.failing).map((it) => [it.id, it.failing]) : []);
+  if (!data || !failing.size) return result;
+  const flag = <S extends { id?: string }>(service: S): S => ({ ...service, failingRequests: failing.get(service.id ?? "") });
+  return { ...result, data: { ...flag(data), services: data.services?.map(flag) } };
 }
 
 /** Returns the time of a past state, or else the present. */

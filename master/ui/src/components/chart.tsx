@@ -8,7 +8,7 @@ import { dateTime } from "../format";
 interface Props {
   times: number[];
   /** `name` selects the color. */
-  series: { name: string; label: string; values: number[] }[];
+  series: { name: string; label: string; values: (number | null)[] }[];
   format: (value: number) => string;
   /** The axis reaches at least this value. */
   max: number;
@@ -61,7 +61,10 @@ export function Chart({ times, series, format, max, height }: Props): VNode {
           fill: color(name, "12"),
           points: { show: false },
           paths: uPlot.paths.stepped?.({ align: 1 }),
-          value: (chart, it, i) => format(it ?? chart.data[i].at(-1) ?? 0),
+          value: (chart, it, i, index) => {
+            const shown = index === null ? [...chart.data[i]].findLast((value) => value !== null) : it;
+            return typeof shown === "number" ? format(shown) : "-";
+          },
         })),
       ],
     };

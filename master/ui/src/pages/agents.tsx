@@ -6,6 +6,7 @@ import { Chips, Empty, Header, Load, Meter, Properties, ResourceCards, Tabs, Tim
 import { FileView } from "../components/files";
 import { Choice, ClusterTable, type Column, STATE } from "../components/table";
 import { UnhealthyAgents } from "../components/unhealthy";
+import { Usage } from "../components/usage";
 import { number, RESOURCES } from "../format";
 import { link, type Params, route } from "../router";
 import type { Page } from "../types";
@@ -128,6 +129,7 @@ export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
                   tasks.framework_id ? `Tasks of ${tasks.executor_id ?? tasks.framework_id}` : "Tasks",
                   <Tasks filter={{ ...filter, ...tasks }} />,
                 ],
+                ["usage", "Usage", <Usage host={id} />],
                 ["offers", "Offers", <Offers filter={filter} />],
                 ["reservations", "Reservations", <Reservations filter={filter} />],
                 ["events", "Events", <Events filter={{ agent: id }} />],

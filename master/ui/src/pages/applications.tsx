@@ -118,7 +118,7 @@ function Overview({ group, services }: Application): VNode {
         <Rows columns={SERVICE_COLUMNS.with(3, reach)} rows={services} empty="No services." isList />
       </Card>
       {isLive && <Traffic services={ids} />}
-      {isLive && <Usage prefix={`${taskPrefix(group)}_`} services={ids} />}
+      <Usage name={group} />
       {jobs.length > 0 && (
         <Card name="Jobs">
           <Rows columns={JOB_COLUMNS} rows={jobs} empty="" isList />

@@ -8,6 +8,7 @@ import { Editor } from "../components/editor";
 import { parametersOf, RunView } from "../components/run";
 import { RunTimeline } from "../components/runs";
 import { type Column, Rows } from "../components/table";
+import { Usage } from "../components/usage";
 import { duration, number, sentence } from "../format";
 import type { Job, Run, Skip } from "../responses";
 import { here, link, type Params, route } from "../router";
@@ -132,6 +133,7 @@ function View({ job }: { job: Job }): VNode {
       <Tabs
         tabs={[
           ["runs", "Runs", <Runs job={job} />],
+          ["usage", "Usage", <Usage name={job.name} />],
           ["definition", "Definition", <Definition of={job} />],
           ["events", "Events", may("audit") && <Events filter={{ job: job.name }} />],
         ]}

@@ -116,7 +116,7 @@ function Overview({ service, now }: { service: Service; now: number }): VNode {
       )}
       {isLive && service.template.routes && <Traffic services={services} />}
       <Instances service={service} />
-      {isLive && <Usage {...scope(service)} />}
+      <Usage name={service.id} />
       {failed.length > 0 && (
         <Card name="Recent failures">
           <Rows columns={FAILURES} rows={failed.slice(0, FAILURES_MAX)} empty="" isList />

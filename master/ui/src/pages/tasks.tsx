@@ -1,14 +1,14 @@
 // The task table and the task page.
 import type { VNode } from "preact";
-import { useContext, useEffect, useState } from "preact/hooks";
+import { useContext } from "preact/hooks";
 import { post, StatusContext, useApi, useCluster } from "../api";
 import { Action, useMay } from "../components/action";
 import { Badge, Card, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
-import { Chart } from "../components/chart";
 import { Browser, FileView } from "../components/files";
+import { LiveUsage } from "../components/statistics";
 import { AGENT, agentLink, ALLOCATION, Choice, ClusterTable, type Column, frameworkLink, ROLE } from "../components/table";
-import { cpuSeconds, type Statistics } from "../components/usage";
-import { duration, megabytes, named, number, sentence, shortIds, title } from "../format";
+import { Usage } from "../components/usage";
+import { duration, named, number, sentence, shortIds, title } from "../format";
 import type { Jobs, Services } from "../responses";
 import { here, link, type Params, route } from "../router";
 import type { Task } from "../types";
@@ -122,43 +122,6 @@ function Why({ task }: { task: Task }): VNode {
   );
 }
 
-function Usage({ owner, task }: { owner: Params; task: Task }): VNode {
-  const result = useApi<{ statistics?: Statistics }[]>("containers", owner, true);
-  const [samples, setSamples] = useState<Statistics[]>([]);
-  useEffect(() => {
-    const sample = result.data?.[0]?.statistics;
-    if (sample) setSamples((old) => [...old.slice(-300).filter((it) => it.timestamp < sample.timestamp), sample]);
-  }, [result.data]);
-  const rates = samples
-    .slice(1)
-    .map((it, i) => Math.max(0, cpuSeconds(it) - cpuSeconds(samples[i])) / (it.timestamp - samples[i].timestamp));
-  const charts = [
-    { name: "cpus", label: "CPU", values: [...rates, ...rates.slice(-1)], format: number, max: task.cpus },
-    { name: "mem", label: "Memory", values: samples.map((it) => (it.mem_rss_bytes ?? 0) / 2 ** 20), format: megabytes, max: task.mem },
-  ];
-  return (
-    <div class="tiles">
-      {charts.map((it) => (
-        <Card
-          key={it.name}
-          name={`${it.label} usage`}
-          aside={task.executor_id === task.task_id ? `${it.format(it.max)} allocated` : "Whole executor"}
-        >
-          <Load result={result}>
-            {() =>
-              rates.length ? (
-                <Chart times={samples.map((it) => it.timestamp * 1000)} series={[it]} format={it.format} max={it.max} height={120} />
-              ) : (
-                <Empty>Collecting samples…</Empty>
-              )
-            }
-          </Load>
-        </Card>
-      ))}
-    </div>
-  );
-}
-
 function Statuses({ statuses }: Detail): VNode {
   return (
     <Card name="Status history">
@@ -189,7 +152,12 @@ function TaskView(detail: Detail): VNode {
   const files = (view: VNode): VNode => (readOnly ? <Empty>A journal copy has no sandbox files.</Empty> : view);
   const summary = (
     <div class="stack">
-      {task.state === "TASK_RUNNING" && !at && !readOnly && <Usage owner={owner} task={task} />}
+      <Usage
+        name={task.executor_id}
+        host={service ? undefined : task.agent_id}
+        end={task.phase === "active" ? undefined : detail.statuses.at(-1)?.time}
+        fallback={task.state === "TASK_RUNNING" && !at && <LiveUsage owner={owner} task={task} />}
+      />
       <div class="split">
         {may("audit") && <Why key={at ? "past" : displayState(task)} task={task} />}
         <Statuses {...detail} />
