@@ -137,6 +137,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The ACME orders for {{ $labels.host }} fail; see mesolith ingress show"
+      - alert: MesolithRequestsFailing
+        expr: max by (job, service) (mesolith_ingress_requests_failing) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "At least 5% of the requests to {{ $labels.service }} fail; see mesolith top {{ $labels.service }} --since 1h"
       - alert: MesolithIngressHostFailing
         expr: mesolith_ingress_problems > 0
         for: 5m

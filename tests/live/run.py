@@ -41,6 +41,7 @@ from scenarios import (
     drain,
     drivers,
     etcd,
+    everyday,
     eviction,
     executor,
     explanations,
@@ -123,6 +124,7 @@ from scenarios import (
     upgrade,
     upgrade_managed,
     upgrade_workloads,
+    usage,
     vanished_scheduler,
     volume_archives,
     webhooks,
@@ -145,6 +147,8 @@ SCENARIOS = {
     "node-nat": node_changes.run_nat,
     "node-upgrade": node_upgrade.run,
     "nodes-migration": nodes_migration.run,
+    "usage": usage.run,
+    "everyday": everyday.run,
     "tokens": tokens.run,
     "relay": relay.run,
     "team-acls": team_acls.run,
@@ -273,6 +277,7 @@ ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"second-day": compose_second_day.run}
+ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}

@@ -51,11 +51,17 @@ def run(mesolith: str, rng: random.Random) -> None:
 
 
 def check_alerts(directory: Path) -> None:
-    """No alert fires until the leader is lost."""
+    """No alert fires until the leader is lost, or requests fail."""
     series = [{"series": 'mesolith_master_elected{job="c"}', "values": "1 1 1 0 0 0"}]
     firing = {"labels": '{alertname="MesolithNoLeader"}', "value": 1}
     expression = 'count by (alertname) (ALERTS{alertstate="firing"})'
     checks = [{"expr": expression, "eval_time": time, "exp_samples": alerts} for time, alerts in (("2m", []), ("5m", [firing]))]
     test = {"interval": "1m", "input_series": series, "promql_expr_test": checks}
-    (directory / "test.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": [test]}))
+    failing = {"labels": '{alertname="MesolithRequestsFailing"}', "value": 1}
+    series = [
+        {"series": 'mesolith_master_elected{job="c"}', "values": "1x5"},
+        {"series": 'mesolith_ingress_requests_failing{job="c",service="web"}', "values": "0 0 1 1 1 1"},
+    ]
+    requests = test | {"input_series": series, "promql_expr_test": [checks[0], checks[1] | {"exp_samples": [failing]}]}
+    (directory / "test.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": [test, requests]}))
     cli("promtool", "test", "rules", directory / "test.yml")

@@ -294,6 +294,8 @@ operator PUT    /api/images/names/zebra/web:1 {"id": "sha256:$digest", "layers":
 operator PUT    /api/images/blobs/zebra/sha256:$digest file
 operator DELETE /api/images/names/zebra/web:1
 admin    PUT    /api/images/names/web:1 {"id": "sha256:$digest", "layers": []}
+member   GET    /api/usage
+member   GET    /ui/api/usage
 member   GET    /api/ingress
 member   GET    /ui/api/ingress
 operator PUT    /api/ingress/certificates/zebra.test {"chain": "", "key": ""}
@@ -357,6 +359,7 @@ admin    GET    /slave(1)/state
 admin    GET    /flags
 admin    GET    /containers
 admin    GET    /monitor/statistics
+admin    GET    /usage
 admin    GET    /metrics
 admin    GET    /metrics/snapshot
 admin    GET    /metrics/prometheus
