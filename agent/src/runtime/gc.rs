@@ -45,7 +45,7 @@ pub(crate) async fn run(config: &Flags, data: SharedData, counts: Arc<Counts>) {
         sleep(config.gc.disk_watch_interval).await;
         let usage = disk_usage(&config.work_dir);
         let age = allowed_age(config.gc.gc_delay, config.gc.gc_disk_headroom, usage);
-        // Eviction frees the disk then, and spares results for as long as it can.
+        // Eviction frees the disk then, and spares results.
         let results_age =
             if config.options.eviction.is_enabled() { config.gc.gc_delay } else { age };
         let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());

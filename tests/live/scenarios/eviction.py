@@ -133,7 +133,7 @@ def check_full_volume(site: Site, name: str, cause: str) -> None:
 
 
 def check_results(site: Site) -> None:
-    """Short indexes fill the quota. None is evicted, and only a full host deletes their results."""
+    """Short indexes fill the quota. None is evicted, and their results outlast a full host."""
 
     def job(*words: str, status: int = 0) -> subprocess.CompletedProcess:
         return site.ann.run("job", *words, status=status, cwd=site.directory)
@@ -148,19 +148,15 @@ def check_results(site: Site) -> None:
     ballast = site.host.work_dir / "ballast"
     ballast.touch()
 
-    def has_lost_results() -> bool:
+    def is_host_short() -> bool:
         """Fills the disk again, because the agent first deletes the logs of earlier services."""
-        if any(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*/runs/*/DELETED-BY-AGENT")):
-            return True
         if (free := shutil.disk_usage(site.host.work_dir).free) > 8 << 20:
-            cli("fallocate", "-l", str(ballast.stat().st_size + free - (4 << 20)), ballast)
-        return False
+            cli("fallocate", "-l", str(ballast.stat().st_size + free - (6 << 20)), ballast)
+        return "the host ran out of disk space, and the results of finished tasks use" in site.host.log()
 
-    wait("the last resort", has_lost_results)
-    wait("free space", lambda: shutil.disk_usage(site.host.work_dir).free > 8 << 20)
+    wait("the shortage", is_host_short)
     ballast.unlink()
-    lost = job("fetch", "zebra.sweep", "result", status=1).stderr.count("the agent deleted this sandbox: the host ran out of disk space")
-    assert 0 < lost < 10, lost
+    assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
     job("remove", "zebra.sweep")
     wait("the removal", lambda: not list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*")))
 

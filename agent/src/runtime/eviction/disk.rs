@@ -1,5 +1,5 @@
 //! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume or a kept layer is closed to writers instead,
-//! and the results of jobs stop their owner's jobs. Results are deleted only if the host would fail otherwise.
+//! and the results of jobs stop their owner's jobs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ const RESERVE_BYTES: u64 = 2 << 30;
 const RESERVE_DIVISOR: u64 = 10;
 /// A user with a smaller part of the reserve as its excess is not the cause of the host's shortage.
 const EXCESS_MIN_DIVISOR: u64 = 16;
-/// Results are deleted to keep this part of the reserve free.
+/// With less than this part of the reserve free, results weigh by their size instead of their growth.
 const LAST_RESORT_DIVISOR: u64 = 4;
 /// The pauses allow for a writer of a megabyte per millisecond.
 const PAUSE_MS: (u64, u64) = (250, 5000);
@@ -32,6 +32,7 @@ const SCAN_SPACING: u32 = 20;
 /// Under a quota, data weighs by its growth in the last one or two of these periods.
 const GROWTH_PERIOD: Duration = Duration::from_secs(60);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+const HOST_SHORTAGE: &str = "the host ran out of disk space";
 
 /// Returns the free space that eviction maintains, or 0 if it is disabled.
 pub(crate) fn reserve_bytes(config: &Flags) -> u64 {
@@ -76,6 +77,7 @@ struct LastScan {
     free_mb: u64,
     budgets: Budgets,
     was_short: bool,
+    full_results: BTreeMap<String, String>,
 }
 
 /// What one scan has decided.
@@ -135,10 +137,15 @@ impl DiskMonitor {
                 (began.elapsed(), Instant::now(), Relief::default());
             self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
             self.relieve_host(&users, free_mb, &mut relief);
-            self.delete_results(&users, &mut relief);
+            self.stop_largest_results(&users, &mut relief);
             self.scanner.note_relief(&relief.evicted, &relief.deleted);
             self.workloads.containerizer.set_full_volumes(relief.full_volumes);
-            self.workloads.containerizer.disk_gate().set_full_results(relief.full_results);
+            for (owner, cause) in &relief.full_results {
+                if self.last.as_ref().and_then(|last| last.full_results.get(owner)) != Some(cause) {
+                    tracing::warn!(owner, "rejecting further tasks of jobs: {cause}");
+                }
+            }
+            self.workloads.containerizer.disk_gate().set_full_results(relief.full_results.clone());
             self.close_slots(&relief.slots);
             self.workloads.await_removal(&relief.evicted, REMOVAL_TIMEOUT);
             self.last = Some(LastScan {
@@ -147,6 +154,7 @@ impl DiskMonitor {
                 free_mb,
                 budgets,
                 was_short: relief.is_needed,
+                full_results: relief.full_results,
             });
         }
         pause.min(QUOTA_INTERVAL)
@@ -226,29 +234,23 @@ impl DiskMonitor {
             }
         }
         for (excess, victim) in heaviest(suspects, deficit) {
-            self.stop(victim, users.iter(), ("the host ran out of disk space", deficit), relief);
+            self.stop(victim, users.iter(), (HOST_SHORTAGE, deficit), relief);
             deficit = deficit.saturating_sub(excess);
         }
     }
 
-    /// Deletes the results of the owners that have the most, if the host is almost full and nothing else has given way.
-    fn delete_results<'a>(&self, users: &'a [DiskUser], relief: &mut Relief<'a>) {
+    /// Stops the jobs of the owners that have the most results, if the host is almost full and nothing else has given way.
+    fn stop_largest_results<'a>(&self, users: &'a [DiskUser], relief: &mut Relief<'a>) {
         if !relief.evicted.is_empty() || !relief.deleted.is_empty() {
             return;
         }
-        let mut deficit = (self.reserve_mb / LAST_RESORT_DIVISOR).saturating_sub(self.free_mb());
-        let suspects = users.iter().filter_map(|user| {
-            let (Kind::Results(_, sandboxes), used) = (&user.kind, user.excess_mb()) else {
-                return None;
-            };
-            (used >= self.reserve_mb / EXCESS_MIN_DIVISOR).then_some((used, (used, sandboxes)))
-        });
-        for (used, sandboxes) in heaviest(suspects, deficit) {
-            let cause = format!(
-                "the host ran out of disk space, and the results of finished tasks used {used}MB"
-            );
-            delete_largest(sandboxes, (&cause, deficit), relief);
-            deficit = deficit.saturating_sub(used);
+        let deficit = (self.reserve_mb / LAST_RESORT_DIVISOR).saturating_sub(self.free_mb());
+        let results = users.iter().filter(|user| matches!(user.kind, Kind::Results(..)));
+        let suspects = results
+            .map(|user| (user.excess_mb(), user))
+            .filter(|(used, _)| *used >= self.reserve_mb / EXCESS_MIN_DIVISOR);
+        for victim in heaviest(suspects, deficit) {
+            self.stop(victim, users.iter(), (HOST_SHORTAGE, deficit), relief);
         }
     }
 
@@ -310,7 +312,7 @@ impl DiskMonitor {
             Kind::Terminated(sandboxes) => {
                 delete_largest(sandboxes, (shortage, deficit_mb), relief);
             }
-            Kind::Results(owner, _) => {
+            Kind::Results(owner) => {
                 for neighbor in neighbors {
                     if let Kind::Running(workload, _) = &neighbor.kind
                         && is_job_task(&workload.name)

@@ -47,7 +47,7 @@ pub(super) enum Kind {
     /// The other sandboxes of a namespace's terminated containers.
     Terminated(Sandboxes),
     /// The sandboxes of the terminated tasks and finished indexes of one [owner](Budgets::owner_of_results)'s jobs.
-    Results(String, Sandboxes),
+    Results(String),
 }
 
 /// Sandboxes with their bytes.
@@ -232,7 +232,7 @@ impl Scanner {
             reserved_mb: 0,
             data: owner.as_ref().map(|owner| PathBuf::from(format!("results:{owner}"))),
             kind: match owner {
-                Some(owner) => Kind::Results(owner, own),
+                Some(owner) => Kind::Results(owner),
                 None => Kind::Terminated(own),
             },
         });
