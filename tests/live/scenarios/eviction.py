@@ -3,8 +3,10 @@
 import contextlib
 import io
 import json
+import os
 import random
 import shutil
+import signal
 import subprocess
 import tarfile
 from collections.abc import Iterator
@@ -109,6 +111,23 @@ class Project:
 
 def set_quota(site: Site, quota: str) -> None:
     site.admin.run("namespace", "create", "zebra", "--quota", quota)
+
+
+def check_killed_child(site: Site) -> None:
+    """While the agent is paused, the kernel kills the producer of a job's pipeline. The shell exits with 0, and the job fails."""
+    script = "cd $MESOS_SANDBOX; touch ready; until [ -e go ]; do sleep 0.1; done; /bin/dd if=/dev/zero bs=700M count=1 | wc -c; touch done"
+    site.ann.workloads("PUT", "jobs", {"jobs": [{"name": "zebra.pipe", "template": template(script, limits={"mem": {"atMost": 1024}})}]})
+    site.ann.run("job", "start", "zebra.pipe", "--detach")
+    [ready] = wait("its start", lambda: list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.pipe*/runs/latest/ready")))
+    agent = site.host.daemon("agent")
+    os.kill(agent, signal.SIGSTOP)
+    try:
+        ready.with_name("go").touch()
+        wait("its end", ready.with_name("done").exists)
+    finally:
+        os.kill(agent, signal.SIGCONT)
+    assert "OOM-killed because the host ran out of memory" in site.ann.run("job", "wait", "zebra.pipe", status=1).stderr
+    site.ann.run("job", "remove", "zebra.pipe")
 
 
 def check_logs(site: Site) -> None:
@@ -249,6 +268,7 @@ def check_releases(site: Site, rng: random.Random) -> None:
 def run(mesolith: str, _: random.Random) -> None:
     with small_site(mesolith, 1) as site:
         Project(site, "memory", f"for i in $(seq 18); do {hold(25)} sleep 0.1; done; {IDLE}").check_evicted("the host ran out of memory")
+        check_killed_child(site)
         check_full_layer(site)
         check_shared_directory(site)
         check_logs(site)

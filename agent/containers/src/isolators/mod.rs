@@ -111,7 +111,12 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     }
 
     /// Returns a likely cause of a terminated container's failure, other than a limit for which it is killed.
-    fn explain_failure(&self, _container_id: &str) -> Option<String> {
+    fn explain_failure(&self, container_id: &str) -> Option<String> {
+        self.explain_lost_process(container_id)
+    }
+
+    /// Returns why the kernel has killed a process of a container that was within its limits.
+    fn explain_lost_process(&self, _container_id: &str) -> Option<String> {
         None
     }
 

@@ -52,6 +52,12 @@ impl Components {
         };
         exit.limitation =
             observed.or_else(unobserved).or_else(|| directory.limitation().ok().flatten());
+        // Only a job has accounting. Its shell may have ignored the death of a pipeline's first process.
+        if exit.accounting.is_some() && exit.status == Some(0) && exit.limitation.is_none() {
+            let cause = isolators().find_map(|it| it.explain_lost_process(container_id));
+            exit.limitation =
+                cause.map(|message| Limitation { resource: LimitedResource::Custom, message });
+        }
         if exit.failure.is_none() && exit.status != Some(0) {
             exit.failure = isolators().find_map(|isolator| isolator.explain_failure(container_id));
             if let Some(cause) = &exit.failure {

@@ -158,7 +158,7 @@ impl Isolator for Memory {
         oom::has_killed(&directory, self.cgroups.is_unified()).then(|| self.limitation(&directory))
     }
 
-    fn explain_failure(&self, container_id: &str) -> Option<String> {
+    fn explain_lost_process(&self, container_id: &str) -> Option<String> {
         let directory = self.cgroups.own(Subsystem::Memory, container_id)?;
         let file =
             if self.cgroups.is_unified() { "memory.events.local" } else { "memory.oom_control" };
