@@ -8,6 +8,7 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getppid};
 
+use crate::heap;
 use crate::interrupt::Interrupts;
 
 /// Ties a process's lifetime to its parent's.
@@ -51,8 +52,10 @@ where
     E: std::error::Error + Send + Sync + 'static,
 {
     parent_watch.install()?;
-    disable_huge_pages();
+    heap::disable_huge_pages();
+    heap::trim();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.on_thread_park(heap::trim);
     let runtime = builder.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build()?;
     let ended = runtime.block_on(async {
         let mut interrupts = Interrupts::new()?;
@@ -64,14 +67,4 @@ where
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     ended
-}
-
-pub(crate) fn disable_huge_pages() {
-    if std::env::var_os("MIMALLOC_ALLOW_THP").is_some() {
-        return;
-    }
-    if let Err(error) = agent::disable_huge_pages() {
-        tracing::debug!(%error, "cannot disable transparent huge pages");
-    }
-    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
 }

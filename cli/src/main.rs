@@ -5,6 +5,7 @@ mod daemon;
 mod execute;
 mod exit;
 mod flags;
+mod heap;
 mod interrupt;
 mod local;
 mod logging;
@@ -36,7 +37,7 @@ fn main() -> ExitCode {
     }
     // Parsing the flags alone would fill five huge pages.
     if words.get(1).is_some_and(|verb| verb == "master" || verb == "agent") {
-        daemon::disable_huge_pages();
+        heap::disable_huge_pages();
     }
     if words.get(1).is_some_and(|verb| verb == network::host::helper::VERB) {
         return ExitCode::from(agent::network_helper_main(&words.split_off(2)) as u8);

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::daemons::Daemon;
 use super::host::Host;
 use crate::daemon::PARENT_PID;
+use crate::heap;
 use crate::say::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -89,6 +90,7 @@ impl Children {
             if self.running.iter().any(|(.., restart)| restart.is_some()) {
                 sleep(POLL_INTERVAL).await;
             } else {
+                heap::trim();
                 exits.recv().await;
             }
         }
