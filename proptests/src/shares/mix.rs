@@ -31,8 +31,10 @@ pub(super) struct Tenant {
     pub(super) seconds: u64,
     pub(super) has_time_limit: bool,
     pub(super) priority: i32,
-    /// The mean time for which a framework keeps an offer. Unless that is zero, it sets no filter.
+    /// The mean time for which a framework keeps an offer.
     pub(super) answer_ms: u64,
+    /// Whether a framework declines with the default filter, instead of none.
+    pub(super) has_filter: bool,
 }
 
 impl Tenant {
@@ -47,7 +49,14 @@ impl Tenant {
             has_time_limit: false,
             priority: 0,
             answer_ms: 0,
+            has_filter: true,
         }
+    }
+
+    /// Returns the part of its share that can run tasks. A framework without a filter may fill all of it with useless offers.
+    pub(super) fn efficiency(&self) -> f64 {
+        let task_ms = (self.seconds * 1000) as f64;
+        if self.has_filter { task_ms / (task_ms + self.answer_ms as f64) } else { 0.0 }
     }
 
     /// Returns the number of tasks that start together.
@@ -72,8 +81,11 @@ impl Mix {
         let [a, b] = ["a", "b"].map(|role| Tenant::new(role, Work::Array));
         let (gangs, framework) =
             (Tenant::new("a", Work::Gangs(3)), Tenant::new("c", Work::Framework));
-        let [late, slow, silent] =
-            [300, 2000, NEVER_MS].map(|answer_ms| Tenant { answer_ms, ..framework });
+        let [late, slow, silent] = [300, 2000, NEVER_MS].map(|answer_ms| Tenant {
+            answer_ms,
+            has_filter: false,
+            ..framework
+        });
         vec![
             (mix(&[b, gangs]), None),
             (
@@ -103,6 +115,8 @@ impl Mix {
                 Self { agents: 6, ..mix(&[slow, b, gangs, Tenant::new("d", Work::Service(3))]) },
                 None,
             ),
+            (mix(&[a, b, Tenant { has_filter: true, ..slow }]), None),
+            (mix(&[a, b, Tenant { has_filter: true, ..late }]), None),
             (mix(&[silent, gangs]), None),
             (mix(&[silent, b]), Some("OffersKeptForGood")),
         ]
@@ -130,8 +144,8 @@ impl Mix {
         }
         let agents = rng.between(3, 4) as u32;
         let answer_ms = [0, 0, 100, 500, 2000, NEVER_MS][rng.below(6) as usize];
-        for tenant in &mut tenants {
-            tenant.answer_ms = answer_ms;
+        for tenant in tenants.iter_mut().filter(|tenant| tenant.work == Work::Framework) {
+            (tenant.answer_ms, tenant.has_filter) = (answer_ms, answer_ms == 0);
         }
         Self { agents, cpus: 8, tenants }
     }

@@ -27,6 +27,8 @@ pub struct Share {
     /// With the offers that it kept.
     mean: f64,
     fair: f64,
+    /// The part of `fair` that can run tasks, given the time that its responses take.
+    runnable: f64,
     /// A tenth of `fair`, or one of its tasks or gangs.
     tolerance: f64,
 }
@@ -35,7 +37,9 @@ impl Share {
     /// Returns whether the mean falls short of the model by at most the tolerance, and by at most half. An excess
     /// is unfair only as another tenant's shortfall.
     pub fn is_fair(&self) -> bool {
-        self.fair - self.mean <= self.tolerance && self.mean >= self.fair / 2.0
+        self.fair - self.mean <= self.tolerance
+            && self.mean >= self.fair / 2.0
+            && self.running >= self.runnable / 2.0
     }
 }
 
@@ -64,6 +68,7 @@ pub fn measure(mix: &Mix, seed: u64, bug: Option<&'static str>) -> Result<Vec<Sh
                 running: ms[0] / MEASURED_MS as f64,
                 mean: ms[1] / MEASURED_MS as f64,
                 fair,
+                runnable: fair * tenant.efficiency(),
                 tolerance: f64::max(fair / 10.0, f64::from(tenant.together())),
             }
         });

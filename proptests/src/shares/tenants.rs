@@ -142,11 +142,11 @@ impl<'a> Tenants<'a> {
     fn answer(&mut self, offer: &Offer) -> Result<(), String> {
         let framework = offer.framework;
         let Some(position) = self.frameworks.get(&framework) else { return Ok(()) };
-        let Tenant { cpus, mem, answer_ms, .. } = self.mix.tenants[*position];
+        let Tenant { cpus, mem, answer_ms, has_filter, .. } = self.mix.tenants[*position];
         let copies =
             |name: Name, amount: u32| offer.resources.scalar(&name).0 / (i64::from(amount) * 1000);
         let count = copies(Name::Cpus, cpus).min(copies(Name::Mem, mem));
-        let refuse_seconds = (answer_ms > 0).then_some(0.0);
+        let refuse_seconds = (!has_filter).then_some(0.0);
         if answer_ms > 0 {
             let Cluster { world, rng } = &mut self.leader.cluster;
             let mut due = || world.now.after_ms(rng.between(answer_ms / 2, answer_ms * 3 / 2));
