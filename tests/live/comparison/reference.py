@@ -8,6 +8,7 @@ import os
 import socket
 import subprocess
 import urllib.parse
+import uuid
 from collections import Counter
 from pathlib import Path
 
@@ -23,6 +24,12 @@ from comparison.probes import Server
 
 # Increase this when a change to the harness alters observations in a way that `Reference.path` does not cover.
 FORMAT = 1
+
+
+def write_atomically(path: Path, value: object) -> None:
+    partial = path.with_suffix(f".{uuid.uuid4()}")
+    partial.write_text(json.dumps(value))
+    partial.rename(path)
 
 
 class Reference:
@@ -71,9 +78,7 @@ class Reference:
         except AssertionError:
             player.act(steps[-1], len(steps))
             raise
-        partial = self.path(steps).with_suffix(f".{self.hosts.directory.name}")
-        partial.write_text(json.dumps(observations))
-        partial.rename(self.path(steps))
+        write_atomically(self.path(steps), observations)
 
     def observations(self, steps: list[Step]) -> list[Observation]:
         if not self.path(steps).exists():

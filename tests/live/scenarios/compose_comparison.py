@@ -1,7 +1,8 @@
 """Generated projects behave on a cluster as under Docker Compose, apart from the differences that the manual lists.
 
 `DOCKER_COMPOSE` names Docker Compose's binary. `COMPARISON_SEEDS` selects sequences, such as `1-500` or `7,12`.
-`COMPARISON_CACHE` names a directory that keeps Docker's observations between runs.
+`COMPARISON_CACHE` names a directory that keeps Docker's observations, and the seeds that have matched with each binary, so a
+run resumes. With `COMPARISON_ONLY_DOCKER=1`, it only fills that cache.
 """
 
 import os
