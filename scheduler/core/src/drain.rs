@@ -84,7 +84,7 @@ fn treatment(service: &Service, agent: AgentId) -> Treatment {
     if version.scale == Scale::PerAgent {
         Treatment::StopLast
     } else if has_data
-        || version.spec.lifecycle.homes.is_some()
+        || version.spec.has_homes()
         || version.spec.needs.is_stateful()
         || version.spec.template.has_group_volumes()
     {

@@ -2,7 +2,6 @@
 //! none is lost.
 
 use scheduler_admission::json::Fields;
-use scheduler_core::template::{Command, Template};
 use serde_json::{Value, json};
 
 /// The fields whose values stay as they are, each with its key and its unit.
@@ -37,17 +36,6 @@ const FLAGS: [(&str, &str); 13] = [
 ];
 /// The time for which the translation lets a health check fail after its `retries`.
 const REPLACEMENT_SECONDS: f64 = 300.0;
-
-/// Returns whether a template has what every translated Compose service has. A definition does not store its source.
-pub(super) fn has_shape(template: &Template) -> bool {
-    let [container] = &template.containers[..] else { return false };
-    container.is_docker()
-        && matches!(container.command, Command::Entrypoint(_))
-        && container.kill_grace_period.is_some()
-        && container.limits.is_some()
-        && container.user.is_none()
-        && container.health_checks.len() <= 1
-}
 
 /// Renames the fields of a flattened definition.
 pub(super) fn rename(mut renamed: Value) -> Value {

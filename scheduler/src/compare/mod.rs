@@ -84,7 +84,7 @@ impl<'a> Definition<'a> {
     }
 
     fn is_compose(self) -> bool {
-        !self.has_document() && compose::has_shape(&self.spec().template)
+        !self.has_document() && self.spec().template.has_compose_shape()
     }
 
     fn fields(self) -> Value {

@@ -1,9 +1,7 @@
 //! Translates bind mounts of paths on the agent, and keeps their users on the agent that has the files.
 
-use std::path::Path;
-
 use scheduler_core::template::{
-    Disk, GroupVolume, Lifecycle, Mount, MountSource, Rule, Template, Volume,
+    Disk, GroupVolume, Lifecycle, Mount, MountSource, Rule, Template, Volume, is_system_path,
 };
 
 use super::application::Kind;
@@ -13,18 +11,6 @@ use super::identity::{ANCHOR_PREFIX, anchors, describe, group_name};
 use super::names::{BIND_SUFFIX, label};
 use crate::node::Node;
 
-/// The paths that every agent has, and that hold no data of a service.
-const SYSTEM_PATHS: [&str; 9] = [
-    "/proc",
-    "/sys",
-    "/dev",
-    "/run",
-    "/var/run",
-    "/lib/modules",
-    "/etc/localtime",
-    "/etc/timezone",
-    "/etc/ssl",
-];
 /// Where a container has the empty volume that keeps it on its agent.
 pub(super) const ANCHOR_PATH: &str = "/.mesolith";
 
@@ -44,10 +30,6 @@ pub(super) fn bound_device(volume: &Node) -> Option<&str> {
         .then(|| options.str_of("device"))
 }
 
-fn is_system(path: &str) -> bool {
-    SYSTEM_PATHS.iter().any(|it| Path::new(path).starts_with(it))
-}
-
 impl Home {
     /// Describes a deployed service from the hostnames of its instances, unless it writes to no path of the agent.
     pub fn of<'a>(
@@ -55,16 +37,13 @@ impl Home {
         (template, lifecycle): (&Template, &Lifecycle),
         running: impl Iterator<Item = &'a str>,
     ) -> Option<Self> {
-        let mounts = template.containers.iter().flat_map(|it| &it.mounts);
-        let paths = mounts.filter(|it| !it.read_only).filter_map(|it| match &it.source {
-            MountSource::Host(path) if path.starts_with('/') && !is_system(path) => {
-                Some(path.clone())
-            }
-            _ => None,
-        });
-        let (paths, declared): (Vec<_>, _) = (paths.collect(), lifecycle.homes.clone());
+        let paths: Vec<String> = template.written_host_paths().map(str::to_owned).collect();
         let mut hosts: Vec<String> =
             running.filter(|it| !it.is_empty()).map(str::to_owned).collect();
+        // Only the scheduler knows the hosts of an older service that is between two instances.
+        let is_between =
+            hosts.is_empty() && !lifecycle.keeps_containers && template.has_unanchored_host_paths();
+        let declared = lifecycle.homes.clone().or_else(|| is_between.then(Vec::new));
         let idle: Vec<_> =
             declared.iter().flatten().filter(|it| !hosts.contains(it)).cloned().collect();
         hosts.extend(idle);
@@ -98,7 +77,7 @@ pub(super) fn host<'a>(
     if let Some(it) = propagation.filter(|it| it.as_str().ends_with("shared")) {
         context.error(it, "not supported; remove it");
     }
-    if !is_system(path) {
+    if !is_system_path(path) {
         draft.is_exclusive |= !mount.is_set("read_only");
         let own = context.extension(mount, &["seed", "shared", "size"]);
         if context.flag(own, "shared") != Some(true) {
@@ -117,7 +96,7 @@ fn is_written(context: &Context<'_>, mount: &Node) -> bool {
         _ => None,
     };
     let is_shared = mount.get(EXTENSION).is_some_and(|it| it.str_of("shared") == "true");
-    path.is_some_and(|it| !(is_system(it) || is_shared || mount.is_set("read_only")))
+    path.is_some_and(|it| !(is_system_path(it) || is_shared || mount.is_set("read_only")))
 }
 
 /// Returns whether a rule distributes instances, instead of selecting agents.
@@ -267,7 +246,8 @@ fn anchor_all(
         && draft.service.update.maximum_surge == Some(0.0);
     // Any of its users may create it, so all give it the same origin.
     let is_common = name == format!("{ANCHOR_PREFIX}{BIND_SUFFIX}");
-    let all = context.binds.iter().filter(|(path, it)| **it == Backing::Host && !is_system(path));
+    let all =
+        context.binds.iter().filter(|(path, it)| **it == Backing::Host && !is_system_path(path));
     let paths = if is_common { all.map(|(path, _)| *path).collect() } else { paths };
     let volume = GroupVolume {
         exclusive,

@@ -34,6 +34,11 @@ pub(super) fn control(
             return Err(Error::Conflict(format!("{id} is a pod; scale or restart it instead")));
         }
         let mut spec = service.current.spec.started();
+        if service.current.spec.implies_homes() {
+            let hosts = service.instances.values().map(|it| context.hostname(it.agent));
+            spec.lifecycle.homes =
+                Some(hosts.filter(|it| !it.is_empty()).map(str::to_owned).collect());
+        }
         match action {
             ControlAction::Start => pending.extend(stopped_prerequisites(context, service)),
             ControlAction::Restart => change.treatments.extend([(id.clone(), Treatment::Keep)]),

@@ -29,7 +29,7 @@ impl Step<'_> {
     /// Records what an update reports about the replica of its task.
     pub(super) fn record_replica(&mut self, task: &TaskId, status: &Status) -> Option<()> {
         let (service, instance) =
-            self.scheduler.state.instance_of(task).filter(|(it, _)| it.dormant.is_some())?;
+            self.scheduler.state.instance_of(task).filter(|(it, _)| it.needs_replicas())?;
         let ReplicaStatus { id, number, container, has_data } =
             self.host.view().wire.replica_status(status)?;
         let (id, version) = (Uuid::parse(&id)?, service.version_of(instance));
@@ -60,7 +60,7 @@ impl Step<'_> {
     /// Brings the replicas of a service up to date, before its plan. Returns when that must be repeated.
     pub(super) fn review_replicas(&mut self, id: &Path) -> Option<Time> {
         let service =
-            self.scheduler.state.services.get(id).filter(|it| it.dormant.is_some())?.clone();
+            self.scheduler.state.services.get(id).filter(|it| it.needs_replicas())?.clone();
         let (is_asking, lacks_volumes) =
             (self.request_adoptions(&service), self.register_data(&service));
         if !service.is_removed {

@@ -20,6 +20,7 @@ pub(super) fn take(service: &mut Service, replica: Uuid) -> Option<Arc<Instance>
 }
 
 pub(super) fn change(service: &mut Service, instance: Uuid, replica: Replica) -> Option<()> {
+    service.dormant.get_or_insert_default();
     let dormant = take(service, replica.id);
     if let Some(running) = service.instances.get_mut(&instance) {
         Arc::make_mut(running).replica = Some(replica);

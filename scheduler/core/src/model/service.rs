@@ -303,6 +303,12 @@ impl Service {
         all.filter_map(|it| Some((self.id.parent()?.join(&it.service).ok()?, it.until)))
     }
 
+    /// Returns whether agents are to keep its containers. Their replicas also record the hosts of an older service.
+    pub(crate) fn needs_replicas(&self) -> bool {
+        self.dormant.is_some()
+            || self.current.scale != Scale::PerAgent && self.current.spec.implies_homes()
+    }
+
     /// Iterates over the replicas that have no task, each with its last instance.
     pub fn dormant_replicas(&self) -> impl Iterator<Item = (&Instance, Replica)> {
         self.dormant.iter().flatten().filter_map(|(_, it)| Some((&**it, it.replica?)))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use super::id::Path;
-use super::needs::Needs;
+use super::needs::{Field, Needs, Operator};
 use crate::template::{Lifecycle, Template, is_default};
 
 /// A service's definition without its instance count.
@@ -93,11 +93,30 @@ impl Spec {
         self.secrets.iter().filter(|(name, _)| self.template.delivers(name))
     }
 
+    /// Returns whether instances keep data in paths of their hosts, and therefore never move.
+    pub fn has_homes(&self) -> bool {
+        self.lifecycle.homes.is_some() || self.implies_homes()
+    }
+
+    /// Returns whether it is a Compose service of release 0.3.0 that writes to host paths. That release gave it no volume
+    /// if it had any placement rule, even one that several agents satisfy.
+    pub fn implies_homes(&self) -> bool {
+        let rules = &self.needs.constraints;
+        !(self.lifecycle.keeps_containers || self.lifecycle.step || rules.is_empty())
+            && self.definition.is_empty()
+            && !rules
+                .iter()
+                .any(|it| matches!((&it.field, &it.operator), (Field::Hostname, Operator::Is(_))))
+            && self.template.has_compose_shape()
+            && self.template.has_unanchored_host_paths()
+    }
+
     /// Returns a copy that keeps its containers, and is not stopped.
     #[must_use]
     pub fn started(&self) -> Self {
         let lifecycle = Lifecycle {
             keeps_containers: true,
+            homes: self.lifecycle.homes.clone().or_else(|| self.implies_homes().then(Vec::new)),
             stopped: false,
             stop_timeout: None,
             ..self.lifecycle.clone()

@@ -114,7 +114,7 @@ pub(super) fn send_home(
     demand.avoidance.excluded.extend(lost.map(|it| it.instance.agent));
     let failure = service.last_failure.as_ref().filter(|it| it.reason == Some(LAUNCH_FAILED));
     let (mut trial, mut hold) = (demand.clone(), None);
-    let homes = version.spec.lifecycle.homes.as_ref();
+    let (homes, has_homes) = (version.spec.lifecycle.homes.as_ref(), version.spec.has_homes());
     let mut occupied: Vec<AgentId> = members.iter().map(|it| it.instance.agent).collect();
     for (instance, replica) in returning(service, version, members).into_iter().take(trial.count) {
         occupied.push(instance.agent);
@@ -127,7 +127,7 @@ pub(super) fn send_home(
         let agent = agent.filter(|it| it.is_active() && keeps_containers(view, it.id));
         let suitable = agent.filter(|agent| {
             replica.has_data
-                || homes.is_some()
+                || has_homes
                 || !state.faults.contains_key(&agent.id)
                     && failure.is_none_or(|it| it.agent != agent.id || it.at < instance.launched_at)
                     && trial.fit(view, agent, &available(agent), 0).is_ok()
@@ -138,7 +138,7 @@ pub(super) fn send_home(
         } else if replica.has_data && !crate::planted("ReplicaDataLeftBehind") {
             demand.count -= 1;
             hold = Some(DataHold::Replica { number: replica.number, agent: instance.agent });
-        } else if homes.is_some() {
+        } else if has_homes {
             demand.count -= 1;
             hold = Some(DataHold::Home(Some(instance.agent)));
         }

@@ -122,7 +122,7 @@ pub(super) fn is_replaced_in_place(service: &Service, version: &Version) -> bool
         || version.spec.is_exclusive && !crate::planted("ExclusiveVolumeSurges")
         || version.scale == Scale::PerAgent
         || version.spec.lifecycle.step
-        || version.spec.lifecycle.homes.is_some()
+        || version.spec.has_homes()
         || is_handed_over(service, version)
 }
 

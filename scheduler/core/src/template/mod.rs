@@ -5,6 +5,7 @@
 
 mod checks;
 mod cluster_network;
+mod compose;
 mod container;
 mod contents;
 mod equivalence;
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 
 pub use checks::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
 pub use cluster_network::{CLUSTER_NETWORK, ClusterNetwork, PublishedPort, Transport};
+pub use compose::is_system_path;
 pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
     Runtime, Seccomp, Variable,

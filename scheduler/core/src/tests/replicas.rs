@@ -7,9 +7,11 @@ use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus,
 
 use super::contact::{disconnect, reconnect};
 use super::{AGENT, fingerprints, reason, with_needs};
-use crate::model::{Instance, Replica, Scale, Spec};
+use crate::model::{Constraint, Field, Instance, Operator, Replica, Scale, Spec};
 use crate::services::{Change, Command, Definition, Treatment};
-use crate::template::{Container, GroupVolume, Mount, MountSource, Template};
+use crate::template::{
+    self, Container, GroupVolume, Image, Limits, Mount, MountSource, Runtime, Seconds, Template,
+};
 use crate::testing::{Harness, definition, path, spec};
 
 const ID: &str = "shop/web";
@@ -46,8 +48,22 @@ fn containers(harness: &mut Harness) -> Vec<(AgentId, u32, u64)> {
 }
 
 fn report_data(harness: &mut Harness, instance: &Instance, state: TaskState) {
-    let status =
-        ReplicaStatus { id: instance.id.to_string(), number: 1, container: 7, has_data: true };
+    report(harness, instance, state, |it| it.has_data = true);
+}
+
+fn report(
+    harness: &mut Harness,
+    instance: &Instance,
+    state: TaskState,
+    edit: fn(&mut ReplicaStatus),
+) {
+    let mut status = ReplicaStatus {
+        id: instance.id.to_string(),
+        number: 1,
+        container: 7,
+        ..ReplicaStatus::default()
+    };
+    edit(&mut status);
     let replica = ReplicaLaunch { status, ..ReplicaLaunch::default() };
     let payload = Order::Adopt { framework: String::new(), task: String::new(), replica }.encode();
     let task =
@@ -197,6 +213,41 @@ fn instances_start_on_their_homes_and_wait_for_them() {
     reconnect(&mut harness, AgentId(2));
     harness.run(12, |_| ());
     assert_eq!(harness.instances("shop/other")[0].agent, AgentId(2));
+}
+
+/// Returns a Compose service of release 0.3.0 with a host path and `max_replicas_per_node: 1`.
+fn older_with_host_path(path: &str, read_only: bool) -> Spec {
+    let source = MountSource::Host(path.into());
+    let containers = vec![Container {
+        image: Some(Box::new(Image { runtime: Runtime::Docker, ..Image::default() })),
+        command: template::Command::Entrypoint(Vec::new()),
+        kill_grace_period: Some(Seconds::default()),
+        limits: Some(Limits::default()),
+        mounts: vec![Mount { path: "/data".into(), source, read_only, mode: None }],
+        ..Container::default()
+    }];
+    let template = Template { containers, ..Template::default() }.into();
+    let unique = Constraint { field: Field::Hostname, operator: Operator::MaxPer(1) };
+    let older = Spec { template, definition: bytes::Bytes::new(), ..spec(1) };
+    with_needs(older, |needs| needs.constraints = vec![unique])
+}
+
+#[test]
+fn an_older_service_stays_with_its_host_paths_without_a_deployment() {
+    assert!(!older_with_host_path("/run/a", false).has_homes());
+    assert!(!older_with_host_path("/runner", true).has_homes());
+    let older = older_with_host_path("/runner", false);
+    assert!(older.started().has_homes());
+    let mut harness = running(older, ONE);
+    let old = harness.instances(ID).remove(0);
+    let mut orders = harness.host.messages.iter().filter_map(|it| Order::decode(&it.data));
+    assert!(orders.any(|it| matches!(it, Order::Adopt { .. })));
+    report(&mut harness, &old, TaskState::Running, |_| ());
+    harness.report(&old.tasks[0].id, TaskState::Failed, None);
+    disconnect(&mut harness, old.agent, Cause::Silent);
+    harness.run(12, |it| assert!(it.instances(ID).iter().all(|it| it.agent == old.agent)));
+    reconnect(&mut harness, old.agent);
+    assert_eq!(containers(&mut harness), [(old.agent, 1, 7)]);
 }
 
 #[test]

@@ -187,8 +187,7 @@ pub fn choose_target(
         let services = users(transfer).filter(|(it, _)| matches!(it, Workload::Service(_)));
         services.fold(Amounts::default(), |sum, (_, spec)| sum.plus(1, spec.needs.total()))
     };
-    if users(transfer).any(|(_, it)| it.lifecycle.homes.is_some())
-        && matches!(transfer.source, Source::Agent(_))
+    if users(transfer).any(|(_, it)| it.has_homes()) && matches!(transfer.source, Source::Agent(_))
     {
         return Err("a service that mounts it also has files in a path of its host".into());
     }

@@ -1,0 +1,53 @@
+//! Recognizes the template of a Compose service, and the paths of the agent in which it keeps data.
+
+use super::{Command, MountSource, Template};
+
+/// The paths that every agent has, and that hold no data of a service.
+const SYSTEM_PATHS: [&str; 9] = [
+    "/proc",
+    "/sys",
+    "/dev",
+    "/run",
+    "/var/run",
+    "/lib/modules",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/etc/ssl",
+];
+
+/// Returns whether every agent has a path, and no service keeps data in it.
+pub fn is_system_path(path: &str) -> bool {
+    let mut rests = SYSTEM_PATHS.iter().filter_map(|it| path.strip_prefix(it));
+    rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Template {
+    /// Returns whether it has what every translated Compose service has. A definition does not store its source.
+    pub fn has_compose_shape(&self) -> bool {
+        let [container] = &self.containers[..] else { return false };
+        container.is_docker()
+            && matches!(container.command, Command::Entrypoint(_))
+            && container.kill_grace_period.is_some()
+            && container.limits.is_some()
+            && container.user.is_none()
+            && container.health_checks.len() <= 1
+    }
+
+    /// Iterates over the paths of the agent in which it can keep data.
+    pub fn written_host_paths(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.containers.iter().flat_map(|it| &it.mounts);
+        mounts.filter(|it| !it.read_only).filter_map(|it| match &it.source {
+            MountSource::Host(path) if path.starts_with('/') && !is_system_path(path) => {
+                Some(path.as_str())
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns whether it has such paths, and no volume that keeps it on their agent.
+    pub fn has_unanchored_host_paths(&self) -> bool {
+        self.written_host_paths().next().is_some()
+            && self.volumes.is_empty()
+            && !self.has_group_volumes()
+    }
+}
