@@ -153,6 +153,20 @@ def check_writable_uploads(hosts: Hosts) -> None:
     project.compose("down", "-v")
 
 
+def check_uploads_of_jobs(hosts: Hosts) -> None:
+    project = Checkout(hosts, "jobs")
+    project.write({"conf/a": "1 ", "state": "1 "})
+    project.up(*({"type": "bind", "source": f"./{it}", "target": f"/{it}", "x-mesolith": {"upload": True}} for it in ("conf", "state")))
+    project.compose("run", "app", "sh", "-c", "echo -n 'own ' | tee /conf/new >/state")
+    project.write({"conf/a": "2 "})
+    assert "2 own own" in project.compose("run", "app", "cat", "/conf/a", "/conf/new", "/state")
+    assert project.volumes() == {"app.conf.anonymous", "app.state--file.anonymous"}
+    project.write({"conf/a": "1 "})
+    assert "no changes" in project.up()
+    project.compose("down", "-v")
+    assert not project.volumes()
+
+
 def check_metadata(hosts: Hosts) -> None:
     project, modes = Checkout(hosts, "metadata"), {"file": 0o640, "empty": 0o1770, ".": 0o750}
     for name in ("volume", "upload", "copy"):
@@ -267,6 +281,6 @@ def run(mesolith: str, _: random.Random) -> None:
         token = first.init()[0]
         for it in others:
             it.join(token)
-        for check in (check_names, check_checkouts, check_edits, check_deletions, check_writable_uploads, check_metadata,
-                      check_host_paths, check_older_host_paths, check_driver_options):
+        for check in (check_names, check_checkouts, check_edits, check_deletions, check_writable_uploads, check_uploads_of_jobs,
+                      check_metadata, check_host_paths, check_older_host_paths, check_driver_options):
             check(hosts)

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use scheduler_core::template::{File, FileMetadata, GroupVolume, MountSource};
 
-use super::application::{Source, Upload};
+use super::application::{Kind, Source, Upload};
 use super::context::{Context, Draft, EXTENSION, number};
 use super::existing::Backing;
 use super::host_paths::is_local;
 use super::identity::{FILE_SUFFIX, describe, relative};
-use super::names::{BIND_SUFFIX, volume_name};
+use super::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, volume_name};
 use super::volumes::{group_volume, is_global, per_agent, users};
 use crate::model::RELATIVE;
 use crate::node::Node;
@@ -55,13 +55,17 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         is_writable: !(mount.is_set("read_only") || context.target.existing.has_older_masters),
         place: mount.place.clone(),
     };
-    if !is_pasted && is_upload(context, draft, mount, &name) {
-        explain_upload(context, (draft, mount), &shown, upload.is_writable);
+    let (is_copy, kept) =
+        (!is_pasted && is_upload(context, draft, mount, &name), job_copy(context, draft, &name));
+    let kept = kept.filter(|it| is_copy && (upload.is_writable || context.has_volume(it)));
+    if is_copy && kept.is_none() {
+        explain_upload(context, mount, &shown, upload.is_writable);
         return draft.uploads.push(upload);
     } else if draft.is_global() {
         return per_agent(context, draft, mount, &name);
     }
     let is_file = name.ends_with(FILE_SUFFIX);
+    let name = kept.unwrap_or(name);
     let has_seed =
         !is_pasted && Path::new(source).exists() && setting(context, mount, "seed") != "false";
     if has_seed && is_file == Path::new(source).is_dir() {
@@ -89,6 +93,14 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         volume.seed.insert(String::new(), missing_directory());
     }
     group_volume(context, draft, (mount, source), own, volume);
+}
+
+/// Names the volume in which a job keeps its copy of an upload, because it has no replica. All `run`s of a service share one.
+fn job_copy(context: &Context<'_>, draft: &Draft<'_>, name: &str) -> Option<String> {
+    let run = context.target.one_off.as_ref().filter(|_| draft.kind == Kind::Run);
+    let service = run.map_or(draft.name, |it| it.service.as_str());
+    let stem = name.strip_suffix(BIND_SUFFIX).unwrap_or(name);
+    (!draft.kind.is_service()).then(|| volume_name(&format!("{service}.{stem}{ANONYMOUS_SUFFIX}")))
 }
 
 fn is_new_and_missing(context: &Context<'_>, source: &str, name: &str) -> bool {
@@ -152,25 +164,13 @@ fn needs_several_agents(users: &[(&Node, &Node)]) -> bool {
     hosts.len() > 1
 }
 
-fn explain_upload(
-    context: &mut Context<'_>,
-    (draft, mount): (&Draft<'_>, &Node),
-    shown: &str,
-    is_writable: bool,
-) {
+fn explain_upload(context: &mut Context<'_>, mount: &Node, shown: &str, is_writable: bool) {
     reject_secrets(context, mount);
     if !Path::new(mount.str_of("source")).exists() {
         context.error(mount, format!("{shown} does not exist; create it"));
-    } else if is_writable && draft.kind.is_service() {
+    } else if is_writable {
         let effect = "each instance has its own copy, which is kept like an anonymous volume";
         context.warn(mount, format!("{shown} is uploaded, and {effect}"));
-    } else if is_writable {
-        context.warn(
-            mount,
-            format!(
-                "{shown} is uploaded, and what a container writes to its copy is lost when it stops"
-            ),
-        );
     } else {
         context.notes.push(mount.error(format!("{shown} is uploaded, and mounted read-only")));
     }

@@ -133,3 +133,19 @@ fn several_instances_return_to_the_hosts_of_their_paths() {
         assert_eq!(web.template.volumes.is_empty(), is_deployed);
     }
 }
+
+#[test]
+fn a_scheduled_job_keeps_what_it_writes_to_an_upload() {
+    let kept = "report.site.anonymous";
+    for (read_only, existing, expected) in
+        [(false, "other", kept), (true, "other", ""), (true, kept, kept)]
+    {
+        let mount = format!(
+            "type: bind, source: ./site, target: /a, read_only: {read_only}, x-mesolith: {{upload: true}}"
+        );
+        let text = format!(
+            "services: {{report: {{image: a, volumes: [{{{mount}}}], x-mesolith: {{schedule: '0 0 * * *'}}}}}}"
+        );
+        assert_eq!(volume(&text, &having(existing, None)), Ok(expected.to_owned()));
+    }
+}
