@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub const CAPABILITY: i32 = 19;
 /// Ends the name of a group volume that holds anonymous volumes.
 pub const ANONYMOUS_SUFFIX: &str = ".anonymous";
+/// Starts an agent's summary of skipped edits if all are deletions, so that the container has every local file.
+pub const KEPT_FILES: &str = "kept files that are missing locally";
 
 /// Identifies a replica and its container, in a launch and in a status update.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

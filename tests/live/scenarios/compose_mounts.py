@@ -35,10 +35,10 @@ class Checkout:
         assert result.returncode == status, result
         return result.stdout + result.stderr
 
-    def up(self, *mounts: Any, **keys: Any) -> str:
+    def up(self, *mounts: Any, status: int = 0, **keys: Any) -> str:
         if mounts:
             self.define(*mounts, **keys)
-        return self.compose("up", "--wait", "--wait-timeout", "30")
+        return self.compose("up", "--wait", "--wait-timeout", "30", status=status)
 
     def expect(self, script: str, words: str = "", service: str = "app") -> None:
         output = self.compose("exec", service, "sh", "-ec", script)
@@ -106,8 +106,8 @@ def check_edits(hosts: Hosts) -> None:
     (project.directory / "app/old").unlink()
     shutil.rmtree(project.directory / "app/media")
     project.write({"app/__pycache__/code": "\0b", "app/logo": "\0b"})
-    skipped = "may be data: /app/media/photo, /app/passwords, /app/db.sqlite3"
-    assert skipped in (output := project.up(*mounts, f"./dashboards:{target}:ro")), output
+    skipped = "may be data: /app/passwords, /app/db.sqlite3; kept files that are missing locally (1), which may be data: /app/media/photo"
+    assert skipped in (output := project.up(*mounts, f"./dashboards:{target}:ro", status=1)), output
     project.expect(f"cd /app; cat code new/file {target}/a /etc/app.conf schedule passwords db.sqlite3", "2 2 2 2 own own own")
     project.expect(f"[ ! -e /app/old ]; stat -c %U /app/code; ! touch {target}/b 2>/dev/null", "app")
     project.expect("[ -e /app/media/photo ]; tail -c 1 /app/logo", "b")
@@ -115,7 +115,8 @@ def check_edits(hosts: Hosts) -> None:
     copy = Checkout(hosts, "edits", "copy")
     shutil.copytree(project.directory, copy.directory)
     os.utime(copy.directory / "app/code", (1, 1))
-    assert "no changes" in copy.up()
+    assert "no changes" in copy.up(status=1)
+    assert skipped in copy.compose("up", "-d", "--allow-skipped-edits")
     project.compose("rollback")
     project.expect(f"cd /app; cat code old {target}/a schedule passwords", "1 1 1 own own")
     project.compose("down")
@@ -145,7 +146,7 @@ def check_writable_uploads(hosts: Hosts) -> None:
     project.expect("echo own | tee /conf/b /conf/new >/state")
     project.compose("restart")
     project.write({"conf/a": "2 ", "conf/b": "2 "})
-    assert "may be data: /conf/b" in project.up(*(it | {"read_only": True} for it in mounts))
+    assert "may be data: /conf/b" in project.up(*(it | {"read_only": True} for it in mounts), status=1)
     project.expect("cat /conf/a /conf/b /conf/new /state; ! touch /conf/a 2>/dev/null", "2 own own own")
     project.compose("down")
     assert "has left data" in project.up()

@@ -54,8 +54,8 @@ pub struct Container {
     pub docker_volumes: Vec<(v1::Volume, PathBuf)>,
     /// The uploads that its replica keeps, by the index of their volume.
     pub kept_uploads: BTreeMap<usize, PathBuf>,
-    /// The paths in its volumes whose uploaded edits conflict with what containers have written.
-    pub skipped_edits: Vec<String>,
+    /// The uploaded edits that conflict with what containers have written.
+    pub skipped_edits: Vec<crate::storage::merge::Skipped>,
     pub docker: docker::DockerOptions,
     /// Overrides the default location of the sandbox in an image.
     pub sandbox_mount_point: Option<PathBuf>,

@@ -8,7 +8,7 @@ use task_secrets::rpc::Entry;
 
 use super::record::directory_name;
 use super::{MERGES, Replicas};
-use crate::storage::merge::{Upload, merge};
+use crate::storage::merge::{Skipped, Upload, merge};
 use crate::storage::tree;
 
 /// The name of a single file in its volume.
@@ -25,7 +25,7 @@ impl Replicas {
         (path, mounts): (&Path, &[&Path]),
         mut entries: Vec<Entry>,
         is_writable: bool,
-    ) -> io::Result<Option<(PathBuf, Vec<String>)>> {
+    ) -> io::Result<Option<(PathBuf, Vec<Skipped>)>> {
         let is_kept = path.is_absolute() && (is_writable || self.has_volume(container_id, path));
         let record = self.used_by(container_id).filter(|it| is_kept && !it.is_scratch(path));
         let Some(mut record) = record else { return Ok(None) };
@@ -58,6 +58,7 @@ impl Replicas {
         record.baselines.insert(name, record.checksum(&directory)?);
         self.store(&record)?;
         let shown = |inner: &String| if is_file { path.to_owned() } else { path.join(inner) };
-        Ok(Some((source, skipped.iter().map(|it| shown(it).display().to_string()).collect())))
+        let shown = |it: &Skipped| Skipped { path: shown(&it.path).display().to_string(), ..*it };
+        Ok(Some((source, skipped.iter().map(shown).collect())))
     }
 }

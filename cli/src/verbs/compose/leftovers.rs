@@ -1,30 +1,34 @@
-//! Names what a successful `up` has left out: edits that would overwrite data, and data that no instance has.
+//! Names what a deployment has left out: edits that would overwrite data, and data that no instance has.
 
 use compose::{ANONYMOUS_SUFFIX, Workload};
 use scheduler_api::types::{Volume, VolumeState, Volumes};
+use task_preparation::replica::KEPT_FILES;
 
 use crate::client::{Leader, ServiceError};
 use crate::plain::plain;
 use crate::say::say;
 
-/// Warns of the local edits that the volumes of these services have not received.
+/// Warns of the local edits that the volumes of these services have not received. Returns whether a container lacks
+/// the local version of a file.
 pub(super) async fn warn_of_skipped_edits(
     leader: &Leader,
     services: &[&Workload],
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
+    let mut is_stale = false;
     for it in services.iter().filter(|it| !it.seeds.is_empty() || !it.uploads.is_empty()) {
         let service = match leader.call(routes::SERVICE.at(&it.id)).await {
             Err(error) if ServiceError::is_not_found(&error) => continue,
             found => found?,
         };
         for summary in &service.skipped_edits {
+            is_stale |= !summary.starts_with(KEPT_FILES);
             let (name, summary) = (&it.name, plain(summary));
             say(&format!(
                 "warning: {name}: {summary}; to deploy one, delete its file in the container and restart"
             ));
         }
     }
-    Ok(())
+    Ok(is_stale)
 }
 
 /// Warns of the anonymous volumes with data that these services no longer mount.

@@ -65,6 +65,10 @@ pub(super) struct Up {
     #[arg(long)]
     create_external: bool,
 
+    /// Exit with 0 although a local edit was not deployed over a file that a service has written
+    #[arg(long)]
+    allow_skipped_edits: bool,
+
     /// Back up the project's volumes first, for `rollback --with-data`
     #[arg(long)]
     snapshot: bool,
@@ -166,10 +170,15 @@ impl Up {
         }
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         homes::forget(leader, &deployed.names, &ids).await?;
-        warn_of_skipped_edits(leader, &services).await?;
+        let is_stale = warn_of_skipped_edits(leader, &services).await?;
         warn_of_unused_data(leader, &ids).await?;
         for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
             announce(leader, &it.id).await;
+        }
+        if is_stale && !self.allow_skipped_edits {
+            bail!(
+                "the services run, but without some local edits; --allow-skipped-edits accepts that"
+            );
         }
         if !self.wait && !self.detach {
             say("following the logs; Ctrl-C leaves the services running");

@@ -13,6 +13,7 @@ use agent_sys::resolve;
 use nix::fcntl::{OFlag, ResolveFlag};
 use protocol::v1;
 use task_launch::{GroupVolume, Reference};
+use task_preparation::replica::KEPT_FILES;
 use task_secrets::Content;
 use task_secrets::rpc::Layout;
 use tokio::task::block_in_place;
@@ -20,7 +21,7 @@ use tokio::task::block_in_place;
 use super::Components;
 use crate::container::Container;
 use crate::isolators::registry::DockerSupport;
-use crate::storage::merge::{Upload, merge};
+use crate::storage::merge::{Skipped, Upload, merge};
 use crate::storage::seed::seed;
 use crate::storage::tree;
 
@@ -44,7 +45,7 @@ impl Components {
         (container, support): (&Container, &DockerSupport),
         mount: &v1::Volume,
         GroupVolume { role, id, no_copy }: &GroupVolume,
-    ) -> io::Result<(PathBuf, Vec<String>)> {
+    ) -> io::Result<(PathBuf, Vec<Skipped>)> {
         let path = &mount.container_path;
         // The leader authorizes the path, so no other mount may have it.
         let is_unique = container.volumes().filter(|it| it.container_path == *path).count() == 1;
@@ -83,12 +84,14 @@ impl Components {
             } else if !files.is_empty() || !record.exists() {
                 seed((&directory, &opened), &files, self.owner(container)?.as_ref())?;
             }
-            let shown = |it: &String| {
-                let rest =
-                    Path::new(it).strip_prefix(subpath.as_deref().unwrap_or_default()).ok()?;
-                Some(format!("{path}/{}", rest.display()).trim_end_matches('/').to_owned())
+            let shown = |it: &Skipped| {
+                let rest = Path::new(&it.path)
+                    .strip_prefix(subpath.as_deref().unwrap_or_default())
+                    .ok()?;
+                let path = format!("{path}/{}", rest.display()).trim_end_matches('/').to_owned();
+                Some(Skipped { path, ..*it })
             };
-            let skipped: Vec<String> = skipped.iter().filter_map(shown).collect();
+            let skipped: Vec<Skipped> = skipped.iter().filter_map(shown).collect();
             let Some(subpath) = &subpath else { return Ok((directory, skipped)) };
             // The shim follows no symlink either.
             let rules = ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH;
@@ -101,12 +104,18 @@ impl Components {
 }
 
 /// Describes the edits that a container's volumes have not received, if there are any.
-pub(super) fn summarize_skipped_edits(paths: &[String]) -> Option<String> {
-    let count = paths.len();
-    let shown = paths[..count.min(PATHS_SHOWN_MAX)].join(", ");
-    (count > 0).then(|| {
-        format!("{count} of the local edits cannot be deployed over files that may be data: {shown:.CHARS_SHOWN_MAX$}")
-    })
+pub(super) fn summarize_skipped_edits(edits: &[Skipped]) -> Option<String> {
+    let describe = |is_deletion: bool, problem: &str| {
+        let selected = edits.iter().filter(|it| it.is_deletion == is_deletion);
+        let paths: Vec<&str> = selected.map(|it| it.path.as_str()).collect();
+        let count = paths.len();
+        let shown = paths[..count.min(PATHS_SHOWN_MAX)].join(", ");
+        (count > 0)
+            .then(|| format!("{problem} ({count}), which may be data: {shown:.CHARS_SHOWN_MAX$}"))
+    };
+    let parts =
+        [describe(false, "cannot deploy local edits over files"), describe(true, KEPT_FILES)];
+    parts.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
 }
 
 /// Starts the container's stderr with those edits.

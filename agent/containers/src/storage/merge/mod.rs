@@ -50,12 +50,19 @@ pub(crate) struct Upload<'a> {
     pub(crate) checkout: &'a str,
 }
 
-/// Merges an upload, and returns the paths whose edits were not applied.
+/// An edit that a volume has not received.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Skipped {
+    pub path: String,
+    pub is_deletion: bool,
+}
+
+/// Merges an upload, and returns the edits that were not applied.
 pub(crate) fn merge(
     (directory, root): (&Path, &File),
     record_path: &Path,
     Upload { entries, workload, is_job, checkout }: Upload<'_>,
-) -> io::Result<Vec<String>> {
+) -> io::Result<Vec<Skipped>> {
     let parent = directory.parent().unwrap_or(directory);
     let lock = File::open(parent)?;
     let _ = lock.lock();
@@ -79,7 +86,10 @@ pub(crate) fn merge(
     if record != stored {
         record.write(record_path, parent)?;
     }
-    Ok(skipped)
+    Ok(skipped
+        .into_iter()
+        .map(|path| Skipped { is_deletion: !new.contains_key(&path), path })
+        .collect())
 }
 
 /// Separates the edits that are safe to apply from the paths of the others. `was_uploaded` returns whether an earlier

@@ -49,7 +49,8 @@ impl Fixture {
         let entries = restrict(&entries(upload), false, None).expect("valid");
         let opened = File::open(&directory).expect("opened");
         let upload = Upload { entries: &entries, workload, is_job: workload == "job", checkout };
-        merge((&directory, &opened), &record, upload).expect("merged").join(" ")
+        let skipped = merge((&directory, &opened), &record, upload).expect("merged");
+        skipped.into_iter().map(|it| it.path).collect::<Vec<_>>().join(" ")
     }
 
     fn write(&self, name: &str, text: &str) {
