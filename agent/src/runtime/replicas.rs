@@ -91,6 +91,10 @@ impl ReplicaReporter {
             if status.has_data {
                 return self.report(status, true).await;
             }
+            // The scheduler must know that it can get data before this host is cut off.
+            if pause == FIRST_PAUSE {
+                self.report(status, true).await;
+            }
             tokio::time::sleep((started.elapsed() * PAUSE_FACTOR).clamp(pause, PAUSE_MAX)).await;
             pause = LAST_PAUSE.min(pause * 2);
         }
@@ -101,7 +105,8 @@ impl ReplicaReporter {
             return None;
         }
         let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
-        spawn_blocking(move || replicas.scan(&id)).await.ok()?
+        let status = spawn_blocking(move || replicas.scan(&id)).await.ok()??;
+        Some(ReplicaStatus { has_volumes: true, ..status })
     }
 
     async fn report(&self, status: ReplicaStatus, is_running: bool) {

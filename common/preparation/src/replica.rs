@@ -21,6 +21,9 @@ pub struct ReplicaStatus {
     pub container: u64,
     /// Whether an anonymous volume differs from the image that it was filled from.
     pub has_data: bool,
+    /// Whether the container has an anonymous volume that is not scratch. Only a status update sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_volumes: bool,
 }
 
 /// The replica that a task runs in.

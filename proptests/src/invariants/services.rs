@@ -228,6 +228,16 @@ fn inherits(
         "a replica restarts only on its host, after it has stopped",
         || format!("{launched:?} follows {earlier:?}"),
     )?;
+    let is_unconfirmed = |(it, replica): &(&Instance, scheduler_core::model::Replica)| {
+        replica.has_volumes && it.silence.is_some() && it.stopping.is_none()
+    };
+    require(
+        service.replicas().filter(is_unconfirmed).all(|(_, it)| {
+            launched.replica.is_none_or(|own| own.number != it.number || earlier.is_some())
+        }),
+        "no empty volume replaces one whose host cannot report a write",
+        || format!("{launched:?}"),
+    )?;
     let written: std::collections::BTreeSet<u32> =
         service.replicas().filter(|(_, it)| it.has_data).map(|(_, it)| it.number).collect();
     let has_room = written.is_empty() || written.len() < count as usize;

@@ -138,19 +138,20 @@ def check_adoption(project: Project) -> None:
 
 
 def check_partition(project: Project) -> None:
-    """The first write happens while the host is cut off. The replica fails over, and then returns to its data."""
+    """The first write happens while the host is cut off. The replica waits, and one with only scratch volumes fails over."""
     first, second = project.hosts
     project.run("compose", "down", "-v")
     agent = next(it["agent_id"] for it in json.loads(project.run("agent", "list", "--json").stdout) if it["hostname"] == first.name)
     project.run("agent", "deactivate", agent)
-    project.run("compose", "up", "-d", "cache")
+    project.run("compose", "up", "-d", "cache", "web")
     project.run("agent", "reactivate", agent)
     [volume] = second.work_dir.glob("agent/volumes/roles/*/*/data")
     ip(f"link set {second.name} down")
     (volume / "post").touch()
-    wait("the failover", lambda: project.ps("hosts") == {"cache": [first.name]} and project.ps() == {"cache": "healthy"})
+    wait("the failover", lambda: project.ps("hosts")["web"] == [first.name] and project.ps()["web"] == "healthy")
+    assert first.name not in project.ps("hosts")["cache"] and "up -V" in project.run("service", "show", "shop/cache").stdout
     ip(f"link set {second.name} up")
-    wait("the return", lambda: project.ps("hosts") == {"cache": [second.name]} and project.ps() == {"cache": "healthy"})
+    wait("the return", lambda: project.ps()["cache"] == "healthy" and owners(project))
     assert files(project, "cache")[2:] == ["post"] and owners(project) == ["cache-1"]
 
 

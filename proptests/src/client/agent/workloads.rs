@@ -102,7 +102,11 @@ impl Agent {
             self.written_replicas.insert(status.id.clone(), launch);
         }
         status.has_data |= self.written_replicas.contains_key(&status.id);
-        if status.has_data || is_asked {
+        // The others stand for containers with only scratch volumes.
+        status.has_volumes = status.has_data || status.container % 2 == 0;
+        if status.has_volumes && !status.has_data && !is_asked {
+            self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, true));
+        } else if status.has_data || is_asked {
             let is_early = is_asked || env.rng.chance(700);
             self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, is_early));
         }

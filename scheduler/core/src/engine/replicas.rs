@@ -30,7 +30,7 @@ impl Step<'_> {
     pub(super) fn record_replica(&mut self, task: &TaskId, status: &Status) -> Option<()> {
         let (service, instance) =
             self.scheduler.state.instance_of(task).filter(|(it, _)| it.needs_replicas())?;
-        let ReplicaStatus { id, number, container, has_data } =
+        let ReplicaStatus { id, number, container, has_data, has_volumes } =
             self.host.view().wire.replica_status(status)?;
         let (id, version) = (Uuid::parse(&id)?, service.version_of(instance));
         let (fingerprint, restarted_at) = (version.spec.fingerprint, version.restarted_at);
@@ -41,7 +41,11 @@ impl Step<'_> {
             ..Replica::new(id, number, instance.launched_at)
         };
         let known = instance.replica.unwrap_or(new);
-        let replica = Replica { has_data: known.has_data || has_data, ..known };
+        let replica = Replica {
+            has_data: known.has_data || has_data,
+            has_volumes: known.has_volumes || has_volumes,
+            ..known
+        };
         if instance.replica != Some(replica) {
             let event = Event::ReplicaChanged {
                 service: service.id.clone(),

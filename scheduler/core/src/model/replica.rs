@@ -24,6 +24,9 @@ pub struct Replica {
     pub renewed_at: Option<Time>,
     /// Whether an anonymous volume was written to.
     pub has_data: bool,
+    /// Whether it has anonymous volumes that can get data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_volumes: bool,
 }
 
 impl Replica {
@@ -38,6 +41,7 @@ impl Replica {
             restarted_at: Time(0),
             renewed_at: None,
             has_data: false,
+            has_volumes: false,
         }
     }
 

@@ -365,9 +365,15 @@ impl Instance {
         }
     }
 
+    /// Returns whether its anonymous volumes have data, or can have data that its silent agent has not reported.
+    pub fn may_have_data(&self) -> bool {
+        self.replica.is_some_and(|it| it.has_data || it.has_volumes && self.silence.is_some())
+    }
+
     /// Returns whether its successor with `version` needs the data in its anonymous volumes.
     pub fn passes_data_to(&self, version: &Version) -> bool {
-        self.replica.is_some_and(|it| it.has_data && it.renewed_at != Some(version.restarted_at))
+        self.may_have_data()
+            && self.replica.is_some_and(|it| it.renewed_at != Some(version.restarted_at))
     }
 
     /// Returns whether it was withdrawn for this cause.

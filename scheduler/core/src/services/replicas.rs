@@ -93,7 +93,7 @@ fn returning<'a>(
         let is_surplus = instance.is_stopped_for(StopCause::Surplus);
         // Of two with one number, the older has the original data, and the latest has the current container.
         let age = (replica.has_data.then_some(replica.created_at), Reverse(instance.launched_at));
-        (!replica.has_data, is_surplus, replica.number, age)
+        (!replica.has_data, !instance.may_have_data(), is_surplus, replica.number, age)
     });
     let mut numbers = held_numbers(members, version);
     all.retain(|(_, replica)| numbers.insert(replica.number));
@@ -126,7 +126,7 @@ pub(super) fn send_home(
         let agent = home(state, view.cluster, instance).and_then(|id| view.cluster.agents.get(&id));
         let agent = agent.filter(|it| it.is_active() && keeps_containers(view, it.id));
         let suitable = agent.filter(|agent| {
-            replica.has_data
+            instance.may_have_data()
                 || has_homes
                 || !state.faults.contains_key(&agent.id)
                     && failure.is_none_or(|it| it.agent != agent.id || it.at < instance.launched_at)
@@ -135,7 +135,7 @@ pub(super) fn send_home(
         if let Some(agent) = suitable {
             trial.place(view, agent.id, None);
             demand.homes.push(agent.id);
-        } else if replica.has_data && !crate::planted("ReplicaDataLeftBehind") {
+        } else if instance.may_have_data() && !crate::planted("ReplicaDataLeftBehind") {
             demand.count -= 1;
             hold = Some(DataHold::Replica { number: replica.number, agent: instance.agent });
         } else if has_homes {
@@ -196,7 +196,15 @@ pub(crate) fn assign(
         None => Replica::new(fresh, free_number(view, version, &members, &dormant), view.now),
     };
     let (container, fingerprint) = (container_of(&fresh.to_string()), version.spec.fingerprint);
-    Some(Replica { container, fingerprint, restarted_at: version.restarted_at, ..replica })
+    // The agent reports the volumes of the new container.
+    let has_volumes = replica.has_volumes && predecessor.is_some_and(Instance::may_have_data);
+    Some(Replica {
+        container,
+        fingerprint,
+        has_volumes,
+        restarted_at: version.restarted_at,
+        ..replica
+    })
 }
 
 /// Returns the number of the replica that a new one replaces, or else the lowest free number.
@@ -218,7 +226,7 @@ fn free_number(
     let lowest = (1..u32::MAX).filter(is_free).nth(unnumbered.count()).unwrap_or(u32::MAX);
     let is_active =
         |it: &Instance| view.cluster.agents.get(&it.agent).is_some_and(|it| it.is_active());
-    let moved = dormant.iter().rev().filter(|(_, it)| !it.has_data && lowest > count);
+    let moved = dormant.iter().rev().filter(|(it, _)| !it.may_have_data() && lowest > count);
     let moved =
         moved.min_by_key(|(instance, _)| is_active(instance)).map(|(_, replica)| replica.number);
     replaced.or(moved).unwrap_or(lowest)
@@ -288,6 +296,7 @@ fn is_usurper(view: View<'_>, service: &Service, version: &Version, instance: &I
             && view.cluster.agents.get(&last.agent).is_some_and(|it| it.is_active());
         replica.number == own.number
             && replica.created_at < own.created_at
+            && replica.has_data
             && last.passes_data_to(version)
             && (is_updated || has_returned && !own.has_data)
     })

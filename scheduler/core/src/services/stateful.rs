@@ -78,7 +78,7 @@ impl DataHold {
                 "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
             ),
             Self::Replica { number, agent } => format!(
-                "replica {number} has data in its anonymous volumes on {}, which is unavailable; bring \
+                "replica {number} may have data in its anonymous volumes on {}, which is unavailable; bring \
                  that agent back, or start empty with `mesolith compose up -V SERVICE`",
                 name(agent)
             ),

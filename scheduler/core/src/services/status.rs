@@ -9,6 +9,7 @@ use super::contact::is_serving;
 use super::dependants::stops_after;
 use super::plan::{Hold, plan};
 use super::prerequisites::awaited;
+use super::stateful::DataHold;
 use super::survey::is_replaced_in_place;
 use super::versions::current_failure;
 use crate::event::{Event, apply};
@@ -58,6 +59,8 @@ pub struct Status {
     is_at_minimum: bool,
     /// An agent that is out of contact and has an instance, and whether that instance waits for it.
     absent: Option<(AgentId, bool)>,
+    /// Set if only its anonymous volumes keep that instance there.
+    absent_replica: Option<DataHold>,
 }
 
 /// The kind of a [`Status::reason`].
@@ -79,6 +82,9 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
         || service.current.spec.unreachable.is_none();
     let absent = service.instances.values().find(|it| it.silence.is_some() && !it.is_stopped());
     Status {
+        absent_replica: absent
+            .filter(|it| it.may_have_data() && !service.current.spec.template.has_group_volumes())
+            .and_then(|it| Some(DataHold::Replica { number: it.replica?.number, agent: it.agent })),
         absent: absent.map(|it| (it.agent, stays)),
         desired: plan.desired,
         serving: service
@@ -138,7 +144,11 @@ impl Status {
                 } else {
                     "its instances are replaced unless it returns"
                 };
-                let text = format!("agent {host} is out of contact; {outlook}");
+                let remedy = self.absent_replica.map(|it| format!(": {}", it.describe(view)));
+                let text = format!(
+                    "agent {host} is out of contact; {outlook}{}",
+                    remedy.unwrap_or_default()
+                );
                 return Some((Wait::AbsentAgent, text));
             }
             let outcome = if self.is_failed { "failed" } else { "failed and was rolled back" };

@@ -128,8 +128,8 @@ pub(super) fn is_replaced_in_place(service: &Service, version: &Version) -> bool
 
 /// Returns whether any instance must stop before its successor can have its data or its container.
 fn is_handed_over(service: &Service, version: &Version) -> bool {
-    service.replicas().any(|(instance, replica)| {
-        replica.has_data
+    service.replicas().any(|(instance, _)| {
+        instance.may_have_data()
             || !instance.is_stopped()
                 && service.is_outdated(instance, version)
                 && service.keeps_container(instance, version)

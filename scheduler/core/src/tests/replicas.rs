@@ -153,6 +153,41 @@ fn data_pins_a_replica_until_it_is_renewed() {
     assert!(harness.state().retained.is_empty());
 }
 
+fn with_unwritten_volumes() -> (Harness, AgentId, Replica) {
+    let mut harness = running(kept(1), ONE);
+    let instance = harness.instances(ID).remove(0);
+    report(&mut harness, &instance, TaskState::Running, |it| it.has_volumes = true);
+    let (agent, replica) = settle(&mut harness)[0];
+    (harness, agent, replica)
+}
+
+#[test]
+fn unwritten_volumes_allow_an_update_without_downtime() {
+    let (mut harness, ..) = with_unwritten_volumes();
+    harness.deploy(ID, kept(2), ONE);
+    harness.run(12, |it| assert!(it.serving(ID) >= 1));
+    assert_eq!(fingerprints(&harness, ID), [2]);
+}
+
+#[test]
+fn a_replica_waits_for_a_host_that_cannot_report_its_first_write() {
+    for is_renewed in [false, true] {
+        let (mut harness, agent, replica) = with_unwritten_volumes();
+        disconnect(&mut harness, agent, Cause::Silent);
+        assert_eq!(settle(&mut harness), [(agent, replica)]);
+        assert!(reason(&harness, ID).is_some_and(|it| it.contains("up -V")));
+        if is_renewed {
+            restart(&mut harness, ONE, Some(Treatment::Renew));
+        } else {
+            harness.deploy(ID, kept(2), ONE);
+            harness.run(12, |it| assert!(it.instances(ID).iter().all(|it| it.agent == agent)));
+            reconnect(&mut harness, agent);
+        }
+        let (home, next) = settle(&mut harness)[0];
+        assert_eq!([home != agent, next.id != replica.id], [is_renewed; 2]);
+    }
+}
+
 #[test]
 fn data_that_is_saved_at_the_stop_displaces_the_successor() {
     let mut harness = running(kept(1), ONE);
