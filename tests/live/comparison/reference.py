@@ -47,6 +47,8 @@ class Reference:
     def start(self, directory: Path) -> None:
         """Starts Docker in a directory that outlasts the mount namespace, because Docker mounts its data root."""
         self.socket = directory / "docker.sock"
+        (directory / "docker").mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "none", directory / "docker"], check=True)
         # Most of Docker's CPU time goes into starting short-lived Go programs.
         os.environ |= {"GOGC": "800", "GOMAXPROCS": "1"}
         variables = os.environ | Docker(directory, self.hosts.registry).variables
