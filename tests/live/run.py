@@ -30,6 +30,7 @@ from scenarios import (
     compose_pipes,
     compose_proof,
     compose_second_day,
+    compose_traefik,
     configuration,
     crashes,
     dashboard,
@@ -276,7 +277,7 @@ ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.ru
 ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
-ON_REQUEST |= {"second-day": compose_second_day.run}
+ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_traefik.run}
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}

@@ -17,6 +17,7 @@ mod network;
 mod process;
 mod resources;
 mod route;
+mod traefik;
 mod volumes;
 mod volumes_from;
 mod workload;
@@ -41,7 +42,7 @@ use crate::node::{Diagnostic, Node};
 type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
 
 /// A later part may depend on what an earlier one has set.
-const PARTS: [Part; 12] = [
+const PARTS: [Part; 13] = [
     image::translate,
     process::command,
     process::settings,
@@ -54,6 +55,7 @@ const PARTS: [Part; 12] = [
     extension::translate,
     host_paths::anchor,
     image_check::translate,
+    traefik::check_selection,
 ];
 
 impl Project {

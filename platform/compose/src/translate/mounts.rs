@@ -7,6 +7,7 @@ use super::application::{Kind, Secret, Source, Upload};
 use super::context::{Context, Draft};
 use super::host_paths::{host, is_local};
 use super::local_paths::local;
+use super::traefik;
 use super::volumes::{complete, named};
 use crate::node::Node;
 
@@ -45,6 +46,10 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             }
             ("volume", Some(name)) => named(context, draft, mount, name.as_str()),
             ("bind", Some(path)) if path.as_str().ends_with("/docker.sock") => {
+                if traefik::reads_labels(draft.node) {
+                    traefik::translate(context, draft, mount);
+                    continue;
+                }
                 context.error(
                     mount,
                     "the cluster has no Docker daemon; remove the mount or the service",

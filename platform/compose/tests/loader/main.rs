@@ -5,6 +5,7 @@ mod generated;
 mod images;
 mod reference;
 mod storage;
+mod traefik;
 mod translation;
 
 use std::fs;
