@@ -16,6 +16,8 @@ use crate::state::Task;
 
 /// Marathon preserves a failed request as a response with this status.
 const GATEWAY_TIMEOUT: u16 = 504;
+/// The maximum number of a task's updates about failures in grace periods. A probe's output can differ each time.
+const EARLY_FAILURES_MAX: usize = 20;
 
 /// A task's plan, with one result for each of its checks.
 #[derive(Debug)]
@@ -24,6 +26,21 @@ pub(super) struct PlannedChecks {
     report: Report,
     /// Whether the plan was converted from Mesos's checks.
     is_converted: bool,
+    early_failures: EarlyFailures,
+}
+
+/// The failures that were reported during grace periods, each with the index of its check.
+#[derive(Debug, Default)]
+struct EarlyFailures(Vec<(usize, String)>);
+
+impl EarlyFailures {
+    /// Returns whether a failure is to be reported, because it differs from the check's previous one.
+    fn insert(&mut self, index: usize, cause: String) -> bool {
+        let previous = self.0.iter().rfind(|it| it.0 == index);
+        let is_new = self.0.len() < EARLY_FAILURES_MAX && previous.is_none_or(|it| it.1 != cause);
+        self.0.extend(is_new.then_some((index, cause)));
+        is_new
+    }
 }
 
 impl PlannedChecks {
@@ -43,7 +60,12 @@ impl PlannedChecks {
             task.statuses.iter().rev().find_map(|status| TaskReport::of(status).checks)
         };
         let report = report.unwrap_or_default().sized_for(&plan);
-        (plan != Plan::default()).then_some(Self { plan, report, is_converted })
+        (plan != Plan::default()).then_some(Self {
+            plan,
+            report,
+            is_converted,
+            early_failures: EarlyFailures::default(),
+        })
     }
 
     /// Returns the report for a status update. Mesos's own fields hold the results of its checks.
@@ -79,7 +101,8 @@ impl Transition<'_> {
         own.map_or_else(|| TaskIp::Agent(of_agent()), TaskIp::Container)
     }
 
-    /// Applies the result of one health check. Each failure is reported, and a success only if it is a change.
+    /// Applies the result of one health check. Each failure that counts is reported, and any other result only if it
+    /// is a change.
     pub(super) fn apply_health_result(
         &mut self,
         Subject { key, task, container_id }: Subject<'_>,
@@ -90,7 +113,9 @@ impl Transition<'_> {
         let (now, clock_ms) = (self.now, (self.clock * 1000.0) as u64);
         let Some(live) = self.live.containers.get_mut(container_id) else { return };
         let checked = &mut live.checked;
-        let Some(PlannedChecks { plan, report, .. }) = checked.planned.as_deref_mut() else {
+        let Some(PlannedChecks { plan, report, is_converted, early_failures }) =
+            checked.planned.as_deref_mut()
+        else {
             return;
         };
         let Some((check, own)) = plan.health.get(index).zip(report.health.get_mut(index)) else {
@@ -102,10 +127,17 @@ impl Transition<'_> {
             && age.is_some_and(|age| age < Duration::from_millis(check.grace_period_ms));
         let is_ignored =
             check.ignores_informational && matches!(result, CheckResult::Status(100..200));
-        if is_ignored || (!passes && is_in_grace_period) {
+        if is_ignored {
             return;
         }
         let message = (!passes).then(|| format!("{FAILED}{}", details.description));
+        if !passes && is_in_grace_period {
+            // Mesos sends nothing during the grace period.
+            if !*is_converted && early_failures.insert(index, details.description) {
+                self.report_check(key, task, Reason::TaskCheckStatusUpdated, message);
+            }
+            return;
+        }
         if passes {
             own.first_success_ms.get_or_insert(clock_ms);
             (own.failures, own.last_success_ms) = (0, Some(clock_ms));

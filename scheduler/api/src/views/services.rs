@@ -97,6 +97,7 @@ pub(crate) fn reason_code(wait: Wait) -> ReasonCode {
         Wait::Volume | Wait::Hold(Hold::Data(_)) => ReasonCode::Volume,
         Wait::RestartPolicy => ReasonCode::RestartPolicy,
         Wait::AbsentAgent => ReasonCode::AgentDisconnected,
+        Wait::HealthCheck => ReasonCode::HealthCheck,
         Wait::FailedUpdate => ReasonCode::UpdateFailed,
         Wait::Hold(Hold::Backoff(_)) => ReasonCode::Backoff,
         Wait::Hold(Hold::Promotion) => ReasonCode::Promotion,

@@ -221,7 +221,8 @@ impl Step<'_> {
             .flat_map(|it| &it.tasks);
         let unhealthy = tasks
             .filter(|it| it.health_failures() > 0)
-            .find_map(|it| it.health.as_ref()?.cause.as_deref());
+            .find_map(|it| it.health.as_ref()?.cause.as_deref())
+            .or(status.probe.as_deref());
         let is_explained = status.demand.is_some()
             || status.volume_obstacle.is_some()
             || matches!(status.hold, Some(Hold::Data(_) | Hold::Preparation(_)));

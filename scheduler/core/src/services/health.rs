@@ -1,6 +1,8 @@
 //! Evaluates the checks of an instance: whether it has become ready, and whether a health check has reached its limit.
 
-use statemachine::TaskState;
+use std::sync::Arc;
+
+use statemachine::{Reason, TaskState};
 
 use crate::host::View;
 use crate::model::{Instance, Service, Spec, State};
@@ -36,6 +38,21 @@ pub(crate) fn passes_checks(
         }
     }
     has_readiness || !needs_readiness
+}
+
+/// Returns the latest failure of a health check of the deployed version, even if a grace period keeps it from counting.
+pub(super) fn failing_probe(state: &State, view: View<'_>, service: &Service) -> Option<Arc<str>> {
+    let target = service.target()?;
+    let instances = service.instances.values();
+    let current = instances.filter(|it| it.stopping.is_none() && !service.is_outdated(it, target));
+    current.flat_map(|it| &it.tasks).find_map(|own| {
+        if let Some(health) = &own.health {
+            return health.cause.clone().filter(|_| health.failures > 0);
+        }
+        let status = state.task(view.cluster, &own.id)?.statuses.last()?;
+        let message = status.message.as_deref().filter(|it| it.starts_with("Health check failed"));
+        message.filter(|_| status.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED)).map(Into::into)
+    })
 }
 
 /// Returns whether a health check of an instance has reached its limit.

@@ -7,6 +7,7 @@ use statemachine::AgentId;
 
 use super::contact::is_serving;
 use super::dependants::stops_after;
+use super::health::failing_probe;
 use super::plan::{Hold, plan};
 use super::prerequisites::awaited;
 use super::stateful::DataHold;
@@ -52,6 +53,8 @@ pub struct Status {
     pub completed: usize,
     /// Why no agent can provide its group volumes.
     pub volume_obstacle: Option<Arc<str>>,
+    /// The latest result of a health check that an instance does not pass.
+    pub(crate) probe: Option<Arc<str>>,
     /// The prerequisite that must start first, or the dependant that must stop first.
     awaited: Option<Path>,
     /// Whether an instance failed, and stays stopped.
@@ -72,6 +75,7 @@ pub enum Wait {
     Placement,
     AbsentAgent,
     FailedUpdate,
+    HealthCheck,
     Hold(Hold),
 }
 
@@ -86,6 +90,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
             .filter(|it| it.may_have_data() && !service.current.spec.template.has_group_volumes())
             .and_then(|it| Some(DataHold::Replica { number: it.replica?.number, agent: it.agent })),
         absent: absent.map(|it| (it.agent, stays)),
+        probe: (plan.healthy < plan.desired).then(|| failing_probe(state, view, service)).flatten(),
         desired: plan.desired,
         serving: service
             .instances
@@ -110,7 +115,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
 }
 
 impl Status {
-    /// Describes what the service waits for, unless it only waits for instances to become healthy, or else why its
+    /// Describes what the service waits for, unless it only waits for instances to start, or else why its
     /// latest update failed. If instances wait for an agent, it evaluates every agent.
     pub fn reason(&self, state: &State, view: View<'_>) -> Option<String> {
         self.wait(state, view).map(|(_, text)| text)
@@ -135,6 +140,13 @@ impl Status {
                 () => "",
             };
             return Some((Wait::Placement, format!("{explanation}{remedy}")));
+        }
+        if let Some(probe) = &self.probe
+            && self.absent.is_none()
+            && self.failed_update.is_none()
+            && matches!(self.hold, None | Some(Hold::Ceiling(_)))
+        {
+            return Some((Wait::HealthCheck, probe.to_string()));
         }
         let Some(hold) = self.hold else {
             if let Some((id, stays)) = self.absent.filter(|_| self.serving < self.desired) {

@@ -8,6 +8,7 @@ words! {
         Dependency = "dependency",
         Volume = "volume",
         Preparation = "preparation",
+        HealthCheck = "health-check",
         Promotion = "promotion",
         UpdateLimit = "update-limit",
         UpdateFailed = "update-failed",
