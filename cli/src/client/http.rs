@@ -98,6 +98,9 @@ where
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
+    if let Some(reason) = trust::REASON.get() {
+        request = request.header(platform_state::audit::REASON_HEADER, reason);
+    }
     if let Some(authorization) = trust::authorization(address) {
         request = request.header(http::header::AUTHORIZATION, authorization);
     }

@@ -8,6 +8,8 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use identity::contexts::Context;
 use identity::token::Bearer;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use platform_state::audit::TEXT_CHARS_MAX;
 use protocol::access::Credential;
 use protocol::tls::{Authorities, Trust};
 
@@ -21,6 +23,8 @@ use crate::say::chain;
 static TRUST: OnceLock<Trust> = OnceLock::new();
 static CREDENTIAL: OnceLock<Credential> = OnceLock::new();
 static TOKEN: OnceLock<Bearer> = OnceLock::new();
+/// The percent-encoded `--reason`, which every request carries.
+pub(super) static REASON: OnceLock<String> = OnceLock::new();
 
 tokio::task_local! {
     static OTHER_CLUSTER: &'static OtherCluster;
@@ -132,6 +136,17 @@ struct TrustFlags {
         env = "MESOLITH_CREDENTIAL"
     )]
     credential: Option<PathBuf>,
+
+    /// Record why you make this change; `mesolith why` shows it
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Audit",
+        value_name = "TEXT",
+        env = "MESOLITH_REASON",
+        hide_env_values = true
+    )]
+    reason: Option<String>,
 }
 
 /// Loads the TLS files and the credential during argument parsing, before any connection.
@@ -143,6 +158,13 @@ impl TrustFlags {
     fn install(self, masters: &[MasterSource]) -> anyhow::Result<()> {
         super::relay::IS_DIRECT.store(self.direct, std::sync::atomic::Ordering::Relaxed);
         let set = |it: Option<String>| it.filter(|it| !it.is_empty());
+        if let Some(reason) = set(self.reason) {
+            anyhow::ensure!(
+                reason.chars().count() <= TEXT_CHARS_MAX,
+                "--reason exceeds {TEXT_CHARS_MAX} characters"
+            );
+            let _ = REASON.set(utf8_percent_encode(&reason, NON_ALPHANUMERIC).to_string());
+        }
         let context = context::select(set(self.context_name).as_deref(), masters)?;
         let variables = ssl_prefix::upgrade(&variables());
         let path = |name: &str| variables.get(&format!("LIBPROCESS_SSL_{name}")).map(PathBuf::from);

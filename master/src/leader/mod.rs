@@ -21,7 +21,7 @@ pub(crate) use allocator_module::AllocatorModule;
 pub use allocator_module::AllocatorSession;
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use discovery::Discovery;
-pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
+pub(crate) use inbox::{Inbox, REASON, ReplyTo, SubmitError, inbox};
 pub(crate) use plan::Plan;
 pub(crate) use shell::{Outgoing, Shell, lead};
 pub(crate) use unhealthy::AgentFaults;

@@ -295,7 +295,7 @@ impl Request {
     fn command_mut(&mut self) -> Option<&mut Command> {
         match &mut self.work {
             Work::Command(input) => Some(&mut input.command),
-            Work::Transaction(..) | Work::Planned(..) => None,
+            Work::Transaction(..) | Work::Planned(..) | Work::Explained(..) => None,
         }
     }
 
@@ -305,7 +305,7 @@ impl Request {
                 admit.term_start = term_start;
             }
             Work::Planned(plan, ..) => plan.term_start = term_start,
-            Work::Command(_) | Work::Transaction(..) => {}
+            Work::Command(_) | Work::Transaction(..) | Work::Explained(..) => {}
         }
         self.work
     }

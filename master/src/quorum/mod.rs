@@ -1,5 +1,6 @@
 //! Connects the master to its journal: bootstrap, peer RPC, leadership and the committed state.
 
+pub(crate) mod audit;
 pub(crate) mod bootstrap;
 pub(crate) mod features;
 pub(crate) mod handoff;

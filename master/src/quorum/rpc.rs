@@ -17,6 +17,7 @@ use protocol::rpc::{self, ConnectOptions};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::audit::{self, AuditReceiver};
 use super::features::{FeatureGate, JoinGuard};
 use super::keys;
 use super::relocation::{self, Relocations};
@@ -45,6 +46,7 @@ pub(crate) struct QuorumService {
     pub(crate) features: FeatureGate,
     pub(crate) keyring: keyring::Keyring,
     pub(crate) relocations: Relocations,
+    pub(crate) audit: AuditReceiver,
 }
 
 type FrameStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
@@ -120,6 +122,9 @@ impl Quorum for QuorumService {
         if request.metadata().contains_key(keys::HEADER) {
             let (incarnation, body) = (self.identity().incarnation, request.into_inner().body);
             return keys::receive(&self.keyring, incarnation, body).await.map(Response::new);
+        }
+        if request.metadata().contains_key(audit::HEADER) {
+            return self.audit.receive(request.into_inner().body).await.map(Response::new);
         }
         let request = request.into_inner().body;
         self.accept_invitation(&request);

@@ -145,6 +145,7 @@ async fn run_master(
             features: FeatureGate::new(config.max_feature_level, connect_options.clone()),
             keyring: load_keys(&config)?,
             relocations: crate::quorum::relocation::Relocations::default(),
+            audit: crate::quorum::audit::AuditReceiver::default(),
         },
         &config.options,
     );
@@ -307,6 +308,7 @@ fn start(
         journal,
         keyring: services.keyring.clone(),
         key_sender: KeySender::new(services.features.connect_options()),
+        audit: crate::service::audit_backlog::Auditor::new(services.features.connect_options()),
         next_key: tokio::sync::Mutex::default(),
         leadership,
         committed,
@@ -335,7 +337,8 @@ fn start(
         started: clock::wall(),
     });
     services.open(master.clone());
-    let background = spawn_background(&master);
+    let auditing = crate::service::audit::spawn(master.clone(), services.audit.open());
+    let background = (spawn_background(&master), auditing);
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {

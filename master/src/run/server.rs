@@ -67,6 +67,7 @@ pub(crate) struct Services {
     pub(crate) budget: Budget,
     pub(crate) keyring: keyring::Keyring,
     pub(crate) relocations: crate::quorum::relocation::Relocations,
+    pub(crate) audit: crate::quorum::audit::AuditReceiver,
     tls: Option<Tls>,
     /// Set once this master has joined the quorum.
     master: Arc<OnceLock<Open>>,
@@ -86,6 +87,7 @@ impl Services {
         Self {
             keyring: quorum.keyring.clone(),
             relocations: quorum.relocations.clone(),
+            audit: quorum.audit.clone(),
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,

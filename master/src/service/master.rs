@@ -43,6 +43,7 @@ pub(crate) struct Master {
     pub(crate) key_sender: crate::quorum::keys::KeySender,
     /// Locked while a key is activated. It holds a generated key whose activation has failed so far.
     pub(crate) next_key: tokio::sync::Mutex<Option<u64>>,
+    pub(crate) audit: super::audit_backlog::Auditor,
     pub(crate) leadership: LeadershipWatch,
     pub(crate) committed: Reader,
     pub(crate) inbox: Inbox,

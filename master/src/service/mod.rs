@@ -1,5 +1,7 @@
 //! Handles calls and delivers effects, independently of the transport.
 
+pub(crate) mod audit;
+pub(crate) mod audit_backlog;
 pub(crate) mod backups;
 pub(crate) mod builtin;
 pub(crate) mod caller;

@@ -56,6 +56,7 @@ pub async fn open_journal(
         may_join: false,
         features,
         relocations: Relocations::default(),
+        audit: crate::quorum::audit::AuditReceiver::default(),
     };
     tokio::spawn(async move {
         serve(

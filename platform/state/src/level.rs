@@ -14,7 +14,8 @@ impl Event {
             )))
         };
         Ok(Some(match self {
-            Self::People(people::Event::SubjectBound { .. })
+            Self::Audit(_)
+            | Self::People(people::Event::SubjectBound { .. })
             | Self::Ingress(ingress::Event::CertificateRenewalScheduled { .. }) => return Ok(None),
             Self::People(people::Event::SsoConfigured { sso: Some(mut sso) }) => {
                 if sso.addresses == Addresses::Any {

@@ -7,6 +7,7 @@
 
 #[macro_use]
 mod events;
+pub mod audit;
 pub mod backups;
 pub mod images;
 pub mod ingress;

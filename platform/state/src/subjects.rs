@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use crate::{
-    Facts, Rejection, backups, images, ingress, namespaces, network, nodes, people, secrets,
+    Facts, Rejection, audit, backups, images, ingress, namespaces, network, nodes, people, secrets,
     webhooks,
 };
 
@@ -100,6 +100,7 @@ macro_rules! subjects {
 }
 
 subjects! {
+    Audit: audit,
     Nodes: nodes,
     People: people,
     Namespaces: namespaces,

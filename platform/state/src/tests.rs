@@ -8,6 +8,7 @@ use crate::{Event, State};
 
 /// Each line is the name of an event, and the hexadecimal encoding of a sample.
 const SAMPLES: &str = concat!(
+    include_str!("audit/golden.txt"),
     include_str!("nodes/golden.txt"),
     include_str!("people/golden.txt"),
     include_str!("namespaces/golden.txt"),

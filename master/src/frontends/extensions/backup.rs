@@ -11,12 +11,13 @@ use http::{Method, Response};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use journal::BackupScope;
+use platform_state::audit::Access;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::frontends::http::body::{ApiError, Body, boxed};
 use crate::frontends::http::route::parameter;
-use crate::frontends::http::{caller, read};
+use crate::frontends::http::{audit, read};
 use crate::service::master::Master;
 
 /// Each backup holds a thread and a copy of the journal's tail in memory.
@@ -41,8 +42,7 @@ pub(crate) async fn handle(master: &Master, parts: &Parts) -> Result<Response<Bo
     let source = master.journal.backup(scope).await;
     let source = source
         .map_err(|error| ApiError::Unavailable(format!("Cannot read the journal: {error}")))?;
-    let client = caller::operator(parts);
-    tracing::info!(principal = ?client.principal, origin = ?client.origin, "sending a backup");
+    audit::granted(master, parts, Access { action: "backup".into(), ..Access::default() }).await;
     let (sender, mut chunks) = mpsc::channel(4);
     let sent = tokio::task::spawn_blocking(move || {
         let _permit = permit;

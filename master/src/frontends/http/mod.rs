@@ -1,5 +1,6 @@
 //! HTTP routing, authentication and response handling shared by all front ends.
 
+pub(crate) mod audit;
 pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod caller;
@@ -52,6 +53,7 @@ use crate::frontends::transport::Upload;
 use crate::frontends::ui;
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
+use crate::leader::REASON;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
@@ -68,6 +70,9 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     let _in_flight = master.counters.requests.enter();
     let mut response =
         serve(&master, &mut parts, upload).await.unwrap_or_else(ApiError::into_response);
+    if matches!(response.status().as_u16(), 401 | 403) {
+        response = Box::pin(audit::note_refusal(&master, &parts, response)).await;
+    }
     if response.status().as_u16() >= 400 && problem::is_accepted(&parts.headers) {
         response = Box::pin(problem::convert(response)).await;
     }
@@ -103,14 +108,31 @@ async fn serve(
 ) -> Result<Response<Body>, ApiError> {
     let admitted = admit(master, parts).await;
     let parts = &*parts;
-    let (route, call) =
-        match admitted.and_then(|route| Ok((route, authorize(master, route, parts)?))) {
-            Ok(admitted) => admitted,
-            Err(error) => {
-                receive::reject(upload, parts);
-                return Err(error);
-            }
-        };
+    let (route, call, reason) = match admitted.and_then(|route| {
+        Ok((route, authorize(master, route, parts)?, audit::reason(master, parts)?))
+    }) {
+        Ok(admitted) => admitted,
+        Err(error) => {
+            receive::reject(upload, parts);
+            return Err(error);
+        }
+    };
+    match reason.filter(|_| route != Route::Scheduler) {
+        Some(reason) => {
+            Box::pin(REASON.scope(reason, execute(master, route, call, parts, upload))).await
+        }
+        None => execute(master, route, call, parts, upload).await,
+    }
+}
+
+/// Receives the body of an admitted request, and dispatches it.
+async fn execute(
+    master: &Arc<Master>,
+    route: Route,
+    call: Option<Call<'_>>,
+    parts: &Parts,
+    upload: Upload,
+) -> Result<Response<Body>, ApiError> {
     let bytes_max = call.as_ref().map_or(::routes::LARGE, |call| call.route.bytes_max);
     if bytes_max == ::routes::STREAMED || tasks::is_input_stream(route, parts) {
         return match call.filter(|call| call.is(&::routes::UPLOAD_BLOB)) {
@@ -230,7 +252,9 @@ async fn dispatch(
         Route::Backup => Box::pin(backup::handle(master, parts)).await,
         Route::Events => Box::pin(events::handle(master, parts)).await,
         Route::Workloads(api) => {
-            Ok(Box::pin(super::workloads::handle(master, api, parts, body)).await)
+            let response =
+                Box::pin(super::workloads::handle(master, api, parts, body.clone())).await;
+            Ok(audit::name_definition(response, &body))
         }
         Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
         Route::Tasks | Route::Volumes => {

@@ -69,6 +69,17 @@ pub(super) fn check_input(call: &Call, container: Option<&ContainerId>) -> Resul
     check_attached(id.ok_or("Expecting the first record to name a container")?, container)
 }
 
+/// Returns the program and the arguments that a call runs, without its environment.
+pub(super) fn command_line(call: &Call) -> String {
+    let session = call.launch_nested_container_session.as_ref();
+    let Some(command) = session.and_then(|it| it.command.as_ref()) else { return String::new() };
+    let arguments = command.arguments.iter().skip(1).filter(|_| !command.shell());
+    std::iter::once(command.value())
+        .chain(arguments.map(String::as_str))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
 /// Makes the path of a confined call absolute.
 pub(super) fn resolve(call: &mut Call, sandbox: &str) {
     let paths = call.read_file.iter_mut().map(|it| &mut it.path);

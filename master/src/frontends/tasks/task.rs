@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::request::Parts;
 use http::{Method, Request, Response};
+use platform_state::audit::Access;
 use protocol::access::{Action, runs_as};
 use protocol::media::{ContentType, RECORDIO};
 use protocol::recordio::Decoder;
@@ -22,7 +23,7 @@ use super::calls::{self, Effect};
 use super::relay::{Payload, Relay};
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body};
-use crate::frontends::http::{caller, route};
+use crate::frontends::http::{audit, caller, route};
 use crate::frontends::transport::Upload;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::Snapshot;
@@ -153,9 +154,10 @@ impl<'a> Target<'a> {
         Ok(link.confined((self.framework, self.executor()), has_volumes))
     }
 
-    fn log(&self, action: &str) {
-        let (client, task) = (caller::operator(self.parts), self.id);
-        tracing::info!(principal = client.principal.as_deref(), origin = client.origin.as_deref(), %task, action, "entering a task");
+    async fn audit(&self, action: &str, detail: String) {
+        let access =
+            Access { action: action.into(), task: self.id.into(), detail, ..Access::default() };
+        audit::granted(self.master, self.parts, access).await;
     }
 
     /// Reports whether the client may have the `access`, and whether the agent accepts the master's requests.
@@ -200,8 +202,10 @@ impl<'a> Target<'a> {
         let (link, relay) = (self.link(&effect)?, Relay::open(self.master, self.parts)?);
         match effect {
             Effect::Reads => calls::resolve(&mut call, &link.sandbox(&self.sandbox()?).await),
-            Effect::Runs(_) => self.log("exec"),
-            Effect::Attaches if call.wait_container.is_none() => self.log("attach"),
+            Effect::Runs(_) => self.audit("exec", calls::command_line(&call)).await,
+            Effect::Attaches if call.wait_container.is_none() => {
+                self.audit("attach", String::new()).await
+            }
             Effect::Attaches => {}
         }
         let request = || {
@@ -228,6 +232,10 @@ impl<'a> Target<'a> {
         let (call, received) =
             first.map_err(|_| ApiError::TooSlow)?.map_err(ApiError::BadRequest)?;
         calls::check_input(&call, self.container.as_ref()).map_err(ApiError::BadRequest)?;
+        // The input of an exec belongs to the event of its launch.
+        if call.attach_container_input.is_some_and(|it| it.container_id == self.container) {
+            self.audit("attach", "input".into()).await;
+        }
         let request = Request::post("/api/v1")
             .header(CONTENT_TYPE, RECORDIO)
             .header("message-content-type", PROTOBUF);
@@ -247,7 +255,7 @@ impl<'a> Target<'a> {
         let ids = std::iter::successors(container, |it| it.parent.as_deref());
         let id = ids.map(|it| it.value.clone()).reduce(|child, parent| format!("{parent}.{child}"));
         let id = id.ok_or_else(|| ApiError::Conflict(NOT_RUNNING.into()))?;
-        self.log("port-forward");
+        self.audit(crate::service::audit::PORT_FORWARD, format!("port {port}")).await;
         let request =
             Request::post(format!("/port-forward?{}&port={port}", pair("container", &id)));
         let response =

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{Method, Request, Response};
+use platform_state::audit::Access;
 use scheduler_core::volumes;
 
 use super::agent::{Link, pair};
 use super::authorize::check_volume;
 use super::relay::{Payload, Relay};
 use crate::frontends::http::body::{ApiError, Body};
-use crate::frontends::http::{caller, route};
+use crate::frontends::http::{audit, caller, route};
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
 
@@ -50,6 +51,17 @@ pub(super) async fn handle(
     let volume = volume.ok_or_else(|| ApiError::Unknown("No service has such a volume".into()))?;
     check_volume(&permissions, &volume, verb == ["import"] || parameter("access") == "import")?;
     let (link, relay) = (Link::to(master, parts, agent)?, Relay::open(master, parts)?);
+    if let [action @ ("export" | "import")] = verb {
+        let id = volume.persistence_id.as_deref().unwrap_or_default();
+        let (workload, detail) =
+            (volume.service.to_string(), format!("volume {}", id.split('#').nth(1).unwrap_or(id)));
+        audit::granted(
+            master,
+            parts,
+            Access { action: (*action).into(), workload, detail, ..Access::default() },
+        )
+        .await;
+    }
     let response = match (&parts.method, verb, payload) {
         (&Method::GET, [], _) => return link.confirm().await,
         (&Method::GET, ["export"], _) => {
@@ -62,7 +74,5 @@ pub(super) async fn handle(
         }
         _ => return Err(ApiError::NotFound),
     };
-    let (client, status) = (caller::operator(parts), response.status().as_u16());
-    tracing::info!(principal = client.principal.as_deref(), service = %volume.service, ?verb, status, "relaying a volume");
     Ok(relay.respond(response))
 }

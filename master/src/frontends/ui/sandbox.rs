@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::Response;
 use http::request::Parts;
+use platform_state::audit::Access;
 use protocol::access::Action;
 use query::{Engine, Request};
 use scheduler_api::TaskAccess;
@@ -11,7 +12,7 @@ use serde_json::Value;
 
 use super::{proxy, reads};
 use crate::frontends::http::body::{self, ApiError, Body};
-use crate::frontends::http::caller;
+use crate::frontends::http::{audit, caller};
 use crate::frontends::tasks::agent::{Link, pair};
 use crate::frontends::tasks::authorize::Named;
 use crate::service::master::Master;
@@ -35,6 +36,16 @@ pub(super) async fn handle(
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
     let (link, target) = authorize(master, parts, &request).await?;
+    if request.endpoint == "files/download" {
+        let [task, detail] =
+            ["task_id", "path"].map(|it| request.get(it).unwrap_or_default().to_owned());
+        audit::granted(
+            master,
+            parts,
+            Access { action: "download".into(), task, detail, ..Access::default() },
+        )
+        .await;
+    }
     let path = match target {
         Target::Container { framework, executor } => {
             return containers(&link, (&framework, &executor)).await;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use platform_state::audit;
 use scheduler_core::services::{
     Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
@@ -10,6 +11,7 @@ use scheduler_core::{
     Event as SchedulerEvent, Host, RESCIND_CAUSE, Record, SESSION, Scheduler, View,
 };
 use statemachine::allocator::{Allocate, Exclusions};
+use statemachine::cluster::FeatureLevel;
 use statemachine::offer::OffersRescinded;
 use statemachine::task::Update;
 use statemachine::{
@@ -28,6 +30,8 @@ pub(crate) enum Work<T> {
     Command(Input<T>),
     Transaction(Caller, TransactionBody<T>),
     Planned(Plan, Caller, T),
+    /// A request with the reason that its client gave.
+    Explained(String, Box<Self>),
 }
 
 /// Reads the working state and decides scheduler commands. Its result is released after their commit.
@@ -109,6 +113,25 @@ impl<T> Core<T> {
             outcome: Ok(Reply::Done),
             effects: Vec::new(),
         });
+    }
+
+    /// Decides a request, and records its reason if it recorded anything else.
+    pub(super) fn explain(&mut self, turn: &mut Iteration<T>, reason: String, work: Work<T>) {
+        let (records, scheduled) = (turn.records.len(), turn.scheduled.bytes());
+        self.perform(turn, work);
+        if self.state.cluster.feature_level < FeatureLevel::TYPED_LAUNCH {
+            return;
+        }
+        if turn.scheduled.bytes() == scheduled {
+            let Some(record) = turn.records.get(records) else { return };
+            turn.scheduled.begin(Record {
+                cause: record.cause.as_str().into(),
+                principal: record.principal.clone(),
+                origin: record.origin.clone(),
+                events: Vec::new(),
+            });
+        }
+        turn.scheduled.push(&SchedulerEvent::Platform(audit::Event::ReasonGiven { reason }.into()));
     }
 
     pub(super) fn step_scheduler(&mut self, turn: &mut Iteration<T>) {

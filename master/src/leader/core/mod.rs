@@ -232,20 +232,7 @@ impl<T> Core<T> {
         while !turn.is_full()
             && let Some(input) = inputs.next()
         {
-            match input {
-                Work::Command(it) => {
-                    self.decide(&mut turn, &it.command, it.caller, Some(it.ticket));
-                }
-                Work::Transaction(caller, body) => self.transact(&mut turn, caller, body),
-                Work::Planned(plan, caller, ticket) => match plan.command(&self.state) {
-                    Ok(command) => self.decide(&mut turn, &command, caller, Some(ticket)),
-                    Err(rejection) => turn.decided.push(Decided {
-                        ticket: Some(ticket),
-                        outcome: Err(rejection),
-                        effects: Vec::new(),
-                    }),
-                },
-            }
+            self.perform(&mut turn, input);
         }
         if !turn.is_full() && self.is_tick_due(now) {
             self.decide(&mut turn, &Tick.into(), Caller::default(), None);
@@ -270,6 +257,24 @@ impl<T> Core<T> {
         self.committed = self.committed.max(sequence);
         let ready = self.parked.partition_point(|(after, ..)| *after <= self.committed);
         self.parked.drain(..ready).map(|(.., release)| release).collect()
+    }
+
+    fn perform(&mut self, turn: &mut Iteration<T>, input: Work<T>) {
+        match input {
+            Work::Command(it) => {
+                self.decide(turn, &it.command, it.caller, Some(it.ticket));
+            }
+            Work::Transaction(caller, body) => self.transact(turn, caller, body),
+            Work::Explained(reason, work) => self.explain(turn, reason, *work),
+            Work::Planned(plan, caller, ticket) => match plan.command(&self.state) {
+                Ok(command) => self.decide(turn, &command, caller, Some(ticket)),
+                Err(rejection) => turn.decided.push(Decided {
+                    ticket: Some(ticket),
+                    outcome: Err(rejection),
+                    effects: Vec::new(),
+                }),
+            },
+        }
     }
 
     fn is_tick_due(&self, now: Time) -> bool {

@@ -1,0 +1,150 @@
+//! Records access and refusals in the journal, from any master.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use platform_state::audit::{Access, Command, Event, TEXT_CHARS_MAX};
+use statemachine::cluster::FeatureLevel;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::audit_backlog::Occurrence;
+use super::builtin::decide_platform;
+use super::master::Master;
+use crate::leader::{Caller, REASON};
+use crate::quorum::audit::{Delivery, send};
+use crate::quorum::leadership::LeaderStatus;
+
+/// The repetitions of an event are recorded together at this interval.
+const PERIOD: Duration = Duration::from_secs(60);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// An access waits this long for its event. It then proceeds, because an outage is when operators need it most.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of followers' events that are committed at a time.
+const CONCURRENT_DELIVERIES: usize = 64;
+/// The action that occurs once per TCP connection, and is therefore aggregated.
+pub(crate) const PORT_FORWARD: &str = "port-forward";
+
+/// Returns whether all masters know the audit events.
+pub(crate) fn is_enabled(master: &Master) -> bool {
+    master.committed.load().state.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
+}
+
+/// Records an authorized access before it begins.
+pub(crate) async fn granted(master: &Master, caller: Caller, access: Access) {
+    let reason = REASON.try_with(String::clone).ok();
+    let new = Occurrence { reason, ..occurrence(caller, access) };
+    let Access { action, workload, task, .. } = &new.access;
+    tracing::info!(
+        principal = new.principal.as_deref(),
+        origin = new.origin.as_deref(),
+        action,
+        workload,
+        task,
+        "granting access"
+    );
+    if !is_enabled(master) {
+        return;
+    }
+    let first = if action == PORT_FORWARD { master.audit.backlog().count(new) } else { Some(new) };
+    if let Some(first) = first
+        && !deliver(master, &first, 1).await
+    {
+        master.audit.backlog().push(first, 1);
+    }
+}
+
+/// Queues a refusal.
+pub(crate) fn refused(master: &Master, caller: Caller, access: Access) {
+    if is_enabled(master) {
+        let mut backlog = master.audit.backlog();
+        if let Some(first) =
+            backlog.count(Occurrence { is_refused: true, ..occurrence(caller, access) })
+        {
+            backlog.push(first, 1);
+        }
+    }
+}
+
+fn occurrence(Caller { principal, origin, .. }: Caller, mut access: Access) -> Occurrence {
+    for text in [&mut access.action, &mut access.workload, &mut access.task, &mut access.detail] {
+        if text.chars().nth(TEXT_CHARS_MAX).is_some() {
+            *text = text.chars().take(TEXT_CHARS_MAX - 1).chain(['…']).collect();
+        }
+    }
+    Occurrence { principal, origin, access, ..Occurrence::default() }
+}
+
+/// Returns whether the event is known to be committed.
+async fn deliver(master: &Master, occurrence: &Occurrence, count: u64) -> bool {
+    let delivery = async {
+        if let LeaderStatus::Following(leader) = master.leadership.now() {
+            let body = serde_json::to_vec(&(occurrence, count)).unwrap_or_default();
+            send(&leader, &master.audit.options, body.into()).await
+        } else {
+            commit(master, occurrence.clone(), count).await
+        }
+    };
+    timeout(COMMIT_TIMEOUT, Box::pin(delivery)).await.unwrap_or(false)
+}
+
+async fn commit(master: &Master, occurrence: Occurrence, count: u64) -> bool {
+    let LeaderStatus::Leading(term) = master.leadership.now() else { return false };
+    let Occurrence { is_refused, principal, origin, access, reason } = occurrence;
+    let event = if is_refused {
+        Event::RequestsRefused { access, count }
+    } else {
+        Event::AccessGranted { access, count }
+    };
+    let caller = Caller { principal, origin, is_proven: false };
+    let deciding = decide_platform(master, term, caller, Command::Audit { event }.into());
+    match reason {
+        Some(reason) => REASON.scope(reason, deciding).await.is_ok(),
+        None => deciding.await.is_ok(),
+    }
+}
+
+async fn flush(master: &Master) {
+    loop {
+        let Some((occurrence, count)) = master.audit.backlog().pop() else { return };
+        if !deliver(master, &occurrence, count).await {
+            master.audit.backlog().push(occurrence, count);
+            return;
+        }
+    }
+}
+
+async fn accept(master: &Master, (body, confirm): Delivery) {
+    if let Ok((occurrence, count)) = serde_json::from_slice(&body)
+        && commit(master, occurrence, count).await
+    {
+        let _ = confirm.send(());
+    }
+}
+
+/// Records this master's backlog and the events of followers. Dropping the handle stops it.
+pub(crate) fn spawn(
+    master: Arc<Master>,
+    mut received: mpsc::Receiver<Delivery>,
+) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        let flushing = async {
+            let mut began = Instant::now();
+            loop {
+                sleep(FLUSH_INTERVAL).await;
+                if began.elapsed() >= PERIOD {
+                    began = Instant::now();
+                    master.audit.backlog().end_period();
+                }
+                flush(&master).await;
+            }
+        };
+        let deliveries = futures::stream::poll_fn(|context| received.poll_recv(context));
+        tokio::select! {
+            () = flushing => {}
+            () = deliveries.for_each_concurrent(CONCURRENT_DELIVERIES, |it| accept(&master, it)) => {}
+        }
+    }))
+}
