@@ -8,13 +8,16 @@ use protocol::v1::master::call::Type;
 use protocol::v1::master::response::GetAgents;
 use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::{DrainInfo, DrainState, Resource};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Listing, block_on};
+use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 
+const UNREACHABLE: &str = "UNREACHABLE";
 const EXAMPLES: &str = "\
-Only ACTIVE agents are offered. The other states are DRAINING, DRAINED, DEACTIVATED and DISCONNECTED.
+Only ACTIVE agents are offered. The other states are DRAINING, DRAINED, DEACTIVATED, DISCONNECTED
+and UNREACHABLE.
 An AWAITED agent has not registered with the new leader yet; launches on it wait for that.
 
 Examples:
@@ -27,6 +30,10 @@ Examples:
 pub(crate) struct AgentList {
     #[command(flatten)]
     listing: Listing,
+
+    /// Include unreachable agents in the JSON too
+    #[arg(long)]
+    all: bool,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -71,10 +78,61 @@ impl AgentList {
         let leader = self.listing.leader();
         let response = block_on(async { Ok(leader.operate(Type::GetAgents).await?) })
             .context("cannot list agents")?;
-        let rows: Vec<AgentRow> =
+        let mut rows: Vec<AgentRow> =
             with_states(response.get_agents.unwrap_or_default()).map(row).collect();
+        if self.all || !self.listing.json.is_set {
+            let mut lost = block_on(async { Ok(unreachable_agents(&leader).await) })?;
+            lost.retain(|it| rows.iter().all(|row| row.agent_id != it.agent_id));
+            rows.extend(lost.into_iter().map(AgentRow::from));
+        }
         table::print(&rows, self.listing.json.is_set).context("cannot print agents")?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// A row of the master's table of agents.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct UnreachableAgent {
+    agent_id: String,
+    pub(super) hostname: String,
+    state: String,
+    address: String,
+    total_cpus: f64,
+    total_mem: f64,
+    total_disk: f64,
+}
+
+/// Lists the agents that `GET_AGENTS` omits. Apache Mesos and a firewall rule can leave the list empty.
+pub(super) async fn unreachable_agents(leader: &Leader) -> Vec<UnreachableAgent> {
+    #[derive(Default, Deserialize)]
+    struct Page {
+        items: Vec<UnreachableAgent>,
+    }
+    let parameters = [
+        ("state", UNREACHABLE.to_owned()),
+        ("limit", "10000".into()),
+        ("min_index", u64::MAX.to_string()),
+    ];
+    let page: Page = leader.query("agents", &parameters).await.unwrap_or_default();
+    page.items.into_iter().filter(|it| it.state == UNREACHABLE).collect()
+}
+
+impl From<UnreachableAgent> for AgentRow {
+    fn from(it: UnreachableAgent) -> Self {
+        let [cpus, mem, disk] =
+            [it.total_cpus, it.total_mem, it.total_disk].map(|total| Usage { total, used: 0.0 });
+        let port = it.address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
+        Self {
+            agent_id: it.agent_id,
+            hostname: it.hostname,
+            port,
+            active: false,
+            state: UNREACHABLE,
+            cpus,
+            mem,
+            disk,
+        }
     }
 }
 

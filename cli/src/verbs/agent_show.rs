@@ -65,9 +65,12 @@ impl AgentShow {
         let leader = self.masters.leader();
         let agent_id = leader.agent_id(&self.agent).await?;
         let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
-        let (state, agent) = agent_list::with_states(agents)
-            .find(|(_, it)| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id))
-            .context("no such agent is registered")?;
+        let found = agent_list::with_states(agents)
+            .find(|(_, it)| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id));
+        let Some((state, agent)) = found else {
+            let fate = super::why::fate(&leader, "host", &self.agent).await;
+            anyhow::bail!(fate.unwrap_or_else(|| "no such agent is registered".into()));
+        };
         let (info, tasks) = (&agent.agent_info, tasks_on(&leader, &agent_id).await?);
         let names = Names::fetch(&leader).await?;
         let mut reserved = BTreeMap::<_, Vec<_>>::new();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use history::workloads::Selection;
 use replay::{Filter, Line};
 use serde::Deserialize;
 
@@ -39,6 +40,10 @@ pub(crate) struct Events {
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
 
+    /// Start at this age or UTC time, such as 1h or 14:02
+    #[arg(long, value_name = "TIME", value_parser = crate::times::since, conflicts_with = "from")]
+    since: Option<u64>,
+
     /// Keep printing new events until interrupted
     #[arg(long, short)]
     follow: bool,
@@ -51,6 +56,14 @@ pub(crate) struct Events {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = event_filters::HEADING,
           value_parser = PossibleValuesParser::new(replay::decision_names()))]
     event: Vec<String>,
+
+    /// Only events that name this service, a service of this group, or their tasks
+    #[arg(long, value_name = "ID", help_heading = event_filters::HEADING)]
+    service: Vec<String>,
+
+    /// Only events that name this job or its tasks
+    #[arg(long, value_name = "NAME", help_heading = event_filters::HEADING)]
+    job: Vec<String>,
 
     #[command(flatten)]
     filters: EventFilters,
@@ -88,7 +101,10 @@ impl Events {
     }
 
     async fn print(&self, leader: &Leader) -> anyhow::Result<()> {
-        let first = self.from.or((!self.follow).then_some(0));
+        let first = match self.since {
+            Some(time) => first_since(leader, time).await?,
+            None => self.from.or((!self.follow).then_some(0)),
+        };
         let mut progress = Progress { from: first, shown: 0 };
         let filter = leader.resolve_filter(self.filters.filter(&self.event), self.follow).await?;
         let mut has_connected = false;
@@ -119,7 +135,12 @@ impl Events {
         has_connected: &mut bool,
     ) -> anyhow::Result<End> {
         let sent = sendable(filter);
-        let is_filtered = sent == *filter;
+        let selection = Selection::new(
+            self.service.iter().map(String::as_str),
+            self.job.iter().map(String::as_str),
+        );
+        let is_filtered = sent == *filter && selection.is_empty();
+        let takes = |line: &Line| filter.takes(line) && selection.takes_with_tasks(&line.facts);
         let mut audit_stream = leader.audit_stream(progress.from, &sent).await?;
         *has_connected = true;
         let (mut duplicates, mut has_advanced) = (progress.shown, false);
@@ -145,7 +166,7 @@ impl Events {
                 continue;
             }
             let is_match = is_filtered
-                || filter.takes(&serde_json::from_str(&line).context("cannot decode an event")?);
+                || takes(&serde_json::from_str(&line).context("cannot decode an event")?);
             if is_match && !self.show(&line)? {
                 return Ok(End::Done);
             }
@@ -167,6 +188,19 @@ impl Events {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
             written => Ok(written.map(|()| true)?),
         }
+    }
+}
+
+/// Returns the index of the first entry from a time on, or `None` if there is none yet.
+async fn first_since(leader: &Leader, time: u64) -> anyhow::Result<Option<u64>> {
+    #[derive(Deserialize)]
+    struct Page {
+        first: u64,
+    }
+    let parameters = [("from", replay::moment_text(replay::Time(time))), ("limit", "1".into())];
+    match leader.query::<Page>("log", &parameters).await {
+        Err(error) if error.to_string().contains("is outside of the history") => Ok(None),
+        page => Ok(Some(page?.first)),
     }
 }
 

@@ -68,6 +68,7 @@ mod top;
 mod volume;
 mod volume_list;
 mod webhook;
+mod why;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -168,6 +169,7 @@ pub(crate) enum Verb {
     Maintenance(maintenance::Maintenance),
     Quorum(quorum::Quorum),
     Backup(quorum::Backup),
+    Why(why::Why),
     Events(events::Events),
     Replay(replay::Replay),
     Migrate(migrate::Migrate),
@@ -318,6 +320,7 @@ impl Verb {
             Self::Maintenance(verb) => verb.run(),
             Self::Quorum(verb) => verb.run(),
             Self::Backup(verb) => verb.run(),
+            Self::Why(verb) => verb.run(),
             Self::Events(verb) => verb.run(),
             Self::Replay(verb) => Ok(verb.run()),
             Self::Completions(verb) => verb.run(),

@@ -279,7 +279,7 @@ impl Row for NodeInfo {
             self.ip.to_string(),
             self.role.to_string(),
             self.quorum.clone().unwrap_or_else(|| "-".to_owned()),
-            if self.agent.is_some() { "connected" } else { "-" }.to_owned(),
+            if self.agent.is_some() { "connected" } else { "absent" }.to_owned(),
             self.ca_generation.to_string(),
             time(self.expires_ms),
             self.release.clone().unwrap_or_else(|| "-".to_owned()),

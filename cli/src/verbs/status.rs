@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use scheduler_api::types::Undefined;
+use scheduler_api::types::{ServiceState, Undefined};
 use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on, details, quorum};
@@ -49,6 +49,9 @@ struct Report {
     completed_tasks: Counts,
     resources: Vec<Usage>,
     unhealthy_agents: Vec<UnhealthyAgent>,
+    unreachable_hosts: Vec<String>,
+    /// The services that are down, degraded or failed.
+    failing_services: Vec<String>,
     /// Faults of hosts, failing requests and data without a recent backup, as far as the principal may see them.
     problems: Vec<Problem>,
     /// The built-in scheduler's tasks and volumes that no definition covers.
@@ -179,7 +182,15 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     // The metric counts an agent as active before it has registered with a new leader.
     agents.insert("active", agents["active"].saturating_sub(agents["awaited"]));
     let takeover = Leader::among(only).takeover().await.ok();
+    let unreachable = super::agent_list::unreachable_agents(&Leader::among(only)).await;
+    let services =
+        Leader::among(only).call(routes::SERVICES).await.unwrap_or_default().services.into_iter();
+    let failing = services.filter(|it| {
+        matches!(it.state, ServiceState::Down | ServiceState::Degraded | ServiceState::Failed)
+    });
     Ok(Report {
+        unreachable_hosts: unreachable.into_iter().map(|it| it.hostname).collect(),
+        failing_services: failing.map(|it| it.id).collect(),
         problems: problems(&Leader::among(only)).await,
         takeover,
         cluster,
@@ -246,6 +257,18 @@ async fn count_unhealthy_tasks(leader: &Leader) -> Option<u64> {
     Some(leader.query::<TablePage>("tasks", &parameters).await.ok()?.total)
 }
 
+/// Lists the first names, with the command that explains them.
+fn to_explain(names: &[String]) -> String {
+    const SHOWN_MAX: usize = 10;
+    match names.split_at(names.len().min(SHOWN_MAX)) {
+        ([], _) => String::new(),
+        (all, []) => format!("{}; see `mesolith why`", all.join(", ")),
+        (first, rest) => {
+            format!("{} and {} more; see `mesolith why`", first.join(", "), rest.len())
+        }
+    }
+}
+
 fn list(counts: &Counts) -> String {
     let present = counts.iter().filter(|(_, count)| **count > 0);
     let parts: Vec<_> = present.map(|(state, count)| format!("{count} {state}")).collect();
@@ -267,6 +290,8 @@ impl fmt::Display for Report {
                 ("Frameworks", &list(&self.frameworks)),
                 ("Tasks", &list(&self.tasks).replace("running", &format!("running{unhealthy}"))),
                 ("Completed", &list(&self.completed_tasks)),
+                ("Lost hosts", &to_explain(&self.unreachable_hosts)),
+                ("Failing", &to_explain(&self.failing_services)),
                 ("Takeover", takeover.map_or("", TakeoverStatus::summary)),
                 ("Warning", &takeover.and_then(TakeoverStatus::warning).unwrap_or_default()),
             ],

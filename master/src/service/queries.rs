@@ -96,7 +96,7 @@ impl Queries {
         query: impl FnOnce(&Engine, &Request) -> T + Send + 'static,
     ) -> Option<T> {
         let permits = match request.endpoint.as_str() {
-            "why" => &self.stories,
+            "why" | "incidents" => &self.stories,
             _ if request.is_historical() => &self.historical,
             _ => &self.live,
         };

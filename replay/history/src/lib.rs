@@ -23,6 +23,7 @@ pub mod log;
 pub mod messages;
 pub mod moment;
 pub mod names;
+pub mod notes;
 mod offer_state;
 mod offered;
 pub mod past;
@@ -38,9 +39,11 @@ pub mod states;
 pub mod subjects;
 pub mod suggest;
 mod task_state;
+pub mod tenancy;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod timeline;
+pub mod topics;
 pub mod workloads;
 
 pub use explanation::{AskError, OfferQuery, explain};

@@ -47,8 +47,12 @@ impl Moment {
         if let Ok(index) = text.parse() {
             return Ok(Self::Index(index));
         }
-        let time =
-            time_text::parse(text, SystemTime::now()).map_err(|_| NoMoment(text.to_owned()))?;
+        // A bare duration is an age.
+        let parse = |text: &str| time_text::parse(text, SystemTime::now());
+        let is_age = text.ends_with(char::is_alphabetic);
+        let time = parse(text)
+            .or_else(|error| if is_age { parse(&format!("{text} ago")) } else { Err(error) })
+            .map_err(|_| NoMoment(text.to_owned()))?;
         let begin = u64::try_from(time.since_epoch.as_millis()).unwrap_or(u64::MAX);
         let span_ms = time.precision.as_millis() as u64;
         Ok(Self::Time(Time(if to_end { begin.saturating_add(span_ms - 1) } else { begin })))

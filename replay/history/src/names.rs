@@ -38,7 +38,7 @@ impl Names {
     }
 
     /// Returns the ids that a later state supplies for earlier entries.
-    pub(crate) fn later(state: &State) -> Self {
+    pub fn later(state: &State) -> Self {
         let frameworks = state.framework_ids.iter();
         Self {
             cluster: Some(state.cluster.id.clone()).filter(|id| !id.is_empty()),

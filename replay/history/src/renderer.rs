@@ -59,7 +59,7 @@ impl LineRenderer {
                 cause: Some(Arc::clone(&record.cause)),
                 principal: record.principal.as_ref().map(|it| it.0.clone()),
                 origin: record.origin.clone(),
-                facts: services::facts(event, &self.0),
+                facts: services::facts_in(record, event, &self.0),
                 ..Line::at(place, event.name())
             })
         })

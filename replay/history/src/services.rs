@@ -2,8 +2,10 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use scheduler_core::Event;
+use std::collections::BTreeSet;
+
 use scheduler_core::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
+use scheduler_core::{Event, Record};
 use task_slots::task_of_index;
 
 use crate::describer::state;
@@ -11,8 +13,29 @@ use crate::fact_builder::Builder;
 use crate::facts::Facts;
 use crate::moment;
 use crate::names::Names;
+use crate::notes::{Object, Recorded, object_of};
 pub use crate::scheduler_state::scheduler_state;
 use crate::workloads::{resources, trigger};
+
+/// Returns the facts of an event of a record. A reason lists the `objects` of the change that it explains.
+pub(crate) fn facts_in(record: &Record, event: &Event, names: &Names) -> Facts {
+    let own = facts(event, names);
+    if event.name() != "ReasonGiven" {
+        return own;
+    }
+    let objects = record.events.iter().filter_map(|it| {
+        if let Object::Workload(name) = object_of(it) { Some(name) } else { None }
+    });
+    Builder(own).list("objects", objects.collect::<BTreeSet<_>>().into_iter()).0
+}
+
+/// Returns the name and the facts of an event of either state machine.
+pub fn describe(event: Recorded<'_>, names: &Names) -> (&'static str, Facts) {
+    match event {
+        Recorded::Cluster(event) => (event.name(), crate::facts::of(event, names)),
+        Recorded::Scheduler(event, _) => (event.name(), facts(event, names)),
+    }
+}
 
 /// Returns the facts of an event. Definitions are left out, because they can hold secrets.
 #[expect(clippy::too_many_lines, reason = "one short arm per event")]

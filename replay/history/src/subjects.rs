@@ -6,6 +6,7 @@ use statemachine::{AgentId, Batch, Event, FrameworkId, OfferId, OperationKey, Ta
 
 use crate::class::Class;
 use crate::journal::Journal;
+use crate::topics::{is_relevant, topics};
 
 /// This many consecutive offers share an index key. Offers are created together, and one key per offer would make the
 /// index larger than the entries.
@@ -60,6 +61,9 @@ fn subjects(payload: &[u8]) -> Vec<Subject> {
     for event in &others {
         index_keys(event, &mut |thing| found.push(thing.into()));
     }
+    let batch = others.iter().any(is_relevant).then(|| Batch::decode(payload).ok()).flatten();
+    let scheduled = scheduler_core::Entry::scheduler_records(payload).unwrap_or_default();
+    found.extend(topics(&batch.map(|it| it.records).unwrap_or_default(), &scheduled));
     found.sort_unstable();
     found.dedup();
     found

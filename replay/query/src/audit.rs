@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::frame::{Frame, lock};
+use crate::members::tenancy;
 use crate::request::{Error, Request, encode, invalid};
 use crate::store::{CACHE_AGE_MAX, Store};
 use crate::tables::contains;
@@ -65,9 +66,13 @@ struct Row<'a> {
     fields: &'a Option<Facts>,
 }
 
-fn place(store: &Store, frame: &Frame) -> Result<Value, Error> {
+fn time_at(store: &Store, frame: &Frame) -> Result<statemachine::Time, Error> {
     let (journal, _) = store.journal(Moment::Index(frame.index))?;
-    let now = time_of(&journal, frame.index)?.max(frame.time);
+    Ok(time_of(&journal, frame.index)?.max(frame.time))
+}
+
+fn place(store: &Store, frame: &Frame) -> Result<Value, Error> {
+    let now = time_at(store, frame)?;
     Ok(
         json!({"index": frame.index, "time": (now.0 > 0).then(|| moment_text(now)), "committed": true}),
     )
@@ -86,14 +91,19 @@ impl Listings {
 
     pub(crate) fn state(&self, store: &Store, request: &Request) -> Result<String, Error> {
         let frame = store.frame(request.moment("at")?, u64::MAX)?;
-        self.page(store, None, &frame, request)
+        self.page(store, None, &frame.visible_to(&request.viewer), request)
     }
 
     pub(crate) fn diff(&self, store: &Store, request: &Request) -> Result<String, Error> {
         request.required("from")?;
         let before = store.frame(request.moment("from")?, u64::MAX)?;
         let after = store.frame(request.moment("to")?, u64::MAX)?;
-        self.page(store, Some(&before), &after, request)
+        self.page(
+            store,
+            Some(&before.visible_to(&request.viewer)),
+            &after.visible_to(&request.viewer),
+            request,
+        )
     }
 
     fn page(
@@ -105,7 +115,9 @@ impl Listings {
     ) -> Result<String, Error> {
         let indexes = (before.map(|it| it.index), after.index);
         let contents = Contents::of(request);
-        let mut cached = lock(&self.0);
+        // A member's listing is not shared.
+        let (tenancy, private) = (tenancy(store, request), Mutex::default());
+        let mut cached = lock(if tenancy.is_some() { &private } else { &self.0 });
         cached.take_if(|it| (it.indexes, it.contents) != (indexes, contents));
         let listing = cached.get_or_insert_with(|| Listing {
             indexes,
@@ -113,6 +125,17 @@ impl Listings {
             items: list(before, after, contents),
             created: Instant::now(),
         });
+        if let Some(tenancy) = &tenancy {
+            let time = |it: &Frame| time_at(store, it);
+            let (was, is) = (time(before.unwrap_or(after))?, time(after)?);
+            listing.items.retain(|item| {
+                let takes = |facts: &Facts, at| {
+                    tenancy.takes_item(&Facts([&item.name.0[..], &facts.0[..]].concat()), at)
+                };
+                item.before.iter().all(|it| takes(it, was))
+                    && item.after.iter().all(|it| takes(it, is))
+            });
+        }
         let search = request.get("search").map(str::to_lowercase);
         let (mut counts, mut items) = (BTreeMap::<_, u64>::new(), Vec::new());
         for item in &listing.items {
@@ -200,7 +223,7 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     let (journal, committed) = store.journal(to)?;
     let range = journal.range(from.unwrap_or(Moment::Index(journal.first())), to)?;
     let (first, last) = (journal.first().max(*range.start()), committed.min(*range.end()));
-    let newest = store.frame(Moment::Now, 0)?;
+    let newest = store.frame(Moment::Now, 0)?.visible_to(&request.viewer);
     let filter = resolve::replace_names(&filter, |field, value| {
         // The index recognizes a task id faster than a search of the state.
         let is_task_id = field == Field::Task
@@ -210,7 +233,8 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     let position = request.get("cursor").map(cursor).transpose()?;
     let (start, skip) = position.unwrap_or((if descending { last } else { first }, 0));
     let span = if request.get("task").is_some() { u64::MAX } else { SCAN_MAX };
-    let selection = Selection::new(request.all("service"), request.all("job"));
+    let selection =
+        Selection::new(request.all("service"), request.all("job")).within(tenancy(store, request));
     let (mut items, unscanned): (Vec<Line>, _) = if descending {
         let end = start.saturating_sub(span).max(first);
         let (lines, _) =

@@ -2,19 +2,22 @@
 
 use std::sync::Arc;
 
-use history::states::States;
+use history::states::{States, time_of};
 use history::{Moment, Past, PastError};
 use scheduler_core::model::Deployment;
 use statemachine::{State, Time};
 
 use crate::audit::{self, Listings};
 use crate::frame::Frame;
+use crate::incidents::{self, Question, Report};
 use crate::request::{Error, Request, encode, invalid};
 use crate::rollout::{self, Rollout};
 use crate::store::{Source, Store};
 use crate::tables::{agents, frameworks, roles, tasks};
 use crate::timeline::{self, Timeline};
-use crate::{AllocatorInputs, WhyError, offer_reasons, show_entry, unhealthy, why};
+use crate::{AllocatorInputs, WhyError, members, offer_reasons, show_entry, unhealthy, why};
+
+const PERIOD_DEFAULT_MS: u64 = 12 * 3_600_000;
 
 /// Answers queries. The caller limits their concurrency.
 #[derive(Debug)]
@@ -41,21 +44,15 @@ impl Engine {
         self.listings.expire();
     }
 
-    /// Returns the JSON response. Only `why-not` uses `inputs`.
+    /// Returns the JSON response. Only `why-not` and `incidents` use `inputs`.
     pub fn answer(&self, request: &Request, inputs: &AllocatorInputs<'_>) -> Result<String, Error> {
         request.authorize()?;
         let attempt = || match request.endpoint.as_str() {
             "why-not" => offer_reasons::answer(&self.store, request, inputs),
+            "incidents" => encode(&self.incidents(request, inputs.context.now)?),
             _ => self.dispatch(request),
         };
-        match attempt() {
-            // Segments may have been pruned since the journal was opened.
-            Err(Error::Journal(_)) => {
-                self.store.close_journal();
-                attempt()
-            }
-            result => result,
-        }
+        self.reopening(attempt)
     }
 
     /// Returns the state at the request's `at`.
@@ -76,14 +73,44 @@ impl Engine {
 
     /// Replays a deployment and its rollback. The caller applies the view ACLs.
     pub fn rollout(&self, deployment: &Deployment) -> Result<Rollout, Error> {
-        match rollout::replay(&self.store, deployment) {
-            // Segments may have been pruned since the journal was opened.
+        self.reopening(|| rollout::replay(&self.store, deployment))
+    }
+
+    /// Retries a failed read once, because segments may have been pruned since the journal was opened.
+    fn reopening<T>(&self, attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+        match attempt() {
             Err(Error::Journal(_)) => {
                 self.store.close_journal();
-                rollout::replay(&self.store, deployment)
+                attempt()
             }
             result => result,
         }
+    }
+
+    /// Lists the incidents that the client may view, in the `period` before `at` or from `since` on.
+    pub fn incidents(&self, request: &Request, now: Time) -> Result<Report, Error> {
+        request.authorize()?;
+        let attempt = || -> Result<Report, Error> {
+            let newest = self.store.source.newest();
+            let (journal, _) = self.store.journal(Moment::Index(newest.index))?;
+            let until = match request.moment("at")? {
+                Moment::Time(time) => time,
+                Moment::Index(index) => time_of(&journal, index.min(newest.index))?,
+                Moment::Now => time_of(&journal, newest.index)?.max(now),
+            };
+            let start =
+                until.0.saturating_sub(request.parse("period")?.unwrap_or(PERIOD_DEFAULT_MS));
+            let tenancy = members::tenancy(&self.store, request);
+            let question = Question {
+                since: Time(request.parse("since")?.unwrap_or(start)),
+                limit: request.parse("limit")?.unwrap_or(incidents::LIMIT_DEFAULT),
+                hides_definitions: request.viewer.hides_definitions && tenancy.is_none(),
+                tenancy,
+                ..Question::about(request.get("name").unwrap_or_default(), until)
+            };
+            Ok(incidents::incidents(&journal, &newest, &question)?)
+        };
+        self.reopening(attempt)
     }
 
     /// Locates the sandbox of the request's task, if the client may view the task.
@@ -112,7 +139,10 @@ impl Engine {
             }
             story => story,
         };
-        encode(&story?)
+        match members::tenancy(&self.store, request) {
+            Some(tenancy) => encode(&members::story(&tenancy, task, story.map_err(Error::from))?),
+            None => encode(&story?),
+        }
     }
 
     fn dispatch(&self, request: &Request) -> Result<String, Error> {

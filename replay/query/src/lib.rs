@@ -6,6 +6,8 @@
 mod audit;
 mod engine;
 mod frame;
+pub mod incidents;
+mod members;
 mod offer_reasons;
 mod request;
 mod resolve;

@@ -93,7 +93,10 @@ impl Request {
     }
 
     pub(crate) fn authorize(&self) -> Result<(), Error> {
-        if self.is_audit() && self.viewer.redactor.is_some() {
+        let is_filtered = self.viewer.rights.namespaces().next().is_some()
+            && ["state", "diff", "log", "resolve", "why", "incidents"]
+                .contains(&self.endpoint.as_str());
+        if self.is_audit() && self.viewer.redactor.is_some() && !is_filtered {
             let text =
                 "This view requires permission to view all frameworks, tasks, executors and roles";
             return Err(Error::Forbidden(text.into()));
@@ -105,9 +108,9 @@ impl Request {
         Ok(())
     }
 
-    /// Returns whether the response is exempt from view filtering.
+    /// Returns whether the response is one that the view ACLs cannot filter.
     fn is_audit(&self) -> bool {
-        ["state", "get-state", "diff", "log", "resolve", "entry", "why", "why-not"]
+        ["state", "get-state", "diff", "log", "resolve", "entry", "why", "why-not", "incidents"]
             .contains(&self.endpoint.as_str())
     }
 

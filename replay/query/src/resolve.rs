@@ -11,8 +11,9 @@ const SCAN_MAX: u64 = 2_000_000;
 
 pub(crate) fn answer(store: &Store, request: &Request) -> Result<String, Error> {
     let requested = request.filter();
-    let frame = store.frame(Moment::Now, u64::MAX)?;
-    let is_complete = frame.index.saturating_sub(store.source.first()) <= SCAN_MAX;
+    let frame = store.frame(Moment::Now, u64::MAX)?.visible_to(&request.viewer);
+    let is_complete = request.viewer.redactor.is_none()
+        && frame.index.saturating_sub(store.source.first()) <= SCAN_MAX;
     let (filter, unknown) = if is_complete {
         let resolved = resolve::in_history(&store.journal(Moment::Now)?.0, &requested)?;
         (resolved.filter, resolved.unknown)

@@ -20,6 +20,10 @@ const UNTYPED: &[(&str, &str)] = &[
     ("GET", "/ui/api/status /ui/api/quorum /ui/api/takeover /ui/api/summary /ui/api/timeline"),
     ("GET", "/ui/api/frameworks /ui/api/offers /ui/api/tasks /ui/api/task /ui/api/agents"),
     ("GET", "/ui/api/unhealthy-agents /ui/api/reservations /ui/api/roles /ui/api/usage"),
+    (
+        "GET",
+        "/events /ui/api/incidents /ui/api/log /ui/api/state /ui/api/diff /ui/api/why /ui/api/resolve",
+    ),
 ];
 
 fn untyped() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -24,8 +24,7 @@ pub(super) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Job> {
     }
     let all = leader.call(routes::JOBS).await?;
     let near = replay::near(name, all.jobs.iter().map(|it| it.name.as_str()));
-    let (name, place) = (name.to_owned(), "in this cluster".into());
-    Err(replay::Unknown { what: "job", name, place, near }.into())
+    Err(crate::verbs::why::unknown(leader, "job", name, near).await.into())
 }
 
 /// Returns the id of a run in a path.

@@ -83,7 +83,7 @@ enum Verb {
     Compare(compare::Compare),
     /// Simulate a recorded period with different weights, quotas, flags or agents
     WhatIf(Box<what_if::WhatIf>),
-    /// Print a task's history: declined offers, each update with its latency, and why it terminated
+    /// Print a task's history, or the incidents of a service, job, host or cluster
     Why(why::Why),
     /// Explain, per agent, why a framework did or did not receive offers at a past point
     WhyNot(Box<why_not::Question>),

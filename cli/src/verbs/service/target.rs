@@ -56,8 +56,7 @@ impl ServiceId {
             return Ok(Target::Group(members));
         }
         let near = replay::near(&self.0, all.services.iter().map(|it| it.id.as_str()));
-        let (name, place) = (self.0.clone(), "in this cluster".into());
-        Err(replay::Unknown { what: "service", name, place, near }.into())
+        Err(crate::verbs::why::unknown(leader, "service", &self.0, near).await.into())
     }
 }
 

@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use history::states::States;
+use history::tenancy::Tenancy;
 use history::{Field, Filter, Journal, JournalError, Line, LineRenderer, Place, log, resolve};
 use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -48,12 +50,37 @@ struct Subscription {
 /// The client has disconnected, or the requested entries are unavailable.
 struct Ended;
 
-/// Opens the stream. The journal is not redacted, so the client needs permission to view everything.
+/// Opens the stream. A client needs permission to view everything, or receives only the events of its namespaces.
 pub(crate) async fn handle(
     master: &Arc<Master>,
     parts: &Parts,
 ) -> Result<Response<Body>, ApiError> {
-    caller::permissions(master, parts).check_all().map_err(ApiError::Forbidden)?;
+    let permissions = caller::permissions(master, parts);
+    let tenancy = match permissions.check_all() {
+        Ok(()) => None,
+        Err(denial) if permissions.namespaces().next().is_none() => {
+            return Err(ApiError::Forbidden(denial));
+        }
+        Err(_) => {
+            let newest = master.committed.machines();
+            let states = States::new(
+                newest.cluster.index,
+                newest.cluster.state.clone(),
+                newest.scheduler.clone(),
+            );
+            Some(Tenancy::of(&permissions, &states))
+        }
+    };
+    // Members must not take the slots that the cluster's own tools need.
+    if tenancy.is_some()
+        && master.listeners.available_permits()
+            <= master.config.max_operator_event_stream_subscribers as usize / 2
+    {
+        return Err(ApiError::TooMany(
+            Duration::from_secs(5),
+            "too many event subscribers; retry later".into(),
+        ));
+    }
     let mut subscription =
         read(parts.uri.query().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     subscription.filter = resolve_names(master, &subscription.filter);
@@ -62,7 +89,8 @@ pub(crate) async fn handle(
         check_start_index(master, from).await?;
     }
     let (sender, receiver) = mpsc::channel(LINES_MAX);
-    let listener = Listener { master: master.clone(), sender, subscription, _permit: permit };
+    let listener =
+        Listener { master: master.clone(), sender, subscription, tenancy, _permit: permit };
     tokio::spawn(listener.run());
     Ok(response(receiver, "application/x-ndjson"))
 }
@@ -144,11 +172,12 @@ struct Listener {
     master: Arc<Master>,
     sender: mpsc::Sender<Bytes>,
     subscription: Subscription,
+    tenancy: Option<Tenancy>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Listener {
-    async fn run(self) {
+    async fn run(mut self) {
         let mut next = self.subscription.from;
         // Restarts whenever the client falls behind, and ends when it disconnects.
         while let Ok(last) = self.listen(next).await {
@@ -157,7 +186,7 @@ impl Listener {
     }
 
     /// Sends all events from `from` until the client falls behind, and returns the last index sent.
-    async fn listen(&self, from: Option<u64>) -> Result<u64, Ended> {
+    async fn listen(&mut self, from: Option<u64>) -> Result<u64, Ended> {
         // Subscribe before reading the applied index, so that no entry is missed.
         let mut applied = self.master.committed.listen();
         let committed = self.master.committed.load();
@@ -191,7 +220,7 @@ impl Listener {
     }
 
     /// Sends the events in this index range from the journal files.
-    async fn send_history(&self, mut from: u64, to: u64) -> Result<(), Ended> {
+    async fn send_history(&mut self, mut from: u64, to: u64) -> Result<(), Ended> {
         let (mut since, mut repaired) = (from, BTreeSet::new());
         loop {
             let (sender, mut receiver) = mpsc::channel(LINES_MAX);
@@ -216,8 +245,13 @@ impl Listener {
         }
     }
 
-    async fn send_lines(&self, lines: impl Iterator<Item = Line>) -> Result<(), Ended> {
-        for line in lines.filter(|line| self.subscription.filter.takes(line)) {
+    async fn send_lines(&mut self, lines: impl Iterator<Item = Line>) -> Result<(), Ended> {
+        for line in lines {
+            if !self.tenancy.as_mut().is_none_or(|it| it.takes(&line))
+                || !self.subscription.filter.takes(&line)
+            {
+                continue;
+            }
             let text = serde_json::to_string(&line).map_err(|_| Ended)?;
             self.send(format!("{text}\n")).await?;
         }

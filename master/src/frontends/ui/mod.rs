@@ -2,6 +2,7 @@
 
 mod actions;
 mod assets;
+mod incidents;
 mod offer_reasons;
 pub(crate) mod offline;
 pub(crate) mod proxy;
@@ -40,6 +41,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         (&Method::POST, "call" | "kill") => actions::handle(master, parts, &request, body).await,
         (method, "call" | "kill") => Err(ApiError::MethodNotAllowed("POST", method.to_string())),
         (&Method::GET, "status") => Ok(status::own(master, parts).await),
+        (&Method::GET, "incidents") => Box::pin(incidents::handle(master, parts, request)).await,
         (&Method::GET, "why-not") => offer_reasons::handle(master, parts, request).await,
         (&Method::GET, "unhealthy-agents") => {
             status::unhealthy_agents(master, parts, request).await
@@ -124,7 +126,7 @@ async fn viewer(master: &Master, parts: &Parts) -> Viewer {
 /// authentication even where the read-only realm is open.
 async fn may_view_definitions(master: &Master, parts: &Parts) -> bool {
     let endpoint = parts.uri.path().strip_prefix("/ui/api/");
-    if !matches!(endpoint, Some("state" | "diff" | "log" | "entry")) {
+    if !matches!(endpoint, Some("state" | "diff" | "log" | "entry" | "incidents")) {
         return false;
     }
     let principal = master.access.authenticate(Realm::Services, &parts.headers).await;

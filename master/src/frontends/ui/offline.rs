@@ -92,8 +92,8 @@ async fn handle(
     }
     // By default, offer filters and delays are evaluated at the end of the journal and not at the wall clock.
     let is_workloads = request.endpoint.starts_with(workloads::PREFIX);
-    if let Some(request) =
-        Arc::get_mut(&mut request).filter(|it| is_workloads || it.endpoint == "why-not")
+    if let Some(request) = Arc::get_mut(&mut request)
+        .filter(|it| is_workloads || matches!(&*it.endpoint, "why-not" | "incidents"))
     {
         request.parameters.push(("at".into(), history::moment_text(end)));
     }

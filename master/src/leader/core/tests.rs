@@ -205,3 +205,20 @@ proptest! {
         prop_assert_eq!(replied, (0..submitted).collect::<Vec<_>>());
     }
 }
+
+#[test]
+fn a_reason_is_recorded_only_with_a_change_at_level_6() {
+    use statemachine::cluster::FeatureLevel;
+    let reasons = |level, command| {
+        let mut core = leader();
+        core.state.cluster.feature_level = level;
+        let work = Work::Explained("sale".into(), Box::new(Work::Command(input(1, command))));
+        let payload =
+            core.iterate(Time(1001), 1, [work]).0.map(|it| it.payload).unwrap_or_default();
+        let records = scheduler_core::Entry::scheduler_records(&payload).expect("decodable");
+        records.iter().filter_map(history::notes::reason_of).collect::<String>()
+    };
+    assert_eq!(reasons(FeatureLevel::TYPED_LAUNCH, register(1)), "sale");
+    assert_eq!(reasons(FeatureLevel::TYPED_LAUNCH, rejected_command()), "");
+    assert_eq!(reasons(FeatureLevel::WORKLOADS, register(1)), "");
+}

@@ -8,7 +8,7 @@ mod images;
 mod resources;
 mod webhooks;
 
-use platform_state::Sealed;
+use platform_state::{Sealed, audit};
 use scheduler_api::Api;
 use scheduler_core::services::Command;
 use serde_json::json;
@@ -40,6 +40,11 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
         let (state, now, rng) = (&scheduler.platform, env.oracle.state().cluster.now, &mut env.rng);
         let order = match subject {
             Subject::Nodes => identities::node(&state.nodes, now, rng),
+            Subject::People if rng.chance(100) => {
+                let event =
+                    audit::Event::RequestsRefused { access: audit::Access::default(), count: 1 };
+                Some((audit::Command::Audit { event }.into(), None))
+            }
             Subject::People => identities::token(&state.people, rng),
             Subject::Namespaces if has_grants && rng.chance(300) => {
                 Some(identities::framework(rng))

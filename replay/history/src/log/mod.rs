@@ -138,7 +138,7 @@ pub fn search_within<'a>(
 ) -> Result<Log<'a>, JournalError> {
     let before = range.start().saturating_sub(1);
     let mut log = search(journal, range, filter)?;
-    if !selection.is_empty() {
+    if selection.limits_log() {
         let state = match scheduler_state(journal, before) {
             // Without the state, only the tasks and deployments that start in the range are known.
             Err(JournalError::Read(ReadError::Gap { .. } | ReadError::Purged { .. })) => {
@@ -333,7 +333,7 @@ impl Log<'_> {
         }
         if let Some(scope) = scope {
             scope.learn(scheduled);
-            self.lines.retain(|line| scope.takes(&line.event, &line.facts));
+            self.lines.retain(|line| scope.takes(line));
         }
         *next = place.index + 1;
     }

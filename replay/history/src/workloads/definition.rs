@@ -56,13 +56,25 @@ fn fact(value: Value) -> Fact {
     })
 }
 
+/// Lists the fields in which the definitions that two events set differ, with their masked values.
+pub fn redefinition(before: &Event, after: &Event) -> Vec<(String, Fact, Fact)> {
+    defined_by(before)
+        .zip(defined_by(after))
+        .map(|(old, new)| differences(old, new))
+        .unwrap_or_default()
+}
+
 /// Returns the masked definition that an event sets.
 pub fn definition_of(event: &Event) -> Option<Value> {
+    defined_by(event).map(document)
+}
+
+fn defined_by(event: &Event) -> Option<Definition<'_>> {
     match event {
         Event::ServiceDefined { service, spec, scale, .. } => {
-            Some(document(Definition::Service(service, spec.as_ref()?, *scale)))
+            Some(Definition::Service(service, spec.as_ref()?, *scale))
         }
-        Event::JobDefined { job, spec, .. } => Some(document(Definition::Job(job, spec))),
+        Event::JobDefined { job, spec, .. } => Some(Definition::Job(job, spec)),
         _ => None,
     }
 }

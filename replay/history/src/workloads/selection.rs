@@ -7,13 +7,16 @@ use scheduler_core::{Event, Record, State};
 
 use crate::facts::{Fact, Facts};
 use crate::filter::Field;
+use crate::line::Line;
 use crate::suggest::{Unknown, near};
+use crate::tenancy::Tenancy;
 
 /// Services, groups of services and jobs, of which any may match. The default selects everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     services: Vec<String>,
     jobs: Vec<String>,
+    tenancy: Option<Tenancy>,
 }
 
 impl Selection {
@@ -25,7 +28,18 @@ impl Selection {
         Self {
             services: services.into_iter().map(|it| format!("/{}", it.trim_matches('/'))).collect(),
             jobs: jobs.into_iter().map(str::to_owned).collect(),
+            tenancy: None,
         }
+    }
+
+    /// Also limits a log to the namespaces of a member.
+    #[must_use]
+    pub fn within(self, tenancy: Option<Tenancy>) -> Self {
+        Self { tenancy, ..self }
+    }
+
+    pub(crate) fn limits_log(&self) -> bool {
+        !self.is_empty() || self.tenancy.is_some()
     }
 
     /// Returns whether it selects everything.
@@ -42,7 +56,7 @@ impl Selection {
     /// Returns whether the facts of an event or an item name a selected workload.
     pub fn takes(&self, facts: &Facts) -> bool {
         let texts = |name| facts.get(name).map_or(&[][..], Fact::texts);
-        let mut services = ["service", "services", "group"].into_iter().flat_map(texts);
+        let mut services = ["service", "services", "group", "objects"].into_iter().flat_map(texts);
         let is_claimant = |it: &String| match it.split_once(' ') {
             Some(("service", id)) => self.has_service(id),
             Some(("job", name)) => self.has_job(name),
@@ -50,8 +64,14 @@ impl Selection {
         };
         self.is_empty()
             || services.any(|it| self.has_service(it))
-            || texts("job").iter().any(|it| self.has_job(it))
+            || texts("job").iter().chain(texts("objects")).any(|it| self.has_job(it))
             || texts("claimant").iter().any(is_claimant)
+    }
+
+    /// Like [`Self::takes`], but also recognizes the ids of the workloads' tasks.
+    pub fn takes_with_tasks(&self, facts: &Facts) -> bool {
+        let mut owners = Field::Task.named(facts).filter_map(task_usage::names::workload_of);
+        self.takes(facts) || owners.any(|it| self.has_service(&it) || self.has_job(&it))
     }
 
     /// Reports the first name that is not among the given services and jobs.
@@ -96,7 +116,10 @@ pub(crate) struct Scope {
 
 impl Scope {
     /// Creates the scope for the entries that follow `state`.
-    pub(crate) fn new(selection: Selection, state: &State) -> Self {
+    pub(crate) fn new(mut selection: Selection, state: &State) -> Self {
+        if let Some(tenancy) = &mut selection.tenancy {
+            tenancy.add_deployments(state);
+        }
         let tasks = state.owners.iter().filter(|(_, owner)| selection.has(&owner.workload()));
         let is_selected =
             |it: &Deployment| it.actions().any(|it| selection.has_service(it.service.as_str()));
@@ -135,8 +158,12 @@ impl Scope {
         }
     }
 
-    /// Returns whether an event with these facts belongs to a selected workload.
-    pub(crate) fn takes(&self, event: &str, facts: &Facts) -> bool {
+    /// Returns whether a line belongs to a selected workload.
+    pub(crate) fn takes(&mut self, line: &Line) -> bool {
+        if self.selection.tenancy.as_mut().is_some_and(|it| !it.takes(line)) {
+            return false;
+        }
+        let Line { event, facts, .. } = line;
         let deployment = facts.get("deployment").filter(|_| event.starts_with("Deployment"));
         self.selection.takes(facts)
             || deployment

@@ -14,7 +14,7 @@ pub(super) struct Ending {
     /// The latest status and the time at which the master recorded it.
     last: Option<(Time, Arc<Status>)>,
     /// The first kill request: its entry (`None` if pruned) and its description.
-    kill_request: Option<(Option<u64>, &'static str)>,
+    kill_request: Option<(Option<u64>, String)>,
     /// The first failure or kill of another task in the group: its time by the agent's clock, and its description.
     group_failure: Option<(Time, String)>,
     /// Whether the launch, and possibly later entries, were pruned.
@@ -78,8 +78,8 @@ impl Ending {
     }
 
     /// Records a kill request. Only the first one counts.
-    pub(super) fn note_kill_request(&mut self, index: Option<u64>, requester: &'static str) {
-        self.kill_request.get_or_insert((index, requester));
+    pub(super) fn note_kill_request(&mut self, index: Option<u64>, requester: &str) {
+        self.kill_request.get_or_insert_with(|| (index, requester.into()));
     }
 
     /// Records that another task of the group failed or was killed, after which the executor kills the rest.
@@ -94,7 +94,7 @@ impl Ending {
         let has_terminal_update =
             self.last.as_ref().is_some_and(|(_, last)| last.state.is_terminal());
         if !has_terminal_update {
-            self.kill_request = Some((Some(index), "its framework was removed"));
+            self.kill_request = Some((Some(index), "its framework was removed".into()));
             let reason = Reason::FRAMEWORK_REMOVED;
             self.last = Some((at, Arc::new(Status::by_master(TaskState::Killed, reason, "", at))));
             self.lost = None;
@@ -157,8 +157,8 @@ impl Ending {
     }
 
     fn kill_request(&self) -> Option<String> {
-        let (index, requester) = self.kill_request?;
-        Some(index.map_or_else(|| requester.to_owned(), |index| format!("{requester} at {index}")))
+        let (index, requester) = self.kill_request.as_ref()?;
+        Some(index.map_or_else(|| requester.clone(), |index| format!("{requester} at {index}")))
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other terminal states are losses")]

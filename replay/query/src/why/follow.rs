@@ -17,6 +17,7 @@ use statemachine::{
 use super::before::Observer;
 use super::ending::Ending;
 use super::find::Launch;
+use super::motive::Motive;
 use super::recall::tasks;
 use super::{Step, duration_text, message_suffix, since};
 
@@ -35,6 +36,7 @@ pub(super) struct Follower<'a> {
     /// The other tasks of the task group.
     siblings: Vec<TaskId>,
     is_evicted: bool,
+    motive: Motive,
     ending: Ending,
 }
 
@@ -58,6 +60,7 @@ impl<'a> Follower<'a> {
             before: None,
             siblings,
             is_evicted: false,
+            motive: Motive::default(),
             ending: Ending::new(launch.executor.is_none()),
         }
     }
@@ -186,6 +189,7 @@ impl<'a> Follower<'a> {
         scheduled: &[scheduler_core::Record],
         names: &Names,
     ) {
+        self.motive.follow(&self.key.task, scheduled);
         // An eviction precedes the kill that it causes, although the entry stores it afterwards.
         let mut eviction = self.eviction(scheduled);
         self.is_evicted |= eviction.is_some();
@@ -303,7 +307,11 @@ impl<'a> Follower<'a> {
                 let cause = if context.by_operator {
                     "an operator requested a kill"
                 } else {
-                    self.kill_requester()
+                    self.motive
+                        .text
+                        .as_deref()
+                        .filter(|_| !self.is_evicted)
+                        .unwrap_or(self.kill_requester())
                 };
                 self.ending.note_kill_request(Some(context.index), cause);
                 Some(cause.into())

@@ -5,6 +5,7 @@ mod before;
 mod ending;
 pub(crate) mod find;
 mod follow;
+mod motive;
 pub(crate) mod recall;
 mod show;
 #[cfg(test)]

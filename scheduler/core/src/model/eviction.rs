@@ -49,7 +49,7 @@ impl Eviction {
     }
 
     /// Says the same without naming that work or its role.
-    pub(crate) fn explain_anonymously(&self, victim: &Victim) -> String {
+    pub fn explain_anonymously(&self, victim: &Victim) -> String {
         self.explain_as(victim, ("other work", "that work's role"))
     }
 

@@ -1,0 +1,148 @@
+//! Limits the history to the namespaces of a member. Whatever names no namespace, or also another one, is hidden.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use platform_state::namespaces::{prefix_of, prefix_of_job, prefix_of_task};
+use protocol::access::Rights;
+use statemachine::Time;
+
+use crate::facts::{Fact, Facts};
+use crate::line::Line;
+use crate::moment;
+use crate::states::States;
+
+/// The namespaces of a client that may not view everything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tenancy {
+    /// When each was created. What happened before belongs to an earlier owner of the name.
+    namespaces: BTreeMap<String, Time>,
+    /// The built-in scheduler's id. Another framework can give its tasks any id.
+    framework: Option<String>,
+    /// The namespaces' deployments, whose later events name no service.
+    deployments: BTreeSet<String>,
+}
+
+/// Returns the namespace that the id of a service or the name of a job selects.
+fn namespace_of(workload: &str) -> Option<&str> {
+    if workload.starts_with('/') { Some(prefix_of(workload)) } else { prefix_of_job(workload) }
+}
+
+impl Tenancy {
+    /// Collects a client's memberships.
+    pub fn of(rights: &Rights, newest: &States) -> Self {
+        let namespaces = rights
+            .namespaces()
+            .map(|(name, _)| (name.to_owned(), Time(rights.creation_time(name))));
+        let framework =
+            newest.scheduler.framework.and_then(|id| newest.cluster.frameworks.get(&id));
+        let framework = framework.map(|it| it.wire_id.to_string());
+        let mut tenancy =
+            Self { namespaces: namespaces.collect(), framework, deployments: BTreeSet::new() };
+        tenancy.add_deployments(&newest.scheduler);
+        tenancy
+    }
+
+    pub(crate) fn add_deployments(&mut self, state: &scheduler_core::State) {
+        for deployment in state.deployments.values().chain(&state.finished) {
+            let mut actions = deployment.actions().peekable();
+            if actions.peek().is_some()
+                && actions.all(|it| self.owns(it.service.as_str(), deployment.version))
+            {
+                self.deployments.insert(deployment.id.to_string());
+            }
+        }
+    }
+
+    /// Iterates over the names of the namespaces.
+    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.namespaces.keys().map(String::as_str)
+    }
+
+    /// Returns the id of the framework that runs the namespaces' tasks.
+    pub fn framework(&self) -> Option<&str> {
+        self.framework.as_deref()
+    }
+
+    /// Returns whether a service, group or job belonged to one of the namespaces at a time.
+    pub fn owns(&self, workload: &str, at: Time) -> bool {
+        namespace_of(workload)
+            .and_then(|it| self.namespaces.get(it))
+            .is_some_and(|created| *created <= at)
+    }
+
+    /// Returns whether the client may view an item of the state at a time.
+    pub fn takes_item(&self, facts: &Facts, at: Time) -> bool {
+        self.judge("", facts, &moment::text(at)) == Some(true)
+    }
+
+    /// Returns whether the client may view a line. Lines must be passed in order.
+    pub fn takes(&mut self, line: &Line) -> bool {
+        let fact = |name| line.facts.get(name).map(Fact::to_string);
+        if line.event == "SchedulerRegistered" {
+            self.framework = fact("framework_id");
+        }
+        let verdict =
+            self.judge(&line.event, &line.facts, line.time.as_deref().unwrap_or_default());
+        if line.event == "DeploymentStarted" && verdict == Some(true) {
+            self.deployments.extend(fact("deployment"));
+        }
+        verdict
+            .unwrap_or_else(|| fact("deployment").is_some_and(|it| self.deployments.contains(&it)))
+    }
+
+    /// Returns `None` if the facts name no workload. Formatted times have one length, so they compare as text.
+    fn judge(&self, event: &str, facts: &Facts, time: &str) -> Option<bool> {
+        let mut verdict = None;
+        for (name, text) in facts
+            .0
+            .iter()
+            .flat_map(|(name, fact)| fact.texts().iter().map(move |it| (&**name, it.as_str())))
+        {
+            let namespace = match name {
+                "service" | "services" | "group" | "job" | "objects" => namespace_of(text),
+                "claimant" => text.split_once(' ').and_then(|it| namespace_of(it.1)),
+                "task_id" | "task_ids" => prefix_of_task(text),
+                "namespace" => Some(text),
+                "name" if event.starts_with("Secret") => text.split_once('/').map(|it| it.0),
+                "framework_id" if self.framework() != Some(text) => None,
+                _ => continue,
+            };
+            if namespace
+                .and_then(|it| self.namespaces.get(it))
+                .is_none_or(|it| time < moment::text(*it).as_str())
+            {
+                return Some(false);
+            }
+            verdict = Some(true);
+        }
+        verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_names_nothing_but_the_namespace_is_visible() {
+        let namespaces = [("shop".to_owned(), Time(5))].into();
+        let tenancy =
+            Tenancy { namespaces, framework: Some("own".into()), deployments: BTreeSet::new() };
+        for (facts, at, expected) in [
+            ("service=/shop/web", 5, true),
+            ("service=/shop/web", 4, false),
+            ("service=/shopping/web", 5, false),
+            ("job=shop.report", 5, true),
+            ("job=shop", 5, false),
+            ("task_id=shop_web.instance-1,framework_id=own", 5, true),
+            ("task_id=shop_web.instance-1,framework_id=other", 5, false),
+            ("task_ids=shop_web.instance-1,claimant=service /bank/web", 5, false),
+            ("agent_id=S0", 5, false),
+        ] {
+            let pairs = facts.split(',').filter_map(|it| it.split_once('='));
+            let parsed =
+                Facts(pairs.map(|(name, text)| (name.into(), Fact::Text(text.into()))).collect());
+            assert_eq!(tenancy.takes_item(&parsed, Time(at)), expected, "{facts} at {at}");
+        }
+    }
+}

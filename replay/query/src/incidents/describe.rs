@@ -1,0 +1,313 @@
+//! Turns one note into an incident, with what its own entry says.
+
+use history::notes::{Category, Note, Object, Recorded};
+use platform_state::audit::{Access, Event as Audit};
+use platform_state::{Event as Platform, people, secrets};
+use protocol::redact::uri_passwords;
+use scheduler_core::model::{ActionKind, Eviction, Outcome, Path, Scale, Uuid};
+use scheduler_core::{Event as Scheduled, Record};
+use statemachine::{AgentId, Event, TaskState, Time};
+use task_usage::names::workload_of;
+
+use super::report::Incident;
+use super::search::{Entry, Found, Launched, Search};
+
+/// An incident whose cause has not been traced yet.
+pub(super) struct Draft {
+    pub(super) incident: Incident,
+    pub(super) category: Category,
+    /// The entry of the first occurrence.
+    pub(super) index: u64,
+    pub(super) agent: Option<AgentId>,
+    /// The version of the instance that failed.
+    pub(super) version: Option<Time>,
+    /// Whether another version failed in the same way just before, which clears the update.
+    pub(super) is_recurrence: bool,
+    /// An instance whose event recurs, and counts once.
+    pub(super) instance: Option<Uuid>,
+    /// The work that preempted it, if the client may view that.
+    pub(super) claimant: Option<String>,
+}
+
+impl Draft {
+    pub(super) fn of(search: &mut Search<'_>, entry: &Entry, note: &Note<'_>) -> Found<Self> {
+        let at = entry.batch.at.0;
+        let other = |object: &str, name: &str| Incident {
+            object: object.into(),
+            ..Incident::of_workload(name, at)
+        };
+        let (mut incident, agent) = match &note.object {
+            Object::Workload(name) => (Incident::of_workload(name, at), None),
+            Object::Host(id) => (other("host", &search.hostname(*id)?), Some(*id)),
+            Object::Cluster => (other("cluster", "cluster"), None),
+        };
+        incident.index = Some(entry.index);
+        if note.category != Category::Failure {
+            [incident.principal, incident.origin, incident.reason] =
+                [note.principal, note.origin, note.reason].map(|it| it.map(str::to_owned));
+        }
+        let (category, index) = (note.category, entry.index);
+        let mut draft = Self {
+            incident,
+            category,
+            index,
+            agent,
+            version: None,
+            is_recurrence: false,
+            instance: None,
+            claimant: None,
+        };
+        match note.event {
+            Recorded::Cluster(event) => draft.read_cluster(event),
+            Recorded::Scheduler(event, _) if category == Category::Failure => {
+                draft.read_failure(search, event)?
+            }
+            Recorded::Scheduler(event, record) => draft.read_action(event, record),
+        }
+        if draft.incident.kind.is_empty() {
+            draft.read_facts(search, note.event);
+        }
+        Ok(draft)
+    }
+
+    fn set(&mut self, kind: &str, summary: &str) {
+        (self.incident.kind, self.incident.summary) = (kind.into(), summary.into());
+    }
+
+    fn because(&mut self, kind: &str, summary: &str, cause: &str) {
+        self.set(kind, summary);
+        self.incident.cause =
+            Some(uri_passwords(cause).trim().to_owned()).filter(|it| !it.is_empty());
+    }
+
+    /// Describes any event by its name and its facts.
+    fn read_facts(&mut self, search: &Search<'_>, event: Recorded<'_>) {
+        let (name, facts) = history::services::describe(event, &search.names);
+        let spaced = name
+            .chars()
+            .flat_map(|it| it.is_uppercase().then_some(' ').into_iter().chain(it.to_lowercase()));
+        self.set(
+            if self.category == Category::Failure { "failure" } else { "change" },
+            spaced.collect::<String>().trim(),
+        );
+        self.incident.cause = facts.get("cause").map(ToString::to_string);
+        let facts =
+            facts.0.iter().filter(|it| !["service", "job", "namespace", "cause"].contains(&&*it.0));
+        self.incident.add(
+            "event",
+            facts.map(|(name, it)| format!("{name}={it}")).reduce(|all, it| format!("{all} {it}")),
+        );
+    }
+
+    fn read_cluster(&mut self, event: &Event) {
+        const SILENT: &str = "its agent stopped responding; whether the host, the network or the agent failed is unknown";
+        match event {
+            Event::LeaderElected(it) => {
+                self.set("failover", &format!("master {} took over as the leader", it.leader))
+            }
+            Event::AgentDisconnected(_) => {
+                self.because("disconnected", "lost its connection", SILENT)
+            }
+            Event::AgentUnreachable(_) => self.because("unreachable", "became unreachable", SILENT),
+            Event::AgentUnregistered(it) if it.replaced => {
+                self.set("removed", "registered as a new agent")
+            }
+            Event::AgentUnregistered(_) => self.set("removed", "left the cluster"),
+            Event::AgentGone(_) => self.set("removed", "was marked gone"),
+            Event::AgentDraining(_) => self.set("drained", "was drained"),
+            Event::AgentDeactivated(_) => self.set("change", "was deactivated"),
+            Event::AgentReactivated(_) => self.set("reactivated", "was reactivated"),
+            Event::TaskKillRequested(it) => {
+                self.set("killed", "had a task killed");
+                self.incident.task_id = Some(it.key.task.to_string());
+            }
+            _ => {}
+        }
+    }
+
+    fn read_failure(&mut self, search: &mut Search<'_>, event: &Scheduled) -> Found<()> {
+        match event {
+            Scheduled::FailureRecorded { failure, .. } => {
+                (self.agent, self.version) = (Some(failure.agent), Some(failure.version));
+                self.read_end(&failure.task, failure.state, &failure.message);
+            }
+            Scheduled::AttemptEnded { task, end, .. } => {
+                self.agent = search.newest.scheduler.find_attempt(task).map(|it| it.0);
+                self.read_end(task, end.state, &end.message);
+            }
+            Scheduled::HealthReported { task, cause, .. } => {
+                self.because(
+                    "health-check",
+                    "failed a health check",
+                    cause.as_deref().unwrap_or_default(),
+                );
+                self.incident.task_id = Some(task.to_string());
+            }
+            Scheduled::DeploymentEnded {
+                outcome: Outcome::Failed { cause, rollback, .. }, ..
+            } => {
+                let end = if rollback.is_some() { ", and was rolled back" } else { "" };
+                self.because("deployment-failed", &format!("failed to deploy{end}"), cause);
+            }
+            Scheduled::InstanceContactChanged { service, instance, .. }
+            | Scheduled::InstanceWithdrawn { service, instance, .. } => {
+                if matches!(event, Scheduled::InstanceWithdrawn { .. }) {
+                    self.set("evacuated", "had to stop an instance");
+                } else {
+                    self.set("lost", "lost contact with an instance");
+                }
+                self.incident.task_id = Some(format!("{}{instance}", service.task_prefix()));
+                self.instance = Some(*instance);
+                self.agent = search.agent_of(Launched::Instance(service, *instance), self.index)?;
+            }
+            Scheduled::AttemptEvacuated { task, .. } => {
+                self.set("evacuated", "had to stop a task");
+                self.incident.task_id = Some(task.to_string());
+                self.agent = search.agent_of(Launched::Attempt(task), self.index)?;
+            }
+            Scheduled::SlotsSkipped { skip, .. } => {
+                let cause = if skip.is_overlap {
+                    "an earlier run had not ended"
+                } else {
+                    "its time passed before a leader could start it"
+                };
+                self.because("skipped", "skipped a run", cause);
+                self.incident.count = skip.count.into();
+            }
+            Scheduled::AgentHealthChanged { fault: Some(fault), .. } => {
+                let kind = if &*fault.cause == "DISK_FULL" { "disk-full" } else { "host-fault" };
+                self.because(kind, "could not accept tasks", &fault.message);
+            }
+            Scheduled::TasksPreempted { eviction } => self.read_eviction(search, eviction),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Classifies the end of a task. An exit status does not say why a process exited.
+    fn read_end(&mut self, task: &str, state: TaskState, message: &str) {
+        let is_exit = ["Command exited", "Command terminated", "Container exited"]
+            .iter()
+            .any(|it| message.starts_with(it));
+        self.incident.task_id = Some(task.into());
+        match state {
+            _ if message.starts_with("Killed after") && message.contains("health check") => {
+                self.because(
+                    "unhealthy",
+                    "was killed as unhealthy",
+                    message.split_once(": ").map_or(message, |it| it.1),
+                );
+            }
+            _ if message.contains("Memory limit exceeded") => {
+                self.because(
+                    "out-of-memory",
+                    "was OOM-killed",
+                    message.lines().next().unwrap_or_default(),
+                );
+            }
+            TaskState::Lost
+            | TaskState::Gone
+            | TaskState::GoneByOperator
+            | TaskState::Unreachable => {
+                self.because("lost", "lost a task", message);
+            }
+            _ if is_exit => self
+                .set("exited", &uri_passwords(message.split_once(' ').map_or(message, |it| it.1))),
+            _ => self.because("failed", "failed", message),
+        }
+    }
+
+    fn read_eviction(&mut self, search: &Search<'_>, eviction: &Eviction) {
+        let own = (self.incident.object != "cluster").then(|| self.incident.name.clone());
+        let victims: Vec<_> =
+            eviction.victims.iter().filter(|it| workload_of(&it.task.task) == own).collect();
+        let (Some(victim), Object::Workload(claimant)) =
+            (victims.last(), Object::from(&eviction.claimant))
+        else {
+            return;
+        };
+        self.claimant = Some(claimant).filter(|it| search.may_view(it, eviction.at));
+        let text = if self.claimant.is_some() {
+            eviction.explain(victim)
+        } else {
+            eviction.explain_anonymously(victim)
+        };
+        self.because(
+            "preempted",
+            "had a task preempted",
+            text.split(". ").next().unwrap_or_default(),
+        );
+        (self.agent, self.incident.count) = (Some(eviction.agent), victims.len() as u64);
+        self.incident.task_id = Some(victim.task.task.to_string());
+    }
+
+    fn read_action(&mut self, event: &Scheduled, record: &Record) {
+        let secret = record.events.iter().find_map(|it| match it {
+            Scheduled::Platform(Platform::Secrets(secrets::Event::SecretSet { name, .. })) => {
+                Some(name)
+            }
+            _ => None,
+        });
+        match (event, secret) {
+            (Scheduled::ServiceDefined { .. } | Scheduled::JobDefined { .. }, Some(name)) => {
+                self.set("updated", &format!("was given a new value of the secret {name}"));
+            }
+            (Scheduled::ServiceDefined { service, deployment, spec, scale, .. }, _) => {
+                match (action(record, *deployment, service), spec, scale) {
+                    (Some((_, true)), ..) => self.set("rolled-back", "was rolled back"),
+                    (Some((ActionKind::Start, _)), ..) => self.set("created", "was created"),
+                    (Some((ActionKind::Restart, _)), None, _) => {
+                        self.set("restarted", "was restarted")
+                    }
+                    (_, None, Scale::Count(count)) => {
+                        self.set("scaled", &format!("was scaled to {count}"))
+                    }
+                    _ => self.set("updated", "was updated"),
+                }
+            }
+            (Scheduled::JobDefined { .. }, _) => self.set("updated", "was defined"),
+            (Scheduled::ServiceDeleted { .. } | Scheduled::JobDeleted { .. }, _) => {
+                self.set("deleted", "was deleted")
+            }
+            (
+                Scheduled::Platform(Platform::People(people::Event::TokenCreated {
+                    token, ..
+                })),
+                _,
+            ) if token.kind == people::Kind::Session => {
+                self.set("sign-in", "sign-in");
+            }
+            (Scheduled::Platform(Platform::Audit(Audit::AccessGranted { access, count })), _) => {
+                self.set("access", &access.action);
+                self.read_access(access, *count);
+            }
+            (Scheduled::Platform(Platform::Audit(Audit::RequestsRefused { access, count })), _) => {
+                self.set("refused", &format!("refused {}", access.action));
+                self.read_access(access, *count);
+            }
+            _ => {}
+        }
+    }
+
+    fn read_access(&mut self, access: &Access, count: u64) {
+        self.incident.count = count;
+        self.incident.task_id = Some(access.task.clone()).filter(|it| !it.is_empty());
+        self.incident.add("detail", Some(access.detail.clone()).filter(|it| !it.is_empty()));
+    }
+}
+
+/// Returns what a deployment does to a service, and whether it is a rollback.
+fn action(record: &Record, id: Uuid, service: &Path) -> Option<(ActionKind, bool)> {
+    record.events.iter().find_map(|event| match event {
+        Scheduled::DeploymentStarted { deployment, steps, rollback_of, .. }
+            if *deployment == id =>
+        {
+            steps
+                .iter()
+                .flatten()
+                .find(|it| it.service == *service)
+                .map(|it| (it.kind, rollback_of.is_some()))
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,98 @@
+//! Merges repetitions, so that a night's crash loop is one incident.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use history::notes::Category;
+use scheduler_core::model::Uuid;
+
+use super::describe::Draft;
+use super::report::Incident;
+
+/// A repetition after a longer pause is another incident.
+const PAUSE_MS_MAX: u64 = 3_600_000;
+/// Pairs of a kind, and the kind that replaces it if that follows within [`ESCALATION_MS`].
+const ESCALATIONS: [(&str, &str); 2] =
+    [("health-check", "unhealthy"), ("disconnected", "unreachable")];
+const ESCALATION_MS: u64 = 15 * 60_000;
+
+#[derive(Default)]
+pub(super) struct Merger {
+    drafts: Vec<Draft>,
+    /// The positions of the drafts that differ at most in their version.
+    alike: BTreeMap<String, Vec<usize>>,
+    /// The instances that each draft has counted.
+    counted: BTreeSet<(usize, Uuid)>,
+}
+
+/// Returns what the repetitions of an incident share. The amounts and addresses in a cause vary.
+fn key(draft: &Draft) -> String {
+    let Incident { kind, name, summary, cause, principal, origin, reason, evidence, .. } =
+        &draft.incident;
+    let cause =
+        cause.as_ref().map(|it| it.replace(|it: char| it.is_ascii_hexdigit() || it == '.', ""));
+    let agent = draft.agent.filter(|_| matches!(kind.as_str(), "lost" | "evacuated"));
+    let index = (draft.category == Category::Change && kind != "sign-in").then_some(draft.index);
+    format!(
+        "{:?}",
+        (
+            kind,
+            name,
+            summary,
+            cause,
+            principal,
+            origin,
+            reason,
+            evidence,
+            agent,
+            index,
+            &draft.claimant
+        )
+    )
+}
+
+impl Merger {
+    /// Adds the next occurrence.
+    pub(super) fn add(&mut self, mut new: Draft) {
+        let alike = self.alike.entry(key(&new)).or_default();
+        alike.retain(|it| {
+            new.incident.first.saturating_sub(self.drafts[*it].incident.last) <= PAUSE_MS_MAX
+        });
+        let same = alike.iter().copied().find(|it| self.drafts[*it].version == new.version);
+        let position = same.unwrap_or(self.drafts.len());
+        if new.instance.is_some_and(|it| !self.counted.insert((position, it))) {
+            return;
+        }
+        if let Some(known) = self.drafts.get_mut(position) {
+            let (first, count) =
+                (known.incident.first, known.incident.count.saturating_add(new.incident.count));
+            (known.incident, known.agent) = (Incident { first, count, ..new.incident }, new.agent);
+        } else {
+            new.is_recurrence = !alike.is_empty();
+            alike.push(position);
+            self.drafts.push(new);
+        }
+    }
+
+    /// Returns the failures and the actions, each in the order of the latest occurrence.
+    pub(super) fn finish(mut self) -> (Vec<Draft>, Vec<Draft>) {
+        for (mild, severe) in ESCALATIONS {
+            let mut periods = BTreeMap::<String, Vec<_>>::new();
+            for it in self.drafts.iter().map(|it| &it.incident).filter(|it| it.kind == severe) {
+                periods
+                    .entry(it.name.clone())
+                    .or_default()
+                    .push(it.first.saturating_sub(ESCALATION_MS)..=it.last);
+            }
+            self.drafts.retain(|Draft { incident, .. }| {
+                incident.kind != mild
+                    || !periods
+                        .get(&incident.name)
+                        .into_iter()
+                        .flatten()
+                        .any(|it| it.contains(&incident.first))
+            });
+        }
+        self.drafts.sort_by_key(|it| it.incident.index);
+        self.drafts.into_iter().partition(|it| it.category == Category::Failure)
+    }
+}

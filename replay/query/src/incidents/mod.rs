@@ -1,0 +1,202 @@
+//! The journal's part of `mesolith why`: the incidents of a period, each traced to a client or a failure.
+//!
+//! It reads only the entries that the index lists for the name, so its cost does not depend on unrelated work.
+
+mod describe;
+mod merge;
+mod report;
+mod scope;
+mod search;
+mod trace;
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use history::Journal;
+use history::notes::{Category, Object};
+use history::states::States;
+use history::tenancy::Tenancy;
+use history::topics::Topic;
+use scheduler_core::Event;
+use statemachine::Time;
+
+use self::describe::Draft;
+use self::merge::Merger;
+pub use self::report::{Evidence, Incident, Report, time_text};
+use self::scope::Scope;
+use self::search::{Found, Search};
+use crate::why::WhyError;
+
+/// The default and the maximum length of each list.
+pub const LIMIT_DEFAULT: usize = 30;
+pub const LIMIT_MAX: usize = 500;
+/// The number of the newest entries of each category that are read for a name, and for all that a client may view.
+const NAMED_ENTRIES_MAX: usize = 1000;
+const ENTRIES_MAX: usize = 5000;
+const CATEGORIES: [(Category, &str); 4] = [
+    (Category::Failure, "failures"),
+    (Category::Change, "changes"),
+    (Category::Access, "accesses"),
+    (Category::Refusal, "refusals"),
+];
+
+/// Selects incidents.
+#[derive(Clone, Debug)]
+pub struct Question {
+    /// Empty for the whole cluster.
+    pub name: String,
+    pub since: Time,
+    pub until: Time,
+    pub limit: usize,
+    /// Set for a client that may view only its namespaces.
+    pub tenancy: Option<Tenancy>,
+    pub hides_definitions: bool,
+}
+
+impl Question {
+    /// Selects a name's whole history up to a time, without restrictions.
+    pub fn about(name: &str, until: Time) -> Self {
+        Self {
+            name: name.into(),
+            since: Time(0),
+            until,
+            limit: LIMIT_DEFAULT,
+            tenancy: None,
+            hides_definitions: false,
+        }
+    }
+}
+
+/// Lists the incidents up to the entry of `newest`.
+///
+/// # Errors
+/// Fails if the name is unknown, the period is reversed, or the journal cannot be read.
+pub fn incidents(
+    journal: &Journal,
+    newest: &States,
+    question: &Question,
+) -> Result<Report, WhyError> {
+    let Question { since, until, .. } = *question;
+    history::Moment::Time(since).check_before(history::Moment::Time(until))?;
+    let range =
+        journal.first_since(since)?..=journal.first_since(until.after_ms(1))?.saturating_sub(1);
+    let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
+    let mut report = Report { since: since.0, until: until.0, ..Report::default() };
+    let covered = search.cover(&range)?;
+    if covered > *range.start() {
+        report.warnings.push(skipped(search, "events from before the upgrade", covered)?);
+    }
+    let missing = journal.missing(range.start().saturating_sub(1)..=*range.end());
+    report.warnings.extend(
+        missing.iter().map(|(first, last)| format!("entries {first} to {last} are not retained")),
+    );
+    let scope = scope::resolve(search, &question.name)?;
+    report.paths.clone_from(&scope.paths);
+    report.host = scope.agents.last().map(|it| search.hostname(*it)).transpose()?;
+    let is_workload = !question.name.is_empty() && scope.agents.is_empty();
+    let entries = select(
+        search,
+        &scope,
+        &range,
+        if is_workload { NAMED_ENTRIES_MAX } else { ENTRIES_MAX },
+        &mut report.warnings,
+    )?;
+    let (failures, actions) = collect(search, &scope, &report, entries)?.finish();
+    for (drafts, list, what) in
+        [(failures, &mut report.incidents, "incidents"), (actions, &mut report.actions, "actions")]
+    {
+        let omitted = drafts.len().saturating_sub(question.limit.min(LIMIT_MAX));
+        report.warnings.extend((omitted > 0).then(|| {
+            format!("{omitted} earlier {what} exceed the limit; give a name, --until or --limit")
+        }));
+        for draft in drafts.into_iter().skip(omitted) {
+            list.push(trace::trace(search, draft, !question.hides_definitions)?);
+        }
+    }
+    // A deletion explains why nothing has happened since.
+    if is_workload && report.actions.is_empty() {
+        for name in scope
+            .paths
+            .iter()
+            .flat_map(|it| [it.clone(), it.trim_start_matches('/').replace('/', ".")])
+        {
+            let last = trace::last_change(search, &name, *range.end(), |_, _| true)?;
+            let deletion = last.filter(|it| {
+                matches!(it.1, Event::ServiceDeleted { .. } | Event::JobDeleted { .. })
+            });
+            report.actions.extend(deletion.map(|it| it.0));
+        }
+    }
+    Ok(report)
+}
+
+fn skipped(search: &Search<'_>, what: &str, index: u64) -> Found<String> {
+    let time = time_text(history::states::time_of(search.journal, index)?.0);
+    Ok(format!("there are too many {what}; read the earlier ones with --until '{time}'"))
+}
+
+/// Returns the entries to read.
+fn select(
+    search: &mut Search<'_>,
+    scope: &Scope,
+    range: &RangeInclusive<u64>,
+    limit: usize,
+    warnings: &mut Vec<String>,
+) -> Found<BTreeSet<u64>> {
+    let below = scope
+        .paths
+        .iter()
+        .flat_map(|path| CATEGORIES.map(|(category, what)| (Topic::Below(path, category), what)));
+    // Of a workload's notes, only failures have a host.
+    let below = below.filter(|(topic, _)| {
+        scope.agents.is_empty() || matches!(topic, Topic::Below(_, Category::Failure))
+    });
+    let mut entries = BTreeSet::new();
+    for (topic, what) in below.chain(scope.agents.iter().map(|it| (Topic::Host(*it), "events"))) {
+        let mut found = search.before(topic, *range.end(), limit + 1)?;
+        found.retain(|it| range.contains(it));
+        if let Some(index) = found.get(limit) {
+            warnings.push(skipped(search, what, *index)?);
+        }
+        entries.extend(found);
+    }
+    Ok(entries)
+}
+
+fn collect(
+    search: &mut Search<'_>,
+    scope: &Scope,
+    report: &Report,
+    entries: BTreeSet<u64>,
+) -> Found<Merger> {
+    let (journal, mut merger) = (search.journal, Merger::default());
+    let is_cluster = scope.paths.iter().any(String::is_empty);
+    // The election that founds a cluster is no failover.
+    let founding = if is_cluster && journal.is_whole() {
+        journal.batches(0..=100).next().transpose()?
+    } else {
+        None
+    };
+    let founding = founding.map(|(place, _)| place.index);
+    for index in entries {
+        let entry = search.entry(index)?;
+        for note in entry.notes() {
+            let is_selected = match &note.object {
+                Object::Workload(name) => {
+                    report.covers(name) && search.may_view(name, entry.batch.at)
+                }
+                Object::Host(_) => is_cluster,
+                Object::Cluster => is_cluster && founding != Some(index),
+            };
+            if is_selected && !note.is_routine {
+                let draft = Draft::of(search, &entry, &note)?;
+                if scope.agents.is_empty()
+                    || draft.agent.is_some_and(|it| scope.agents.contains(&it))
+                {
+                    merger.add(draft);
+                }
+            }
+        }
+    }
+    Ok(merger)
+}

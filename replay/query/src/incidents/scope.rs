@@ -1,0 +1,92 @@
+//! Resolves the name of a service, job, application, namespace or host, also a deleted one.
+
+use std::collections::BTreeSet;
+
+use history::notes::Category;
+use history::topics::{Topic, path_of};
+use history::{IndexKey, Unknown, near};
+use statemachine::{AgentId, Event, Time};
+
+use super::search::{Found, Search};
+use crate::why::WhyError;
+
+/// The number of a hostname's latest agents that are considered.
+const AGENTS_MAX: usize = 20;
+
+/// What a report is about.
+pub(super) struct Scope {
+    pub(super) paths: Vec<String>,
+    /// Empty unless the name is a host's.
+    pub(super) agents: BTreeSet<AgentId>,
+}
+
+/// Prefers workloads to hosts. A member may leave out its namespace.
+pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyError> {
+    let roots: Vec<String> = match search.tenancy {
+        Some(tenancy) => tenancy.namespaces().map(|it| format!("/{it}")).collect(),
+        None => vec![String::new()],
+    };
+    let relative = name.trim_matches('/');
+    if relative.is_empty() {
+        return Ok(Scope { paths: roots, agents: BTreeSet::new() });
+    }
+    let state = &search.newest.scheduler;
+    let names = state
+        .services
+        .keys()
+        .map(scheduler_core::model::Path::as_str)
+        .chain(state.jobs.keys().map(|it| &**it));
+    let current: Vec<&str> = names.filter(|it| search.may_view(it, Time(u64::MAX))).collect();
+    let forms = BTreeSet::from([format!("/{relative}"), path_of(relative)]);
+    let nested = roots.iter().flat_map(|root| forms.iter().map(move |it| format!("{root}{it}")));
+    let mut paths = Vec::new();
+    for path in forms.iter().cloned().chain(nested).collect::<BTreeSet<_>>() {
+        let below = format!("{path}/");
+        if current.iter().any(|it| format!("{}/", path_of(it)).starts_with(&below))
+            || has_existed(search, &path)?
+        {
+            paths.push(path);
+        }
+    }
+    if !paths.is_empty() {
+        return Ok(Scope { paths, agents: BTreeSet::new() });
+    }
+    let agents = agents_named(search, name)?;
+    if !agents.is_empty() {
+        return Ok(Scope { paths: roots, agents });
+    }
+    let hosts = search.newest.cluster.agents.values().map(|it| &*it.description.hostname);
+    let (near, place) =
+        (near(name, current.into_iter().chain(hosts)), "in the retained history".into());
+    Err(Unknown { what: "service, job, application or host", name: name.into(), place, near }
+        .into())
+}
+
+fn has_existed(search: &mut Search<'_>, path: &str) -> Found<bool> {
+    let Some(index) = search.before(Topic::Below(path, Category::Change), u64::MAX, 1)?.pop()
+    else {
+        return Ok(false);
+    };
+    Ok(search.may_view(path, search.entry(index)?.batch.at))
+}
+
+fn agents_named(search: &mut Search<'_>, name: &str) -> Found<BTreeSet<AgentId>> {
+    let cluster = &search.newest.cluster;
+    let present =
+        cluster.agents.values().filter(|it| *it.description.hostname == *name).map(|it| it.id);
+    let gone =
+        cluster.gone_agents.iter().filter(|(_, it)| *it.hostname == *name).map(|(id, _)| *id);
+    let mut agents: BTreeSet<_> = present.chain(gone).collect();
+    if let Some(id) = cluster.find_agent(name)
+        && (cluster.agents.contains_key(&id) || !search.about(IndexKey::Agent(id))?.is_empty())
+    {
+        agents.insert(id);
+    }
+    for index in search.before(Topic::Hostname(name), u64::MAX, AGENTS_MAX)? {
+        agents.extend(search.entry(index)?.cluster_events().filter_map(|event| match event {
+            Event::AgentRegistered(it) if *it.description.hostname == *name => Some(it.id),
+            _ => None,
+        }));
+    }
+    Ok(agents)
+}

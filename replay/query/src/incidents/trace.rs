@@ -1,0 +1,243 @@
+//! Traces an incident back to an earlier change, or to what happened to its host.
+
+use history::notes::{Category, Object, Recorded};
+use history::topics::{Topic, path_of};
+use history::workloads::redefinition;
+use history::{Fact, IndexKey};
+use scheduler_core::Event as Scheduled;
+use statemachine::{Event, Time};
+
+use super::describe::Draft;
+use super::report::{Incident, time_text};
+use super::search::{Found, Launched, Search};
+
+/// An update is the probable cause of the failures that begin within this time.
+const SUSPECT_MS: u64 = 10 * 60_000;
+/// The number of earlier entries about an object that are searched for a cause.
+const EARLIER_MAX: usize = 50;
+/// The number of changed fields that are shown.
+const FIELDS_MAX: usize = 8;
+
+/// A change of a workload, and its event.
+pub(super) type Change = (Incident, Scheduled);
+
+/// Finds the latest change of a workload up to an entry that `accepts` takes.
+pub(super) fn last_change(
+    search: &mut Search<'_>,
+    name: &str,
+    index: u64,
+    accepts: impl Fn(&Scheduled, Time) -> bool,
+) -> Found<Option<Change>> {
+    let object = Object::Workload(name.to_owned());
+    for index in
+        search.before(Topic::Below(&path_of(name), Category::Change), index, EARLIER_MAX)?
+    {
+        let entry = search.entry(index)?;
+        for note in entry
+            .notes()
+            .iter()
+            .rev()
+            .filter(|it| it.object == object && it.category == Category::Change)
+        {
+            if let Recorded::Scheduler(event, _) = note.event
+                && accepts(event, entry.batch.at)
+                && search.may_view(name, entry.batch.at)
+            {
+                return Ok(Some((Draft::of(search, &entry, note)?.incident, event.clone())));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn defines(event: &Scheduled) -> bool {
+    matches!(event, Scheduled::ServiceDefined { spec: Some(_), .. } | Scheduled::JobDefined { .. })
+}
+
+/// Lists the fields that an update changed.
+fn changed_fields(
+    search: &mut Search<'_>,
+    (change, event): &Change,
+    has_values: bool,
+) -> Found<Vec<String>> {
+    let Some(index) = change.index.filter(|_| change.kind == "updated") else {
+        return Ok(Vec::new());
+    };
+    let is_base =
+        |it: &Scheduled, _: Time| defines(it) || matches!(it, Scheduled::JobDeleted { .. });
+    let Some((_, before)) = last_change(search, &change.name, index.saturating_sub(1), is_base)?
+    else {
+        return Ok(Vec::new());
+    };
+    let fields = redefinition(&before, event);
+    let value = |it: &Fact| if it.is_empty() { "(unset)".to_owned() } else { it.to_string() };
+    let lines = fields.iter().take(FIELDS_MAX).map(|(path, old, new)| {
+        let path = path.trim_start_matches("definition.");
+        if has_values {
+            format!("{path}: {} -> {}", value(old), value(new))
+        } else {
+            "a field that requires authentication to view".to_owned()
+        }
+    });
+    Ok(lines
+        .chain(
+            (fields.len() > FIELDS_MAX).then(|| format!("and {} more", fields.len() - FIELDS_MAX)),
+        )
+        .collect())
+}
+
+fn sentence(of: &Incident) -> String {
+    format!("{} {}{} at {}", of.name, of.summary, of.by(), time_text(of.last))
+}
+
+/// Appends an earlier event to the cause, and adopts its client.
+fn attribute(incident: &mut Incident, prefix: &str, earlier: Incident) {
+    let own = incident.cause.take().map(|it| format!("{it}; ")).unwrap_or_default();
+    incident.cause = Some(format!("{own}{prefix}{}", sentence(&earlier)));
+    (incident.principal, incident.origin, incident.reason) =
+        (earlier.principal, earlier.origin, earlier.reason);
+}
+
+/// Completes an incident. `has_values` allows the contents of definitions.
+pub(super) fn trace(
+    search: &mut Search<'_>,
+    mut draft: Draft,
+    has_values: bool,
+) -> Found<Incident> {
+    if let (None, "job", Some(task)) =
+        (draft.agent, &*draft.incident.object, &draft.incident.task_id)
+    {
+        draft.agent = search.agent_of(
+            Launched::Attempt(&task.as_str().into()),
+            draft.incident.index.unwrap_or(draft.index),
+        )?;
+    }
+    draft.incident.host = draft.agent.map(|it| search.hostname(it)).transpose()?;
+    match draft.incident.kind.as_str() {
+        "exited" | "failed" | "out-of-memory" | "unhealthy" | "health-check"
+        | "deployment-failed" => {
+            to_definition(search, &mut draft, has_values)?;
+        }
+        "lost" | "evacuated" => to_host(search, &mut draft)?,
+        "disconnected" | "unreachable" => add_return(search, &mut draft)?,
+        "preempted" => {
+            let is_demand = |it: &Scheduled, _: Time| {
+                matches!(it, Scheduled::ServiceDefined { .. } | Scheduled::JobDefined { .. })
+            };
+            if let Some(claimant) = &draft.claimant
+                && let Some((change, _)) = last_change(search, claimant, draft.index, is_demand)?
+            {
+                attribute(&mut draft.incident, "", change);
+            }
+        }
+        "updated" => {
+            let change =
+                last_change(search, &draft.incident.name, draft.index, |it, _| defines(it))?;
+            if let Some(change) = change.filter(|it| it.0.index == Some(draft.index)) {
+                draft.incident.add("change", changed_fields(search, &change, has_values)?);
+            }
+        }
+        _ => {}
+    }
+    Ok(draft.incident)
+}
+
+/// Adds the change that defined the failing version.
+fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -> Found<()> {
+    let (incident, version) = (&mut draft.incident, draft.version);
+    let is_own =
+        |it: &Scheduled, at: Time| defines(it) && version.is_none_or(|version| at <= version);
+    // The entry of a failed deployment also has its rollback.
+    let index = draft.index.saturating_sub(u64::from(version.is_none()));
+    let Some(change) = last_change(search, &incident.name, index, is_own)? else { return Ok(()) };
+    let fields = changed_fields(search, &change, has_values)?;
+    let is_suspect =
+        !fields.is_empty() && incident.first.saturating_sub(change.0.last) <= SUSPECT_MS;
+    if incident.kind == "deployment-failed" {
+        attribute(incident, "", change.0);
+    } else if is_suspect && !draft.is_recurrence {
+        attribute(incident, "probably because ", change.0);
+    } else {
+        incident.add("version", [sentence(&change.0)]);
+    }
+    incident.add("change", fields);
+    Ok(())
+}
+
+/// Finds the drain, the maintenance or the failure of the task's host.
+fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
+    let Some(agent) = draft.agent else { return Ok(()) };
+    let is_lost = draft.incident.kind == "lost";
+    let mut earlier = Vec::new();
+    for index in search.before(Topic::Host(agent), draft.index, EARLIER_MAX)? {
+        let entry = search.entry(index)?;
+        for note in entry.notes().iter().rev().filter(|it| it.object == Object::Host(agent)) {
+            earlier.push(Draft::of(search, &entry, note)?.incident);
+        }
+    }
+    let host = draft.incident.host.clone().unwrap_or_default();
+    let kinds: &[&str] = if is_lost {
+        &["disconnected", "unreachable", "removed"]
+    } else {
+        &["drained", "reactivated"]
+    };
+    let latest = earlier.into_iter().find(|it| kinds.contains(&it.kind.as_str()));
+    let is_current = |it: &Incident| {
+        if is_lost {
+            draft.incident.first.saturating_sub(it.last) <= SUSPECT_MS
+        } else {
+            it.kind == "drained"
+        }
+    };
+    match latest.filter(is_current) {
+        Some(event) => attribute(&mut draft.incident, "host ", event),
+        None if is_lost => {
+            draft.incident.cause.get_or_insert_with(|| format!("host {host} stopped responding"));
+        }
+        None => {
+            let Some(index) = search.before(IndexKey::Schedule, draft.index, 1)?.pop() else {
+                return Ok(());
+            };
+            let entry = search.entry(index)?;
+            let lists_host = |it: &Event| {
+                let Event::MaintenanceScheduled(it) = it else { return false };
+                it.windows
+                    .iter()
+                    .flat_map(|it| &it.machines)
+                    .any(|it| it.hostname.eq_ignore_ascii_case(&host))
+            };
+            if let Some(note) = entry
+                .notes()
+                .iter()
+                .rfind(|it| matches!(it.event, Recorded::Cluster(it) if lists_host(it)))
+            {
+                let (event, summary) = (
+                    Draft::of(search, &entry, note)?.incident,
+                    "was scheduled for maintenance".into(),
+                );
+                attribute(&mut draft.incident, "host ", Incident { name: host, summary, ..event });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Says whether an agent has returned.
+fn add_return(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
+    let Some(agent) = draft.agent else { return Ok(()) };
+    let (all, last) = (search.about(IndexKey::Agent(agent))?, draft.incident.index);
+    for index in all.iter().filter(|it| Some(**it) >= last).take(EARLIER_MAX) {
+        let entry = search.entry(*index)?;
+        if entry
+            .cluster_events()
+            .any(|it| matches!(it, Event::AgentReregistered(it) if it.id == agent))
+        {
+            draft.incident.add("agent", [format!("returned at {}", time_text(entry.batch.at.0))]);
+            return Ok(());
+        }
+    }
+    let is_absent =
+        search.newest.cluster.agents.get(&agent).is_some_and(|it| it.session().is_none());
+    draft.incident.add("agent", is_absent.then(|| "has not returned".to_owned()));
+    Ok(())
+}

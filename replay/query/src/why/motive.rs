@@ -1,0 +1,90 @@
+//! Follows the built-in scheduler's events, to name the deployment and the client behind its kill of a task.
+
+use history::notes::reason_of;
+use scheduler_core::model::{JobTask, RunOutcome, Scale, StopCause};
+use scheduler_core::{Event, Record};
+
+/// Why the built-in scheduler stops one task.
+#[derive(Debug, Default)]
+pub(super) struct Motive {
+    /// The latest deployment of the task's service, and its client.
+    deployment: Option<(String, String)>,
+    /// The count that a running deployment has set.
+    count: Option<u32>,
+    pub(super) text: Option<String>,
+}
+
+fn client(record: &Record) -> String {
+    let by = record.principal.as_deref().or(record.origin.as_deref()).map(|it| format!(" by {it}"));
+    by.into_iter().chain(reason_of(record).map(|it| format!(" (reason: {it:?})"))).collect()
+}
+
+impl Motive {
+    pub(super) fn follow(&mut self, task: &str, records: &[Record]) {
+        for record in records {
+            for event in &record.events {
+                if self.text.is_none() {
+                    self.text = self.read(task, record, event);
+                }
+            }
+        }
+    }
+
+    fn read(&mut self, task: &str, record: &Record, event: &Event) -> Option<String> {
+        match event {
+            Event::DeploymentStarted { deployment, steps, .. }
+                if steps.iter().flatten().any(|it| task.starts_with(&it.service.task_prefix())) =>
+            {
+                self.deployment = Some((deployment.to_string(), client(record)));
+            }
+            Event::ServiceDefined { service, scale: Scale::Count(count), .. }
+                if task.starts_with(&service.task_prefix()) =>
+            {
+                self.count = Some(*count);
+            }
+            Event::DeploymentEnded { deployment, .. }
+                if self.deployment.as_ref().is_some_and(|it| it.0 == deployment.to_string()) =>
+            {
+                self.count = None;
+            }
+            Event::InstanceWithdrawn { instance, stopping, .. }
+                if task.contains(&instance.to_string()) =>
+            {
+                return self.withdrawal(stopping.cause, record);
+            }
+            Event::RunStopped { job, run, outcome }
+                if JobTask::parse(task).is_some_and(|it| (it.job, it.run) == (&**job, *run)) =>
+            {
+                let how = if *outcome == RunOutcome::Replaced { "replaced" } else { "stopped" };
+                return Some(format!("its run was {how}{}", client(record)));
+            }
+            _ => {}
+        }
+        None
+    }
+
+    fn withdrawal(&self, cause: StopCause, record: &Record) -> Option<String> {
+        let deployed = self
+            .deployment
+            .as_ref()
+            .map(|(id, by)| format!("{by} in deployment {id}"))
+            .unwrap_or_default();
+        Some(match (cause, self.count) {
+            (StopCause::Outdated, _) => format!("its service was updated{deployed}"),
+            (StopCause::Removed, _) => format!("its service was deleted{deployed}"),
+            (StopCause::Surplus, Some(count)) => {
+                format!("its service was scaled to {count}{deployed}")
+            }
+            (StopCause::Surplus, None) => "its service had more instances than it requires".into(),
+            (StopCause::Unhealthy, _) => "its health checks failed".into(),
+            (StopCause::Evacuated, _) => {
+                "its agent was drained or scheduled for maintenance".into()
+            }
+            (StopCause::Requested | StopCause::Wiped, _) => {
+                format!("its instance was stopped{}", client(record))
+            }
+            (StopCause::TaskFailed, _) => "a task that it depends on ended".into(),
+            (StopCause::Preempted, _) => return None,
+        })
+    }
+}
