@@ -3,6 +3,7 @@ import { Fragment, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { POLL_MS, StatusContext, useApi } from "./api";
 import { useMay } from "./components/action";
+import { useIncidents } from "./components/incidents";
 import { isReturning, SignIn, SignOut } from "./components/signin";
 import { SPANS, Timeline } from "./components/timeline";
 import { CurrentPage, PAGES } from "./pages/routes";
@@ -16,6 +17,7 @@ import "./styles/timeline.css";
 import "./styles/builtin.css";
 import "./styles/changes.css";
 import "./styles/deployment.css";
+import "./styles/incidents.css";
 import "./styles/signin.css";
 
 const STATUS_TIMEOUT_MS = 10_000;
@@ -107,6 +109,9 @@ function App({ theme }: { theme: string }): VNode {
   const samples = timeline?.items ?? [];
   const start = Math.max(since, samples[0]?.time ?? now);
   const period = { samples, start, end: Math.max(now, start + 1, samples.at(-1)?.time ?? 0) };
+  // This reads the journal, so it is repeated only once a minute.
+  const mayAudit = !!status && status.may?.audit !== false;
+  const { data: report } = useIncidents({ evidence: "false", minute: Math.floor(now / 60_000) }, mayAudit);
   const [isSigningIn, setSigningIn] = useState(isReturning);
   if (isSigningIn || error?.status === 401 || (error?.status === 403 && sessionKey())) return <SignIn rejection={error} />;
   return (
@@ -118,6 +123,7 @@ function App({ theme }: { theme: string }): VNode {
       <div class="content">
         <Timeline
           {...period}
+          incidents={report?.incidents ?? []}
           readOnly={!!status?.read_only}
           note={timeline?.complete ? (timeline.error ?? undefined) : "Reading the history…"}
         />

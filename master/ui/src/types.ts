@@ -67,3 +67,28 @@ export interface Task extends OnAgent, OfFramework, Allocation {
 }
 
 export type Fields = Record<string, string | number | string[]>;
+
+export interface Incident {
+  kind: string;
+  object: "service" | "job" | "host" | "cluster";
+  name: string;
+  summary: string;
+  cause: string | null;
+  principal: string | null;
+  origin: string | null;
+  reason: string | null;
+  count: number;
+  first: number;
+  last: number;
+  index: number | null;
+  host: string | null;
+  task_id: string | null;
+  evidence: { source: string; lines: string[] }[];
+}
+
+export interface IncidentReport {
+  until: number;
+  incidents: Incident[];
+  actions: Incident[];
+  warnings: string[];
+}

@@ -70,7 +70,8 @@ export function health(service: Observed): string {
   if (state === "suspended") return state;
   if (serving + service.completed >= desired) return !desired ? "suspended" : service.failingRequests ? "degraded" : "healthy";
   if (serving > 0) return "degraded";
-  return service.queued || (deployment && !reason && !unhealthy && !isFailing(service)) ? "starting" : "down";
+  const isBlocked = reason && service.reasonCode !== "health-check";
+  return service.queued || (deployment && !isBlocked && !unhealthy && !isFailing(service)) ? "starting" : "down";
 }
 
 /** Explains why a service is not as it should be. */

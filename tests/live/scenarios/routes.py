@@ -144,7 +144,7 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
     access, method, path, body = (string.Template(it).substitute(values) for it in row)
     words = [PRIVATE, "zebra", *(values[it] for it in ("deployment", "container"))]
     hidden = [it for it in words if it not in path + body]
-    is_endless = path == "/v2/events" or '"SUBSCRIBE"' in body
+    is_endless = path in ("/v2/events", "/events") or '"SUBSCRIBE"' in body
     # The host's certificate is a master's, which an agent serves.
     nodes = [site.node] if port == MASTER_PORT else []
     for caller in (site.anonymous, site.guest, *nodes, agent, site.bob, site.vic, site.ann):
@@ -200,10 +200,12 @@ def objects(site: Site) -> list:
     return [*found, sorted((it["id"], it["state"]) for it in site.admin.call("GET", "/tasks")["tasks"])]
 
 
-def changes(site: Site) -> list[str]:
+def changes(site: Site) -> list[dict]:
     """Returns the journal's records of the principals that may change nothing of `zebra`."""
     lines = site.admin.run("replay", "log", f"{site.host.work_dir}/master", "--json").stdout.splitlines()
-    return [it for it in lines if json.loads(it).get("principal") in ("bob", "vic", "guest")]
+    own = [it for it in map(json.loads, lines) if it.get("principal") in ("bob", "vic", "guest")]
+    # A viewer may download the sandbox's files.
+    return [it for it in own if it["event"] != "RequestsRefused" and (it["principal"], it.get("action")) != ("vic", "download")]
 
 
 def owned(site: Site, values: dict[str, str]) -> None:
@@ -265,7 +267,7 @@ def sessions(site: Site) -> None:
 
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, hosts=2) as site:
-        subscriptions = [("GET", "/v2/events", None), ("POST", "/api/v1", {"type": "SUBSCRIBE"})]
+        subscriptions = [("GET", "/v2/events", None), ("GET", "/events?from=0", None), ("POST", "/api/v1", {"type": "SUBSCRIBE"})]
         streams = {it: [Stream(it.open(*request)) for request in subscriptions] for it in (site.bob, site.vic)}
         agent, values = site.join_agent(), populate(site)
         unknown = list(unknown_routes(site))

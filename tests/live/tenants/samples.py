@@ -180,13 +180,16 @@ viewer   GET    /files/download?$ids&path=stdout
 admin    GET    /files/browse?agent_id=$agent&path=/
 admin    GET    /files/read?agent_id=$agent&path=/slave/log
 admin    GET    /maintenance
-admin    GET    /state?workloads=true
+member   GET    /state?workloads=true
 admin    GET    /get-state
-admin    GET    /diff?from=1&workloads=true
-admin    GET    /log
-admin    GET    /resolve?$ids
+member   GET    /diff?from=1&workloads=true
+member   GET    /incidents
+member   GET    /incidents?name=host1
+viewer   GET    /incidents?name=zebra/old
+member   GET    /log?limit=10000&workloads=true
+member   GET    /resolve?$ids
 admin    GET    /entry?index=1
-admin    GET    /why?$ids
+viewer   GET    /why?$ids
 admin    GET    /why-not?framework_id=$framework
 operator POST   /kill?$ids {}
 admin    POST   /call {"type": "GET_STATE"}
@@ -225,7 +228,7 @@ member   GET    /metrics/snapshot
 admin    GET    /system/stats.json
 admin    GET    /logging/toggle?level=1&duration=1mins
 admin    GET    /explain?framework_id=$framework
-admin    GET    /events
+member   GET    /events
 admin    GET    /backup
 admin    GET    /outcome?operation=1
 admin    GET    /files/browse?path=/master

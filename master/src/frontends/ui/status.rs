@@ -49,7 +49,7 @@ async fn abilities(master: &Master, parts: &Parts) -> Option<Value> {
     let operated = permissions.namespaces().filter(|it| it.1).map(|it| it.0);
     Some(json!({
         "namespaces": operated.collect::<Vec<_>>(),
-        "audit": permissions.can_view_all(),
+        "audit": permissions.can_view_all() || permissions.namespaces().next().is_some(),
         "define": permissions.may_any(Action::RegisterFrameworks),
         "log": permissions.may_any(Action::AccessMesosLogs),
         "drain": permissions.may_any(Action::DrainAgents),

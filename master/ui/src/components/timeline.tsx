@@ -3,11 +3,15 @@ import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { dateTime } from "../format";
 import { here, link, route, update } from "../router";
-import type { Sample } from "../types";
+import type { Incident, Sample } from "../types";
 
 export const SPANS: Record<string, number | undefined> = { "15m": 900_000, "1h": 3_600_000, "24h": 86_400_000, "7d": 604_800_000 };
 
-function incidents(samples: Sample[]): { sample: Sample; kind: string; text: string }[] {
+export function incidentLink({ object, name }: Incident): string {
+  return link(["incidents"], { name: object === "cluster" ? null : name, at: null });
+}
+
+function marks(samples: Sample[]): { sample: Sample; kind: string; text: string }[] {
   return samples.slice(1).flatMap((sample, i) => {
     const [failed, lost] = [sample.failed_tasks - samples[i].failed_tasks, sample.lost_agents - samples[i].lost_agents];
     return [
@@ -58,12 +62,14 @@ export function Timeline({
   end,
   readOnly,
   note,
+  incidents,
 }: {
   samples: Sample[];
   start: number;
   end: number;
   readOnly: boolean;
   note?: string;
+  incidents: Incident[];
 }): VNode {
   const { path, query } = route();
   // Only a narrow screen collapses it.
@@ -107,6 +113,7 @@ export function Timeline({
         </button>
         <div class="end">
           <span class="legend">
+            <i class="mark incident" /> Incident
             <i class="mark failure" /> Task failure <i class="mark loss" /> Agent lost <i class="mark failover" /> Failover
           </span>
           <div class="segments">
@@ -125,7 +132,7 @@ export function Timeline({
         </svg>
         {comparing && <Handle name="from" label="Compare from" value={from} start={start} end={end} />}
         <Handle name="at" label="Moment" value={at ?? end} start={start} end={end} />
-        {incidents(samples).map(({ sample, kind, text }) => (
+        {marks(samples).map(({ sample, kind, text }) => (
           <a
             key={kind + sample.index}
             class={`mark ${kind}`}
@@ -133,6 +140,16 @@ export function Timeline({
             tabIndex={-1}
             title={`${text}, ${dateTime(sample.time)}`}
             href={here({ at: new Date(sample.time).toISOString(), cursor: null })}
+          />
+        ))}
+        {incidents.map((it, i) => (
+          <a
+            key={i}
+            class="mark incident"
+            style={{ left: `${x(it.first)}%` }}
+            tabIndex={-1}
+            title={`${it.name} ${it.summary}. Cause: ${it.cause ?? "unknown"}`}
+            href={incidentLink(it)}
           />
         ))}
       </div>

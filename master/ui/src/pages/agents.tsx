@@ -4,6 +4,7 @@ import { call, useCluster } from "../api";
 import { Action } from "../components/action";
 import { Chips, Empty, Header, Load, Meter, Properties, ResourceCards, Tabs, Time } from "../components/basics";
 import { FileView } from "../components/files";
+import { Incidents } from "../components/incidents";
 import { Choice, ClusterTable, type Column, STATE } from "../components/table";
 import { UnhealthyAgents } from "../components/unhealthy";
 import { Usage } from "../components/usage";
@@ -132,6 +133,7 @@ export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
                 ["usage", "Usage", <Usage host={id} />],
                 ["offers", "Offers", <Offers filter={filter} />],
                 ["reservations", "Reservations", <Reservations filter={filter} />],
+                ["incidents", "Incidents", <Incidents name={id} />],
                 ["events", "Events", <Events filter={{ agent: id }} />],
                 ["log", "Log", <FileView owner={filter} path="/slave/log" />],
               ]}

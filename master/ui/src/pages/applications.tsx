@@ -3,6 +3,7 @@ import type { VNode } from "preact";
 import { ActionLink, useIsLive, useMay } from "../components/action";
 import { Badge, Card, Empty, Header, Load, Tabs, Time } from "../components/basics";
 import { paged, useWorkloads } from "../components/builtin";
+import { Incidents } from "../components/incidents";
 import { Traffic } from "../components/ingress";
 import { Logs } from "../components/logs";
 import { addresses } from "../components/reach";
@@ -159,6 +160,7 @@ function View({ group, services }: Application): VNode {
           ["logs", "Logs", <Logs {...scope} />],
           ["terminal", "Terminal", isLive && may("define", group) && <Terminal {...scope} />],
           ["deployments", "Deployments", <History group={group} />],
+          ["incidents", "Incidents", may("audit") && <Incidents name={group} />],
           ["events", "Events", may("audit") && <Events filter={{ service: group }} />],
         ]}
       />

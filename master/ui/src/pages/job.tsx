@@ -3,6 +3,7 @@ import type { VNode } from "preact";
 import { ActionLink, type Form, useMay } from "../components/action";
 import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components/basics";
 import { Definition, Field, useNow, useWorkloads } from "../components/builtin";
+import { Former, Incidents } from "../components/incidents";
 import { Change, type Request, type AnyStart } from "../components/change";
 import { Editor } from "../components/editor";
 import { parametersOf, RunView } from "../components/run";
@@ -135,6 +136,7 @@ function View({ job }: { job: Job }): VNode {
           ["runs", "Runs", <Runs job={job} />],
           ["usage", "Usage", <Usage name={job.name} />],
           ["definition", "Definition", <Definition of={job} />],
+          ["incidents", "Incidents", may("audit") && <Incidents name={job.name} />],
           ["events", "Events", may("audit") && <Events filter={{ job: job.name }} />],
         ]}
       />
@@ -145,5 +147,6 @@ function View({ job }: { job: Job }): VNode {
 export function JobPage({ name }: { name: string }): VNode {
   const [result, { edit, at }] = [useWorkloads<Job>("jobs", name), route().query];
   if (edit && !at) return <Editor kind="job" name={name} result={result} />;
+  if (result.error?.status === 404) return <Former name={name} error={result.error.message} />;
   return <Load result={result}>{(job) => <View job={job} />}</Load>;
 }

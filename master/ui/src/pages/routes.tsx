@@ -4,6 +4,7 @@ import { useEffect } from "preact/hooks";
 import { useCluster } from "../api";
 import { Empty, Header, Load } from "../components/basics";
 import { Browser, FileView } from "../components/files";
+import { Incidents } from "../components/incidents";
 import { link, type Params, route } from "../router";
 import type { Ability, Page, Sample, Task } from "../types";
 import { AgentPage, Agents } from "./agents";
@@ -69,10 +70,10 @@ export const PAGES: { id: string; name: string; group?: string; needs?: Ability;
   { id: "roles", name: "Roles", icon: "M2 2h6v3H2zM4 5v8h4M4 9h4M11 9h3M11 13h3", view: () => <Roles /> },
   { id: "reservations", name: "Reservations", icon: "M3 2h10v12l-5-3-5 3z", view: () => <Reservations /> },
   { id: "maintenance", name: "Maintenance", needs: "maintenance", icon: "M2 3h12v11H2zM2 7h12M5 1v3M11 1v3", view: () => <Maintenance /> },
+  { id: "incidents", name: "Incidents", group: "History", needs: "audit", icon: "M8 2l6.5 12h-13zM8 7v3M8 12v.1", view: () => <Incidents /> },
   {
     id: "audit",
     name: "Audit log",
-    group: "History",
     needs: "audit",
     icon: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3l2 2",
     view: () => <Events />,

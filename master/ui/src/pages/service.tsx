@@ -3,6 +3,7 @@ import type { VNode } from "preact";
 import { useIsLive, useMay } from "../components/action";
 import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components/basics";
 import { Definition, useNow, useWorkloads } from "../components/builtin";
+import { Former, Incidents } from "../components/incidents";
 import { Editor } from "../components/editor";
 import { Traffic } from "../components/ingress";
 import { Logs, Tail, useTasks } from "../components/logs";
@@ -194,6 +195,7 @@ function View({ service }: { service: Service & { time?: number } }): VNode {
           ["terminal", "Terminal", isLive && service.mayChange && <Terminal {...scope(service)} />],
           ["versions", "Versions", <Versions service={service} />],
           ["definition", "Definition", <Definition of={service} />],
+          ["incidents", "Incidents", may("audit") && <Incidents name={id} />],
           ["events", "Events", may("audit") && <Events filter={{ service: id }} />],
         ]}
       />
@@ -204,5 +206,6 @@ function View({ service }: { service: Service & { time?: number } }): VNode {
 export function ServicePage({ path }: { path: string[] }): VNode {
   const [result, { edit, at }] = [useWorkloads<Service>("services", ...path), route().query];
   if (edit && !at) return <Editor kind="service" name={`/${path.join("/")}`} result={result} />;
+  if (result.error?.status === 404) return <Former name={`/${path.join("/")}`} error={result.error.message} />;
   return <Load result={result}>{(service) => <View service={service} />}</Load>;
 }

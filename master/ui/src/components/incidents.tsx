@@ -1,0 +1,105 @@
+// What `mesolith why` prints: incidents with their causes and evidence, and then changes and access.
+import { Fragment, type VNode } from "preact";
+import { refresh, type Result, useApi } from "../api";
+import { dateTime, sentence } from "../format";
+import { link, type Params, route } from "../router";
+import type { Incident, IncidentReport } from "../types";
+import { shortName } from "../workloads";
+import { Card, Empty, Header, Load, Time } from "./basics";
+import { Search } from "./table";
+import { incidentLink, SPANS } from "./timeline";
+
+/** Fetches the incidents of the timeline's span. */
+export function useIncidents(params: Params, isEnabled = true): Result<IncidentReport> {
+  const period = SPANS[route().query.span ?? ""] ?? Number.MAX_SAFE_INTEGER;
+  return useApi(isEnabled ? "incidents" : "", { period, ...params }, false);
+}
+
+function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
+  const client = it.principal ?? it.origin;
+  const rows = Object.entries({
+    Cause: !isAction && (it.cause ? <b>{it.cause}</b> : <span class="badge warn">Unknown</span>),
+    Reason: it.reason,
+    Task: it.task_id && [shortName(it.task_id), it.host].filter(Boolean).join(" on "),
+    ...Object.fromEntries(it.evidence.map(({ source, lines }) => [sentence(source), <pre key={source}>{lines.join("\n")}</pre>])),
+  }).filter(([, value]) => value);
+  return (
+    <li>
+      <a title="View the cluster at this moment" href={link([], { at: it.index ?? new Date(it.last).toISOString() })}>
+        <Time value={it.last} />
+      </a>
+      <div>
+        <a class="name" href={incidentLink(it)}>
+          {it.name}
+        </a>{" "}
+        {it.summary}
+        {isAction && client && ` by ${client}`}
+        {it.count > 1 && (
+          <span class="muted">
+            {" "}
+            · {it.count} times since <Time value={it.first} />
+          </span>
+        )}
+        {rows.length > 0 && (
+          <dl>
+            {rows.map(([label, value]) => (
+              <Fragment key={label}>
+                <dt>{label}</dt>
+                <dd>{value}</dd>
+              </Fragment>
+            ))}
+          </dl>
+        )}
+      </div>
+    </li>
+  );
+}
+
+function List({ items, isAction = false }: { items: Incident[]; isAction?: boolean }): VNode {
+  if (!items.length) return <Empty>None in this period.</Empty>;
+  return <ol class="incidents">{items.map((it, i) => <Item key={i} it={it} isAction={isAction} />).reverse()}</ol>;
+}
+
+/** Without a name, it has a field for one. */
+export function Incidents({ name }: { name?: string }): VNode {
+  const { query } = route();
+  const result = useIncidents({ name: name ?? query.name, at: query.at });
+  return (
+    <div class="stack">
+      <div class="path">
+        {!name && <Search name="name" label="Service, job or host" />}
+        <button onClick={refresh}>Refresh</button>
+        {result.data && <span class="muted">As of {dateTime(result.data.until)}. Times inside texts are in UTC.</span>}
+      </div>
+      <Load result={result}>
+        {({ incidents, actions, warnings }) => (
+          <div class="stack">
+            <Card name="What went wrong">
+              <List items={incidents} />
+            </Card>
+            <Card name="Changes and access">
+              <List items={actions} isAction />
+            </Card>
+            {warnings.map((text) => (
+              <p key={text} class="notice warn" role="status">
+                <b>Incomplete.</b> {sentence(text)}
+              </p>
+            ))}
+          </div>
+        )}
+      </Load>
+    </div>
+  );
+}
+
+/** Completes the page of a service or job that does not exist with its history, if it has one. */
+export function Former({ name, error }: { name: string; error: string }): VNode {
+  const { data } = useIncidents({ name, at: route().query.at, evidence: "false" });
+  return (
+    <>
+      <Header name={name} />
+      <p class="notice">{sentence(error)}</p>
+      {!!data?.actions.length && <Incidents name={name} />}
+    </>
+  );
+}
