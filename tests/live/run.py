@@ -129,6 +129,7 @@ from scenarios import (
     vanished_scheduler,
     volume_archives,
     webhooks,
+    why,
     workload_history,
     workload_requests,
     zk,
@@ -271,6 +272,7 @@ ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isola
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"eviction-long": eviction.run_long}
+ON_REQUEST |= {"why": why.run}
 ON_REQUEST |= {"tutorials": tutorials.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}

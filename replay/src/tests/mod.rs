@@ -3,6 +3,7 @@
 mod archives;
 mod bit_flips;
 mod extent;
+mod incidents;
 mod secrets;
 mod what_if_baseline;
 mod why_not;

@@ -18,20 +18,20 @@ use tempfile::TempDir;
 use crate::{Changes, Filter, Journal, Moment, WhyNot, what_if, why, why_not};
 
 /// A cluster with the built-in scheduler, whose steps become journal entries one second apart.
-struct Recording {
+pub(super) struct Recording {
     harness: Harness,
     steps: Vec<Step>,
 }
 
 impl Recording {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut recording = Self { harness: Harness::new(&["cpus:2;mem:4096"]), steps: Vec::new() };
         recording.step(|_| ());
         recording
     }
 
     /// Runs a step, and returns its time.
-    fn step<T>(&mut self, step: impl FnOnce(&mut Harness) -> T) -> Time {
+    pub(super) fn step<T>(&mut self, step: impl FnOnce(&mut Harness) -> T) -> Time {
         let at = self.harness.host.world.now.after_ms(1000);
         self.harness.host.world.now = at;
         step(&mut self.harness);
@@ -62,7 +62,7 @@ impl Recording {
         })
     }
 
-    fn finish(self) -> (TempDir, Journal) {
+    pub(super) fn finish(self) -> (TempDir, Journal) {
         let dir = written(self.steps);
         let journal = Journal::open(dir.path()).expect("a journal");
         (dir, journal)

@@ -22,7 +22,7 @@ const STATUS_BYTES: usize = 100;
 /// The cluster state and the pending commands.
 pub(crate) struct Cluster {
     state: State,
-    now: Time,
+    pub(crate) now: Time,
     /// Total number of tasks so far.
     pub(crate) tasks: u64,
     /// Total number of events so far.

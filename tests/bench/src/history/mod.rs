@@ -2,6 +2,7 @@
 
 mod cluster;
 mod idle;
+mod incidents;
 mod queries;
 mod writer;
 
@@ -27,6 +28,7 @@ pub(crate) fn run(events: u64, dir: Option<PathBuf>) {
     }
     let (journal, open) = timed(|| Journal::open_with(&dir, &[]).expect("a journal"));
     println!("{:36} {:.1} ms", "opened in", milliseconds(open));
+    incidents::run(&journal);
     queries::run(journal);
 }
 
@@ -37,7 +39,9 @@ fn write(events: u64, dir: &Path) {
     let ((), time) = timed(|| {
         while cluster.events < events {
             writer.write((0..BATCHES).map(|_| cluster.next()).collect());
+            writer.write_encoded(std::iter::once(incidents::failure(cluster.now)));
         }
+        writer.write_encoded(std::iter::once(incidents::deletion(cluster.now)));
     });
     let (events, entries) = (cluster.events, writer.written());
     println!("{events} events in {entries} entries, written in {:.0} s", time.as_secs_f64());

@@ -100,7 +100,7 @@ fn samples() -> impl Iterator<Item = u64> {
 }
 
 /// Prints the median, minimum and maximum latency, and that of the first query, which has cold caches.
-fn latency(what: &str, mut query: impl FnMut(u64)) {
+pub(super) fn latency(what: &str, mut query: impl FnMut(u64)) {
     let mut times: Vec<f64> =
         samples().map(|sample| milliseconds(timed(|| query(sample)).1)).collect();
     let first = times[0];

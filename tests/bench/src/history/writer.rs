@@ -40,11 +40,15 @@ impl Writer {
 
     /// Returns once all batches are durable.
     pub(crate) fn write(&mut self, batches: Vec<Batch>) {
+        self.write_encoded(batches.into_iter().map(|batch| batch.encode()));
+    }
+
+    pub(crate) fn write_encoded(&mut self, batches: impl ExactSizeIterator<Item = Vec<u8>>) {
         let (done, mut committed) = mpsc::unbounded_channel();
         let count = batches.len();
         for batch in batches {
             let done = done.clone();
-            self.journal.propose(self.term, batch.encode().into(), move |outcome| {
+            self.journal.propose(self.term, batch.into(), move |outcome| {
                 done.send(outcome).expect("a receiver");
             });
         }

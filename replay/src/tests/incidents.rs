@@ -1,0 +1,175 @@
+//! The journal's part of `mesolith why`.
+
+use std::sync::Arc;
+
+use history::states::States;
+use history::tenancy::Tenancy;
+use history::testing::{Step, written_with};
+use protocol::access::Rights;
+use query::incidents::{Question, Report, incidents};
+use scheduler_core::model::{Failure, Scale, Spec};
+use scheduler_core::testing::{path, spec};
+use scheduler_core::{EntryWriter, Event, Record};
+use statemachine::cluster::FeatureLevel;
+use statemachine::{AgentId, Batch, TaskState, Time};
+
+use super::workloads::Recording;
+use crate::{Journal, Moment, WhyError, why};
+
+const MINUTE_MS: u64 = 60_000;
+
+fn entry(minute: u64, event: &Event) -> Step {
+    let mut writer = EntryWriter::default();
+    writer.begin(Record {
+        cause: "Test".into(),
+        principal: Some("ann".into()),
+        origin: None,
+        events: Vec::new(),
+    });
+    writer.push(event);
+    Step::Entry(writer.finish(Batch::join(Time(minute * MINUTE_MS), &[])))
+}
+
+fn update(minute: u64, id: &str, priority: i32) -> Step {
+    let (spec, deployment) = (
+        Some(Arc::new(Spec { priority, ..spec(1) })),
+        scheduler_core::model::Uuid::new(1, Time(1)),
+    );
+    entry(
+        minute,
+        &Event::ServiceDefined {
+            service: path(id),
+            deployment,
+            spec,
+            scale: Scale::Count(1),
+            restarted_at: Time(0),
+        },
+    )
+}
+
+/// A crash of the version from the minute `version`.
+fn crash(minute: u64, id: &str, version: u64) -> Step {
+    let (version, at, message) = (
+        Time(version * MINUTE_MS),
+        Time(minute * MINUTE_MS),
+        "Command exited with status 1\x1b[2J".into(),
+    );
+    let failure = Failure {
+        task: "t".into(),
+        agent: AgentId(0),
+        version,
+        state: TaskState::Failed,
+        reason: None,
+        message,
+        at,
+    };
+    entry(minute, &Event::FailureRecorded { service: path(id), failure: Arc::new(failure) })
+}
+
+fn ask(steps: Vec<Step>, name: &str, member: Option<&Rights>) -> Result<Report, WhyError> {
+    let dir = written_with(steps, |config| {
+        (config.subjects, config.segment_bytes) = (crate::SUBJECTS, 32 << 10)
+    });
+    let journal = Journal::open(dir.path()).expect("a journal");
+    let mut newest = States::at(&journal, Moment::Now).expect("a state");
+    newest.cluster.cluster.feature_level = FeatureLevel::LATEST;
+    let tenancy = member.map(|it| Tenancy::of(it, &newest));
+    incidents(&journal, &newest, &Question { tenancy, ..Question::about(name, newest.time) })
+}
+
+#[test]
+fn only_an_update_just_before_new_failures_is_suspected() {
+    let suspect = |earlier: Option<Step>, last| {
+        let steps = [Some(update(1, "web", 0)), earlier, Some(update(20, "web", 1)), Some(last)];
+        let report = ask(steps.into_iter().flatten().collect(), "web", None).expect("a report");
+        let incident = report.incidents.last().expect("an incident");
+        assert_eq!(
+            report.to_string().contains("probably because"),
+            incident.cause.is_some(),
+            "{report}"
+        );
+        incident.principal.clone()
+    };
+    assert_eq!(suspect(None, crash(21, "web", 20)).as_deref(), Some("ann"));
+    assert_eq!(suspect(None, crash(40, "web", 20)), None, "it ran for a while");
+    assert_eq!(suspect(None, crash(21, "web", 1)), None, "an old instance");
+    assert_eq!(suspect(Some(crash(19, "web", 1)), crash(21, "web", 20)), None, "it crashed before");
+}
+
+#[test]
+fn a_crash_loop_is_one_incident_and_hides_no_change() {
+    let steps = std::iter::once(update(1, "web", 0)).chain((2..1200).map(|it| crash(it, "web", 1)));
+    let report = ask(steps.collect(), "web", None).expect("a report");
+    assert_eq!((report.incidents.len(), report.actions.len()), (1, 1));
+    let text = report.to_string();
+    assert!(
+        text.contains("cause    unknown")
+            && text.contains("too many failures")
+            && !text.contains('\x1b'),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_member_sees_nothing_of_others_or_of_an_earlier_owner() {
+    let rights = Rights::default()
+        .with_namespaces([("shop".into(), false)])
+        .with_creation_times([("shop".into(), 5 * MINUTE_MS)]);
+    let steps = || {
+        vec![
+            update(1, "shop/old", 0),
+            update(2, "shop/web", 7),
+            crash(3, "shop/web", 2),
+            update(6, "shop/web", 0),
+            update(7, "bank/web", 0),
+        ]
+    };
+    for name in ["", "web", "/shop"] {
+        let report = ask(steps(), name, Some(&rights)).expect(name);
+        let seen: Vec<_> = report
+            .incidents
+            .iter()
+            .chain(&report.actions)
+            .map(|it| (it.last, it.evidence.len()))
+            .collect();
+        assert_eq!(seen, [(6 * MINUTE_MS, 0)], "{report}");
+    }
+    for name in ["shop/old", "bank/web"] {
+        assert!(matches!(ask(steps(), name, Some(&rights)), Err(WhyError::Unknown(_))), "{name}");
+    }
+}
+
+#[test]
+fn segments_of_an_earlier_release_are_scanned() {
+    let steps = std::iter::once(update(1, "web", 0))
+        .chain((2..52).map(|it| crash(it, "web", 1)))
+        .chain([Step::Snapshot]);
+    let dir = written_with(steps.collect(), |config| {
+        (config.subjects.rules, config.segment_bytes) = (crate::SUBJECTS.rules, 1 << 10);
+    });
+    let journal = Journal::open(dir.path()).expect("a journal");
+    let newest = States::at(&journal, Moment::Now).expect("a state");
+    let report =
+        incidents(&journal, &newest, &Question::about("web", newest.time)).expect("a report");
+    assert_eq!(report.incidents[0].count, 50);
+}
+
+#[test]
+fn a_kill_by_the_scheduler_names_its_deployment() {
+    let (mut recording, mut task, mut deployment) =
+        (Recording::new(), String::new(), String::new());
+    recording.step(|harness| {
+        harness.deploy("web", spec(1), Scale::Count(1));
+        task = harness.instances("web")[0].tasks[0].id.to_string();
+    });
+    recording.step(|harness| harness.run(5, |_| ()));
+    recording
+        .step(|harness| deployment = harness.deploy("web", spec(1), Scale::Count(0)).to_string());
+    recording.step(|harness| harness.run(30, |_| ()));
+    let (_dir, journal) = recording.finish();
+    let ending = why(&journal, &task, None, Moment::Now).expect("a history").ending;
+    assert!(
+        ending.contains(&format!("because its service was scaled to 0 in deployment {deployment}")),
+        "{ending}"
+    );
+}
