@@ -1,0 +1,219 @@
+//! Adds what the agents' samples show: failing requests, the memory before a kill, and what fills a disk.
+
+use std::sync::Arc;
+
+use http::request::Parts;
+use query::incidents::{Incident, LIMIT_DEFAULT, Report, time_text};
+use task_samples::api::{Grouping, Query, Sample, Usage, is_failing};
+use task_usage::names::short_name;
+
+use crate::frontends::http::caller;
+use crate::frontends::usage::collect;
+use crate::service::master::Master;
+
+/// The interval and the retention of the agents' samples.
+pub(super) const INTERVAL_MS: u64 = 10_000;
+const RETENTION_MS: u64 = 7 * 86_400_000;
+/// The number of steps in which a period is searched.
+const STEPS: u64 = 144;
+/// Failing requests after a longer pause are another incident.
+const PAUSE_MS_MAX: u64 = 3_600_000;
+/// Disks are measured once a minute, so the sample with the cause can follow the fault.
+const DISK_MARGIN_MS: u64 = 150_000;
+const SHOWN_MAX: usize = 5;
+
+async fn read(master: &Arc<Master>, parts: &Parts, query: &Query) -> Option<Usage> {
+    collect(master, parts, &caller::permissions(master, parts), query).await.ok()
+}
+
+fn megabytes(bytes: u64) -> String {
+    format!("{} MB", bytes >> 20)
+}
+
+/// Adds the incidents that cause no event.
+pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut Report) {
+    let until = report.until.min(master.now().0);
+    let since = report.since.max(master.now().0.saturating_sub(RETENTION_MS));
+    if since >= until {
+        return;
+    }
+    // The first segment selects both the services and the jobs below a path.
+    let name = if let [only] = &report.paths[..] {
+        only.split('/').nth(1).unwrap_or_default()
+    } else {
+        ""
+    };
+    let host = report.host.clone().unwrap_or_default();
+    let query =
+        Query { name: name.into(), host, since, until, points: STEPS, by: Grouping::Workload };
+    let Some(usage) = read(master, parts, &query).await else {
+        report
+            .warnings
+            .push("cannot read the agents' samples, so failing requests are missing".into());
+        return;
+    };
+    let mut found = Vec::new();
+    for series in
+        usage.series.iter().filter(|it| !it.workload.is_empty() && report.covers(&it.workload))
+    {
+        let during = |run: &[&Sample]| Incident {
+            last: (run[run.len() - 1].time + usage.step_ms).min(until),
+            ..Incident::of_workload(&series.workload, run[0].time.max(since))
+        };
+        let is_near = |a: &&Sample, b: &&Sample| {
+            b.time.saturating_sub(a.time) <= PAUSE_MS_MAX.max(usage.step_ms)
+        };
+        let failing: Vec<_> = series.samples.iter().filter(|it| it.errors > 0).collect();
+        for run in failing.chunk_by(is_near) {
+            let (errors, requests): (u64, u64) =
+                (run.iter().map(|it| it.errors).sum(), run.iter().map(|it| it.requests).sum());
+            // The threshold is for one minute, and a longer step must not dilute a short outage.
+            let minutes = (usage.step_ms / 60_000).max(1);
+            if is_failing(requests, errors)
+                || run.iter().any(|it| is_failing(it.requests / minutes, it.errors))
+            {
+                found.push(Incident {
+                    kind: "requests".into(),
+                    summary: format!("failed {errors} of {requests} requests"),
+                    ..during(run)
+                });
+            }
+        }
+        let kills: Vec<_> = series.samples.iter().filter(|it| it.oom_kills > 0).collect();
+        if !kills.is_empty()
+            && !report
+                .incidents
+                .iter()
+                .any(|it| it.kind == "out-of-memory" && it.name == series.workload)
+        {
+            let (kind, summary) = ("out-of-memory".into(), "had a process OOM-killed".into());
+            let (cause, count) = (
+                Some("its container or its host ran out of memory".into()),
+                kills.iter().map(|it| it.oom_kills).sum(),
+            );
+            found.push(Incident { kind, summary, cause, count, ..during(&kills) });
+        }
+    }
+    if usage.truncated || found.len() > LIMIT_DEFAULT {
+        report
+            .warnings
+            .push("there are too many samples to list all failing requests; give a name".into());
+    }
+    found.sort_by_key(|it| std::cmp::Reverse(it.last));
+    report.incidents.extend(found.into_iter().take(LIMIT_DEFAULT));
+    if let [first, others @ ..] = &usage.missing[..] {
+        let more = if others.is_empty() {
+            String::new()
+        } else {
+            format!(" and {} more hosts", others.len())
+        };
+        report.warnings.push(format!(
+            "the logs and samples of {}{more} are missing: {}",
+            first.hostname, first.cause
+        ));
+    }
+}
+
+/// Adds the course of a killed task's memory.
+pub(super) async fn add_memory(
+    master: &Arc<Master>,
+    parts: &Parts,
+    incident: &mut Incident,
+) -> Option<()> {
+    let (name, host) =
+        (short_name(incident.task_id.as_ref()?), incident.host.clone().unwrap_or_default());
+    let (since, until) = (incident.last.saturating_sub(RETENTION_MS), incident.last + INTERVAL_MS);
+    let mut query = Query { name, host, since, until, points: 1000, by: Grouping::Instance };
+    let own = |usage: Usage| {
+        usage.series.into_iter().find(|it| it.workload == incident.name).map(|it| it.samples)
+    };
+    // The first query finds the task's lifetime, which determines the resolution of the second.
+    query.since = own(read(master, parts, &query).await?)?.first()?.time;
+    let samples = own(read(master, parts, &query).await?)?;
+    let limit = samples.iter().map(|it| it.memory_limit_bytes).max()?;
+    let course: Vec<_> = samples
+        .iter()
+        .filter_map(|it| Some((it.time, it.memory_bytes.filter(|it| *it > 0)?)))
+        .collect();
+    if let Some((cause, shape)) = incident.cause.as_mut().zip(shape(&course, limit)) {
+        *cause = format!("{shape}; {cause}");
+    }
+    let shown = course.iter().rev().step_by(course.len().div_ceil(SHOWN_MAX).max(1)).rev();
+    incident.add(
+        "memory",
+        shown.map(|(time, bytes)| {
+            format!("{}  {} of {}", time_text(*time), megabytes(*bytes), megabytes(limit))
+        }),
+    );
+    Some(())
+}
+
+/// Distinguishes a leak from a spike, if the samples allow that.
+fn shape(course: &[(u64, u64)], limit: u64) -> Option<String> {
+    let (first, middle, last) = (course.first()?.1, course[course.len() / 2].1, course.last()?.1);
+    let step = limit / 10;
+    if limit > 0 && first + step <= middle && middle + step <= last && last >= limit / 2 {
+        Some(format!(
+            "its memory grew steadily from {} to {}, as with a leak",
+            megabytes(first),
+            megabytes(last)
+        ))
+    } else {
+        (last < limit / 2).then(|| format!("its memory spiked from {}", megabytes(last)))
+    }
+}
+
+/// Adds the largest users of a full disk.
+pub(super) async fn add_disk(
+    master: &Arc<Master>,
+    parts: &Parts,
+    incident: &mut Incident,
+) -> Option<()> {
+    let (since, until) =
+        (incident.last.saturating_sub(DISK_MARGIN_MS), incident.last + DISK_MARGIN_MS);
+    let query = Query {
+        host: incident.name.clone(),
+        since,
+        until,
+        points: STEPS,
+        by: Grouping::Workload,
+        ..Query::default()
+    };
+    let series = read(master, parts, &query).await?.series.into_iter();
+    let mut users: Vec<_> = series
+        .filter_map(|it| {
+            Some((it.samples.iter().filter_map(|it| it.disk_bytes).max()?, it.workload))
+        })
+        .collect();
+    users.retain(|(bytes, _)| bytes >> 20 > 0);
+    users.sort_by(|a, b| b.cmp(a));
+    let (bytes, largest) = users.first()?;
+    incident.cause = Some(format!(
+        "{}; the largest workload on it was {largest}, with {}",
+        incident.cause.as_ref()?,
+        megabytes(*bytes)
+    ));
+    incident.add(
+        "disk",
+        users.iter().take(SHOWN_MAX).map(|(bytes, name)| format!("{}  {name}", megabytes(*bytes))),
+    );
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leak_differs_from_a_spike() {
+        let of = |course: &[u64]| {
+            shape(&course.iter().map(|it| (0, it << 20)).collect::<Vec<_>>(), 100 << 20)
+        };
+        assert_eq!(
+            of(&[10, 50, 90]).as_deref(),
+            Some("its memory grew steadily from 10 MB to 90 MB, as with a leak")
+        );
+        assert_eq!(of(&[10, 11, 10]).as_deref(), Some("its memory spiked from 10 MB"));
+        assert_eq!([of(&[]), of(&[5, 90, 91]), of(&[10, 10, 95])], [None, None, None]);
+    }
+}
