@@ -95,6 +95,11 @@ pub(super) async fn apply(
         local == host.local_ip() || request.mode == Mode::None || machine::has_address(local),
         "this host does not have the address {local}; if that belongs to a NAT, pass it as --advertise-ip"
     );
+    let roles = (host.profile.node.role, wanted.profile.node.role);
+    ensure!(
+        roles != (Role::Agent, Role::Master) || !Daemon::Master.is_running(host),
+        "the master from before this node's demotion still runs; stop it first"
+    );
     if !wanted.profile.node.matches(&host.profile.node) {
         if has_moved && is_other && !request.replaces {
             return report_clone(host).await;
@@ -105,9 +110,16 @@ pub(super) async fn apply(
         wanted.profile.machine = machine::identify(local).or(wanted.profile.machine.take());
     }
     if wanted.profile != host.profile {
+        // A demoted master keeps its journal if it still runs then.
+        if roles == (Role::Agent, Role::Master) {
+            clear_journal(host)?;
+        }
         store(host, &wanted)?;
         if request.mode == Mode::Systemd {
             adjust_units(host, &wanted)?;
+        }
+        if roles == (Role::Master, Role::Agent) && !Daemon::Master.is_running(host) {
+            clear_journal(host)?;
         }
     }
     Ok(wanted)
@@ -171,13 +183,19 @@ fn store(before: &Host, after: &Host) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Deletes a replica that the quorum has continued without.
+fn clear_journal(host: &Host) -> anyhow::Result<()> {
+    let journal = host.work_dir.join(Daemon::Master.name());
+    if !journal.exists() {
+        return Ok(());
+    }
+    agent_sys::remove::clear(&journal)
+        .with_context(|| format!("cannot empty {}", journal.display()))
+}
+
 fn adjust_units(before: &Host, after: &Host) -> anyhow::Result<()> {
     if (before.profile.node.role, after.profile.node.role) == (Role::Master, Role::Agent) {
         units::remove([Daemon::Master])?;
-        // The quorum has continued without this replica.
-        let journal = after.work_dir.join(Daemon::Master.name());
-        agent_sys::remove::clear(&journal)
-            .with_context(|| format!("cannot empty {}", journal.display()))?;
     }
     if (before.local_ip(), before.profile.node.ip) != (after.local_ip(), after.profile.node.ip) {
         units::restart(Daemon::of(before).filter(|it| Daemon::of(after).any(|kept| kept == *it)))?;

@@ -25,7 +25,7 @@ that the cluster has not removed. The host can then join any cluster. On a clone
 original node alone.
 
 Examples:
-  mesolith agent drain --wait host4    # from anywhere, first
+  mesolith node drain --wait host4     # from anywhere, first
   sudo mesolith leave";
 
 /// Remove this host from its cluster, and remove its units, containers, network and keys

@@ -67,7 +67,7 @@ fn check_empty(name: &str, agent: &Agent) -> Result<(), OperatorError> {
         return Ok(());
     }
     let remedy = if agent.connection.is_connected() {
-        format!("run `mesolith agent drain --wait {name}` and move the volumes first")
+        format!("run `mesolith node drain --wait {name}` first")
     } else {
         "its agent is disconnected and cannot be drained; start it".to_owned()
     };
