@@ -31,3 +31,8 @@ pub(super) fn time(seconds: f64) -> String {
     let since_epoch = Duration::from_secs(seconds.min(YEAR_9999) as u64);
     humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch).to_string()
 }
+
+/// Like [`time`], from milliseconds.
+pub(super) fn time_ms(milliseconds: u64) -> String {
+    time((milliseconds / 1000) as f64)
+}

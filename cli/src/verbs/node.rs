@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
@@ -12,6 +12,7 @@ use pki::api::{NewToken, NodeInfo, Nodes, Remove, Revoke, Rotate, TokenInfo};
 use tokio::time::{Instant, sleep};
 
 use super::connection::{Masters, block_on};
+use super::details::time_ms;
 use super::init::{parse_duration, parse_lifetime};
 use super::node_add::Add;
 use super::node_upgrade::Upgrade;
@@ -164,7 +165,7 @@ impl Token {
                 say(&format!(
                     "token {} is valid until {}; on each new {role}, run as root:",
                     created.id,
-                    time(created.expires_ms)
+                    time_ms(created.expires_ms)
                 ));
                 writeln!(
                     io::stdout(),
@@ -265,10 +266,6 @@ async fn follow_rotation(leader: &Leader) {
     }
 }
 
-fn time(milliseconds: u64) -> String {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(milliseconds)).to_string()
-}
-
 impl Row for NodeInfo {
     const HEADINGS: &'static [&'static str] =
         &["NAME", "IP", "ROLE", "QUORUM", "AGENT", "CA", "CERTIFICATE EXPIRES", "RELEASE"];
@@ -281,7 +278,7 @@ impl Row for NodeInfo {
             self.quorum.clone().unwrap_or_else(|| "-".to_owned()),
             if self.agent.is_some() { "connected" } else { "absent" }.to_owned(),
             self.ca_generation.to_string(),
-            time(self.expires_ms),
+            time_ms(self.expires_ms),
             self.release.clone().unwrap_or_else(|| "-".to_owned()),
         ]
     }
@@ -291,6 +288,6 @@ impl Row for TokenInfo {
     const HEADINGS: &'static [&'static str] = &["ID", "ROLE", "EXPIRES"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.id.clone(), self.role.to_string(), time(self.expires_ms)]
+        vec![self.id.clone(), self.role.to_string(), time_ms(self.expires_ms)]
     }
 }

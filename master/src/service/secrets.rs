@@ -35,7 +35,7 @@ pub(crate) async fn attachment(
 ) -> Result<Attachment, Error> {
     let Upload::Secret(name) = upload else {
         let content = body.clone();
-        let digest = tokio::task::spawn_blocking(move || keyring::digest(&body)).await;
+        let digest = tokio::task::spawn_blocking(move || pki::fingerprint(&body)).await;
         let digest = digest.map_err(|error| Error::Unavailable(error.to_string()))?;
         return Ok(Attachment::File { digest, content });
     };

@@ -10,17 +10,6 @@ mod keyring;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Write;
-
 pub use error::Error;
 pub use keyring::{KEYS_MAX, Keyring, ids_in};
 pub use zeroize::Zeroizing;
-
-/// Returns the SHA-256 hash of a configuration file in lowercase hexadecimal, by which definitions name it.
-pub fn digest(content: &[u8]) -> String {
-    let hash = ring::digest::digest(&ring::digest::SHA256, content);
-    hash.as_ref().iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}

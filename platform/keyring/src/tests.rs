@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use platform_state::Sealed;
 
-use crate::{Error, Keyring, digest, ids_in};
+use crate::{Error, Keyring, ids_in};
 
 fn empty() -> (tempfile::TempDir, Keyring) {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -63,9 +63,4 @@ fn a_corrupt_key_is_rejected_and_can_be_replaced() {
     let restarted = Keyring::load(directory.path()).expect("loaded");
     assert_eq!(restarted.import(&export).expect("imported"), 1);
     assert!(Keyring::load(directory.path()).expect("loaded").contains(key));
-}
-
-#[test]
-fn a_digest_is_sha_256() {
-    assert_eq!(digest(b"abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
 }

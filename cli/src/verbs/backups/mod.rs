@@ -180,7 +180,7 @@ impl Enable {
 /// Backs up the volumes of a project before a release. A new project has none.
 pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()> {
     if !read(leader, Some(group)).await?.subjects.is_empty() {
-        let taken = report::time(
+        let taken = super::details::time_ms(
             back_up(leader, Some(group.to_owned())).await.context("cannot take the snapshot")?,
         );
         say(&format!(

@@ -1,7 +1,7 @@
 //! Prints the state of the backups.
 
 use std::fmt;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::ensure;
 use backup::api::{Backup, Overview, Subject, Transfer};
@@ -10,17 +10,10 @@ use serde::Serialize;
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::details;
+use crate::verbs::details::time_ms;
 
 /// The number of ended transfers that are shown.
 const ENDED_MAX: usize = 5;
-
-pub(super) fn time(milliseconds: u64) -> String {
-    // The formatter ends with the year 9999.
-    humantime::format_rfc3339_seconds(
-        UNIX_EPOCH + Duration::from_millis(milliseconds.min(253_402_300_799_000)),
-    )
-    .to_string()
-}
 
 pub(super) fn span(milliseconds: u64) -> String {
     humantime::format_duration(Duration::from_secs(milliseconds / 1000)).to_string()
@@ -41,7 +34,7 @@ impl Row for Subject {
 
     fn cells(&self) -> Vec<String> {
         let (host, last) =
-            (self.host.clone().unwrap_or_default(), self.last_ms.map(time).unwrap_or_default());
+            (self.host.clone().unwrap_or_default(), self.last_ms.map(time_ms).unwrap_or_default());
         vec![self.name.clone(), or_dash(&host), or_dash(&last), state(self)]
     }
 }
@@ -51,7 +44,7 @@ impl Row for Backup {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            time(self.at_ms),
+            time_ms(self.at_ms),
             self.snapshot.clone(),
             format!("{} MB", self.bytes.div_ceil(1 << 20)),
             self.volumes.join(" "),
@@ -64,7 +57,7 @@ impl Row for Transfer {
         &["TRANSFER", "VOLUMES", "KIND", "TO", "PHASE", "DETAIL"];
 
     fn cells(&self) -> Vec<String> {
-        let kind = self.backup_ms.map_or("move".into(), |it| format!("restore of {}", time(it)));
+        let kind = self.backup_ms.map_or("move".into(), |it| format!("restore of {}", time_ms(it)));
         let [host, detail] =
             [&self.host, &self.detail].map(|it| or_dash(it.as_deref().unwrap_or_default()));
         vec![

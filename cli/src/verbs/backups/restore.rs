@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use backup::api::{Selection, Started};
 use clap::Args;
 
-use super::report::{span, time};
+use super::report::span;
 use super::transfers::follow;
 use crate::client::Leader;
 use crate::say::say;
+use crate::verbs::details::time_ms;
 
 /// Which backup to restore.
 #[derive(Debug, Args)]
@@ -72,7 +73,7 @@ pub(super) fn announce(started: &Started) {
         say(&format!(
             "{}: the backup is from {}, {} ago",
             transfer.volumes.join(", "),
-            time(at),
+            time_ms(at),
             span(started.at_ms.saturating_sub(at))
         ));
     }

@@ -73,7 +73,7 @@ impl Files {
     }
 
     fn insert(&mut self, content: Vec<u8>) -> String {
-        let digest = keyring::digest(&content);
+        let digest = pki::fingerprint(&content);
         self.0.insert(digest.clone(), content);
         digest
     }

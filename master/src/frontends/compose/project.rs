@@ -110,7 +110,7 @@ fn mount_configs(
 ) -> Result<(), Error> {
     workload.mount_uploads(|upload| {
         let content = content(&upload.source, &upload.place)?;
-        let (path, digest) = (upload.target.clone(), keyring::digest(&content));
+        let (path, digest) = (upload.target.clone(), pki::fingerprint(&content));
         files.insert(digest.clone(), content);
         let source = MountSource::File(digest);
         Ok(Mount { path, source, read_only: true, mode: Some(CONTENT_MODE) })
