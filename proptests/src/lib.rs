@@ -20,6 +20,7 @@ pub mod shares;
 pub mod shrink;
 pub mod sim_event;
 pub mod trace;
+pub mod volumes;
 pub mod world;
 
 pub use bug::Bug;

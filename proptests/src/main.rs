@@ -10,7 +10,7 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
 use proptests::shares::{Mix, Share, measure};
-use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations};
+use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations, volumes};
 
 /// The same allocator as in `mesolith`.
 #[global_allocator]
@@ -48,6 +48,9 @@ struct Options {
     /// and in one mix for each seed.
     #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "hours", "write"])]
     shares: bool,
+    /// Move and restore volumes under faults, and check their contents. With --bugs, plant the bugs of transfers.
+    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "hours", "write"])]
+    volumes: bool,
     /// Plant each bug in turn, and report which invariant detects it and how quickly.
     #[arg(long, conflicts_with_all = ["hours", "plan", "write"])]
     bugs: bool,
@@ -88,6 +91,8 @@ fn hours(text: &str) -> Result<f64, String> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let outcome = match &options.plan {
+        _ if options.volumes && options.bugs => Ok(hunt_in_transfers(&options)),
+        _ if options.volumes => Ok(run_transfers(&options)),
         _ if options.bugs => Ok(hunt(&options)),
         _ if options.shares => Ok(compare_shares(&options)),
         Some(path) => run_plan_file(path, &options),
@@ -172,6 +177,44 @@ fn compare_shares(options: &Options) -> u64 {
     }
     print_line(format_args!("{failures} unfair mixes or undetected bugs"));
     failures
+}
+
+/// Returns the number of seeds with a violation.
+fn run_transfers(options: &Options) -> u64 {
+    let (first, mut failures, mut transfers) = (options.seed.unwrap_or_else(seed_from_clock), 0, 0);
+    for seed in (0..options.seeds).map(|more| first.wrapping_add(more)) {
+        let outcome = volumes::run(seed, None);
+        if options.trace {
+            print_line(format_args!("{}", outcome.trace.join("\n")));
+        }
+        transfers += outcome.transfers;
+        if let Some(violation) = outcome.violation {
+            print_line(format_args!("seed {seed}: {violation}"));
+            failures += 1;
+        }
+    }
+    print_line(format_args!(
+        "{} seeds from {first}, {transfers} completed transfers, {failures} violations",
+        options.seeds
+    ));
+    failures
+}
+
+/// Returns the number of planted bugs that their invariants do not detect.
+fn hunt_in_transfers(options: &Options) -> u64 {
+    let mut missed = 0;
+    for (bug, invariant) in volumes::BUGS {
+        let mut seeds = (0..options.seeds).map(|more| options.seed.unwrap_or(0).wrapping_add(more));
+        let found = seeds.find(|seed| {
+            volumes::run(*seed, Some(bug)).violation.is_some_and(|it| it.invariant == invariant)
+                && volumes::run(*seed, None).violation.is_none()
+        });
+        missed += u64::from(found.is_none());
+        let result =
+            found.map_or("not found".to_owned(), |seed| format!("seed {seed}: {invariant}"));
+        print_line(format_args!("{bug:28} {result}"));
+    }
+    missed
 }
 
 /// Runs a plan from a file. Returns the number of violations.

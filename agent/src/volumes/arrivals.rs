@@ -6,14 +6,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use agent_containers::storage::volume_directories::{ARRIVALS, GENERATION_XATTR};
+use agent_containers::storage::volume_directories::{ARRIVALS, GENERATION_XATTR, INCOMPLETE};
 use agent_model::volume::Volume;
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
 
 use super::host::{Host, RECORDS, component, flush, optional};
+use super::rsync::Pass;
 use super::work::Work;
-use super::{changes, users};
+use super::{changes, rsync, users};
 
 const REPLACED: &str = ".replaced";
 /// How long replaced data is retained.
@@ -70,17 +71,24 @@ pub(super) fn restore(
     }
     let (arrival, repository) = (Arrival::open(host, name)?, host.open(repository)?);
     let extracted = arrival.0.join(uuid::Uuid::new_v4().to_string());
-    host.check_space(snapshot.bytes)?;
-    let mut shown = Instant::now();
+    // The data that it replaces on other disks is retained on this one.
+    let existing = volumes.iter().filter_map(|(it, _)| host.find(it).ok());
+    let replaced =
+        existing.filter(|(it, _)| !it.disk.is_work_dirs()).map(|(_, it)| changes::bytes(&it));
+    host.check_space(snapshot.bytes.saturating_add(replaced.sum::<io::Result<u64>>()?))?;
+    let (mut shown, mut is_probed) = (Instant::now(), false);
     let mut watch = || {
         if shown.elapsed() > PROGRESS_INTERVAL {
+            // restic retries an unreachable repository for minutes.
+            if !extracted.exists() && !std::mem::replace(&mut is_probed, true) {
+                repository.open()?;
+            }
             let bytes = changes::bytes(&extracted).unwrap_or(0);
             work.say(format!("extracted {} of {}MB", bytes >> 20, snapshot.bytes >> 20));
             shown = Instant::now();
         }
         work.check().and_then(|()| host.check_space(0))
     };
-    repository.open()?;
     repository.restore(&snapshot.id, &extracted, &mut watch)?;
     for (volume, saved) in volumes {
         let renamed = fs::rename(extracted.join(component(saved)?), arrival.volume(&volume.id)?);
@@ -91,51 +99,100 @@ pub(super) fn restore(
 }
 
 /// Puts the data in place. It continues an attempt that was interrupted at any point.
-pub(super) fn install(host: &Host, name: &str, wanted: &[orders::Volume]) -> io::Result<()> {
+pub(super) fn install(
+    host: &Host,
+    name: &str,
+    wanted: &[orders::Volume],
+    work: &Work,
+) -> io::Result<()> {
     let arrival = Arrival::open(host, name)?;
     if !arrival.is_sealed() {
         return Err(io::Error::other(
-            "the copied data has disappeared from the agent; remove its node, and restore a backup",
+            "the copied data has disappeared from the agent; run the command again",
         ));
     }
-    while_unused(host, wanted, |volume, directory| {
+    let volumes = while_unused(host, wanted, |volume, directory| {
         let (data, record) = (arrival.volume(&volume.id)?, host.directories.merge_record(volume));
         if !data.exists() {
             return Ok(());
         }
-        set_aside(host, directory)?;
         optional(fs::remove_file(&record))?;
         record.parent().map_or(Ok(()), fs::create_dir_all)?;
         optional(fs::copy(arrival.record(&volume.id)?, record))?;
         // It is the source's, and may be absent.
         let _ = rustix::fs::removexattr(&data, GENERATION_XATTR);
+        if !volume.disk.is_work_dirs() {
+            return fs::create_dir_all(arrival.0.join(INCOMPLETE).join(&volume.id));
+        }
+        set_aside(host, directory)?;
         fs::rename(data, directory)
-    })
+    })?;
+    // A PATH or MOUNT disk need not have space for both versions, so its volume is overwritten.
+    for (volume, directory) in volumes {
+        let (data, notes) =
+            (arrival.volume(&volume.id)?, arrival.0.join(INCOMPLETE).join(&volume.id));
+        if !data.exists() {
+            continue;
+        }
+        if !notes.join("saved").exists() {
+            copy_aside(host, (&volume, &directory), work)?;
+            File::create(notes.join("saved"))?;
+            flush(&notes)?;
+        }
+        work.say("copying the data to its disk");
+        agent_sys::remove::clear(&directory)?;
+        rsync::copy(&data, &directory, Pass::FINAL, &mut || work.check())?;
+        flush(&directory)?;
+        fs::rename(data, notes.join("installed"))?;
+        flush(&notes)?;
+    }
+    Ok(())
 }
 
-pub(super) fn retire(host: &Host, wanted: &[orders::Volume]) -> io::Result<()> {
-    while_unused(host, wanted, |_, directory| set_aside(host, directory))
+pub(super) fn retire(host: &Host, wanted: &[orders::Volume], work: &Work) -> io::Result<()> {
+    let volumes = while_unused(host, wanted, |volume, directory| {
+        if volume.disk.is_work_dirs() { set_aside(host, directory) } else { Ok(()) }
+    })?;
+    let mut others = volumes.iter().filter(|(it, _)| !it.disk.is_work_dirs());
+    others.try_for_each(|(volume, directory)| copy_aside(host, (volume, directory), work))
 }
 
-/// Changes the directories of volumes durably, if no task uses any of them.
+/// Changes the directories of volumes durably, if no task uses any of them. Returns the volumes with their directories.
 fn while_unused(
     host: &Host,
     wanted: &[orders::Volume],
     change: impl Fn(&Volume, &Path) -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<Vec<(Volume, PathBuf)>> {
     let volumes = host.find_all(wanted)?;
     {
         // No task is launched while the state is locked.
         let data = host.data.read();
         if let Some((volume, _)) = volumes.iter().find(|(it, _)| users::is_used(&data.state, it)) {
-            return Err(io::Error::other(format!(
-                "waiting for the tasks that use {} to end",
-                volume.id
-            )));
+            return Err(io::Error::new(
+                io::ErrorKind::WouldBlock,
+                format!("waiting for the tasks that use {} to end", volume.id),
+            ));
         }
         volumes.iter().try_for_each(|(volume, directory)| change(volume, directory))?;
     }
-    volumes.iter().filter_map(|(_, it)| it.parent()).try_for_each(|it| File::open(it)?.sync_all())
+    volumes
+        .iter()
+        .filter_map(|(_, it)| it.parent())
+        .try_for_each(|it| File::open(it)?.sync_all())?;
+    Ok(volumes)
+}
+
+/// Retains a copy of a volume on another disk among the replaced data.
+fn copy_aside(host: &Host, (volume, directory): (&Volume, &Path), work: &Work) -> io::Result<()> {
+    if fs::read_dir(directory)?.next().is_none() {
+        return Ok(());
+    }
+    host.check_space(changes::bytes(directory)?)?;
+    work.say("retaining the replaced data");
+    let kept = host.create(&format!("{REPLACED}/{}", uuid::Uuid::new_v4()))?;
+    rsync::copy(directory, &kept.join(&volume.id), Pass::FINAL, &mut || work.check())
+        .inspect_err(|_| host.discard(&kept))?;
+    flush(&kept)
 }
 
 fn set_aside(host: &Host, directory: &Path) -> io::Result<()> {

@@ -7,13 +7,16 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
+use agent_sys::file::proc_fd_path;
+use agent_sys::walk::{is_directory, walk};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, utimensat};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::host::{flush, optional};
 
 /// Covers the resolution of the filesystem's times.
 const MARGIN_SECS: i64 = 1;
+const HOLE_BYTES_MIN: u64 = 1 << 20;
 
 /// Flushes the filesystem, so that the next write to a mapped page changes its file's times again. Returns the time, in
 /// seconds, from which changes count.
@@ -22,48 +25,60 @@ pub(super) fn begin(directory: &Path) -> io::Result<i64> {
     flush(directory).map(|()| since)
 }
 
-/// Visits everything below `root` with its relative path. A directory's result is passed to the visits of its entries.
-fn walk(
-    root: &Path,
-    mut visit: impl FnMut(&Path, &Metadata, bool) -> io::Result<bool>,
-) -> io::Result<()> {
-    let mut pending = vec![(PathBuf::new(), false)];
-    while let Some((directory, inherited)) = pending.pop() {
-        for entry in optional(fs::read_dir(root.join(&directory)))?.into_iter().flatten() {
-            let entry = entry?;
-            let Some(metadata) = optional(entry.metadata())? else { continue };
-            let path = directory.join(entry.file_name());
-            let result = visit(&path, &metadata, inherited)?;
-            pending.extend(metadata.is_dir().then_some((path, result)));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the space that a directory takes. A file with several links is counted in parts.
+/// Returns the space that a directory takes, while tasks may change it. A file with several links is counted in parts.
 pub(super) fn bytes(root: &Path) -> io::Result<u64> {
-    let mut sum = 0;
-    walk(root, |_, it, _| {
-        sum += it.blocks() * 512 / if it.is_file() { it.nlink().max(1) } else { 1 };
-        Ok(false)
+    let mut sum = 0.0;
+    walk(root, |_, _, it| {
+        sum += it.st_blocks as f64 * 512.0
+            / if is_directory(it) { 1.0 } else { it.st_nlink.max(1) as f64 };
     })?;
-    Ok(sum)
+    Ok(sum as u64)
 }
 
-/// Visits the files that have changed, whose directory was renamed, or whose inode is `mapped`.
+/// Returns whether a file has holes that are worth keeping.
+pub(super) fn is_sparse(bytes: u64, blocks: u64) -> bool {
+    blocks * 512 + HOLE_BYTES_MIN <= bytes
+}
+
+/// Returns whether a directory has such a file.
+pub(super) fn has_sparse_file(root: &Path) -> io::Result<bool> {
+    let mut found = false;
+    walk(root, |_, _, it| {
+        found |= is_sparse(it.st_size.unsigned_abs(), it.st_blocks.unsigned_abs())
+    })?;
+    Ok(found)
+}
+
+/// Visits the files that have changed, whose directory was renamed, or whose inode is `mapped`. Unlike [`walk`], it skips
+/// nothing: a directory that cannot be read, or that is replaced meanwhile, is an error.
 pub(super) fn each(
     root: &Path,
     (since, mapped): (i64, &BTreeSet<u64>),
-    mut visit: impl FnMut(&Path) -> io::Result<()>,
+    mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
-    walk(root, |path, it, is_renamed| {
-        let is_changed = it.ctime() >= since;
-        if it.is_file() && (is_changed || is_renamed || mapped.contains(&it.ino())) {
-            visit(path)?;
+    let identity = |it: &Metadata| (it.dev(), it.ino());
+    let mut pending = vec![(PathBuf::new(), identity(&root.metadata()?), false)];
+    while let Some((directory, expected, is_renamed)) = pending.pop() {
+        let opened =
+            rustix::fs::open(root.join(&directory), OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+        let place = proc_fd_path(&opened);
+        if identity(&place.metadata()?) != expected {
+            return Err(io::Error::other("a directory was replaced during the copy"));
         }
-        Ok(is_renamed
-            || is_changed && (it.ctime(), it.ctime_nsec()) != (it.mtime(), it.mtime_nsec()))
-    })
+        for entry in fs::read_dir(place)? {
+            let entry = entry?;
+            let (it, path) = (entry.metadata()?, directory.join(entry.file_name()));
+            let is_changed = it.ctime() >= since;
+            if it.is_dir() {
+                let has_moved =
+                    is_changed && (it.ctime(), it.ctime_nsec()) != (it.mtime(), it.mtime_nsec());
+                pending.push((path, identity(&it), is_renamed || has_moved));
+            } else if it.is_file() && (is_changed || is_renamed || mapped.contains(&it.ino())) {
+                visit(&path, &it)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Makes the next run of rsync update a file of a copy. No symbolic link is followed.
@@ -96,6 +111,24 @@ pub(super) fn invalidate(copy: &Path, relative: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_that_is_swapped_for_a_link_is_not_followed() {
+        let root = tempfile::tempdir().expect("a directory");
+        let (volume, outside) = (root.path().join("volume"), root.path().join("outside"));
+        for directory in [&volume.join("a"), &volume.join("b"), &outside] {
+            fs::create_dir_all(directory).expect("created");
+            fs::write(directory.join("file"), "x").expect("written");
+        }
+        let mut visits = 0;
+        let result = each(&volume, (0, &BTreeSet::new()), |path, _| {
+            visits += 1;
+            let other = volume.join(if path.starts_with("a") { "b" } else { "a" });
+            fs::remove_dir_all(&other)?;
+            std::os::unix::fs::symlink(&outside, other)
+        });
+        assert!(result.is_err() && visits == 1);
+    }
 
     #[test]
     fn invalidation_stays_inside_the_copy() {

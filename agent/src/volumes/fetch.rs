@@ -23,7 +23,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::arrivals::Arrival;
 use super::host::{Host, flush, optional};
-use super::source::{Body, body_of, forward};
+use super::rsync::Pass;
+use super::source::{Body, HUGE, SPARSE, body_of, forward};
 use super::work::Work;
 use super::{changes, rsync};
 
@@ -100,11 +101,11 @@ impl Remote {
         }
     }
 
-    fn copy(&self, host: &Host, (target, is_final): (&Path, bool), work: &Work) -> io::Result<()> {
+    fn copy(&self, host: &Host, (target, pass): (&Path, Pass), work: &Work) -> io::Result<()> {
         let listener = work.wait(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;
         let port = listener.local_addr()?.port();
         let _relay = AbortOnDropHandle::new(tokio::spawn(self.clone().relay(listener)));
-        rsync::pull((port, &self.source.ticket), target, is_final, &mut || {
+        rsync::pull((port, &self.source.ticket), target, pass, &mut || {
             let megabytes = self.received_bytes.load(Ordering::Relaxed) >> 20;
             work.say(format!("received {}MB", megabytes - megabytes % STEP_MEGABYTES));
             work.check().and_then(|()| host.check_space(0))
@@ -128,8 +129,9 @@ pub(super) fn fetch(
         let (target, note) =
             (arrival.volume(&volume.id)?, arrival.0.join(format!("since-{position}")));
         let since = optional(fs::read_to_string(&note))?.and_then(|it| it.parse::<i64>().ok());
+        let mut pass = Pass::FIRST;
         if is_final {
-            invalidate(&remote, (&arrival, &target), since.unwrap_or(0), work)?;
+            pass = invalidate(&remote, (&arrival, &target), since.unwrap_or(0), work)?;
         } else if since.is_none() {
             let mut text = Vec::new();
             work.wait(remote.read("begin", &mut text))?;
@@ -138,7 +140,7 @@ pub(super) fn fetch(
             host.check_space(bytes.parse().map_err(io::Error::other)?)?;
             fs::write(note, if target.exists() { "0" } else { time })?;
         }
-        remote.copy(host, (&target, is_final), work)?;
+        remote.copy(host, (&target, pass), work)?;
     }
     // The first flush shortens the one during which the service is down.
     if is_final { arrival.seal() } else { flush(&arrival.0) }
@@ -150,16 +152,23 @@ fn invalidate(
     (arrival, target): (&Arrival, &Path),
     since: i64,
     work: &Work,
-) -> io::Result<()> {
+) -> io::Result<Pass> {
     let (mut paths, mut record) = (tempfile::tempfile_in(&arrival.0)?, Vec::new());
     work.wait(
         remote
             .read(&format!("changes&since={since}"), tokio::fs::File::from_std(paths.try_clone()?)),
     )?;
     paths.rewind()?;
-    for path in BufReader::new(paths).split(0) {
-        changes::invalidate(target, Path::new(OsStr::from_bytes(&path?)))?;
+    let mut flags = 0;
+    for entry in BufReader::new(paths).split(0) {
+        if let Some((own, path)) = entry?.split_first() {
+            flags |= *own;
+            changes::invalidate(target, Path::new(OsStr::from_bytes(path)))?;
+        }
     }
     work.wait(remote.read("record", &mut record))?;
-    if record.is_empty() { Ok(()) } else { fs::write(arrival.record(&remote.id)?, record) }
+    if !record.is_empty() {
+        fs::write(arrival.record(&remote.id)?, record)?;
+    }
+    Ok(Pass { is_sparse: flags & SPARSE != 0, has_small_blocks: flags & HUGE == 0, ..Pass::FINAL })
 }

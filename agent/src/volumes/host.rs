@@ -11,7 +11,7 @@ use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_containers::storage::volume_paths::DiskPath;
 use agent_model::volume::{DiskSource, Volume};
 use backup::orders::{self, Order};
-use backup::restic::{Repository, sha256};
+use backup::restic::Repository;
 use protocol::tls::Tls;
 
 use crate::runtime::event_loop::SharedData;
@@ -41,9 +41,12 @@ impl Host {
         let volume =
             self.data.read().state.total.iter().filter_map(|it| Volume::of(it)).find(is_wanted);
         // The state has a new volume before its checkpoint is durable, and its directory is created afterwards.
-        let volume = volume
-            .filter(|it| self.directories.is_desired(it))
-            .ok_or_else(|| io::Error::other(format!("the agent has no volume {}", wanted.id)))?;
+        let volume = volume.filter(|it| self.directories.is_desired(it)).ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::WouldBlock,
+                format!("the agent has no volume {}", wanted.id),
+            )
+        })?;
         let (directory, _) = self.directories.find_unguarded(&volume)?;
         Ok((volume, directory))
     }
@@ -104,7 +107,9 @@ impl Host {
     /// Replaces the volumes that other agents may read.
     pub(super) fn serve<'a>(&self, orders: impl Iterator<Item = &'a Order>) {
         let served = orders.filter_map(|it| match it {
-            Order::Serve { volumes, ticket } => Some((sha256(ticket), volumes.clone())),
+            Order::Serve { volumes, ticket } => {
+                Some((pki::fingerprint(ticket.as_bytes()), volumes.clone()))
+            }
             _ => None,
         });
         *self.served.lock().unwrap_or_else(PoisonError::into_inner) = served.collect();

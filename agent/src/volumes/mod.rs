@@ -118,9 +118,9 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
             arrivals::restore(host, (arrival, volumes), (repository, snapshot), work)?;
         }
         Order::Install { arrival, volumes } => {
-            work.insist(|| arrivals::install(host, arrival, volumes))?;
+            work.insist(|| arrivals::install(host, arrival, volumes, work))?;
         }
-        Order::Retire { volumes } => work.insist(|| arrivals::retire(host, volumes))?,
+        Order::Retire { volumes } => work.insist(|| arrivals::retire(host, volumes, work))?,
     }
     Ok(None)
 }

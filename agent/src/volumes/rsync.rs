@@ -16,7 +16,7 @@ const NAME: &str = "volume";
 /// The exit codes for files that have vanished or changed while they were read.
 const CHANGED: [i32; 2] = [23, 24];
 const FLAGS: [&str; 8] = [
-    "-aHAXS",
+    "-aHAX",
     "--numeric-ids",
     "--delete",
     "--inplace",
@@ -25,6 +25,23 @@ const FLAGS: [&str; 8] = [
     "--timeout=600",
     "--no-motd",
 ];
+
+/// How one run copies.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pass {
+    /// Whether the copy must be complete.
+    pub(super) is_final: bool,
+    /// Whether it keeps holes. The search for them takes up to half of rsync's time.
+    pub(super) is_sparse: bool,
+    /// Whether files are compared by the pages of a database. rsync needs memory for each.
+    pub(super) has_small_blocks: bool,
+}
+
+impl Pass {
+    pub(super) const FIRST: Self =
+        Self { is_final: false, is_sparse: true, has_small_blocks: false };
+    pub(super) const FINAL: Self = Self { is_final: true, ..Self::FIRST };
+}
 
 /// Fails if rsync is not installed.
 pub(super) fn check() -> io::Result<()> {
@@ -82,15 +99,18 @@ fn client(host: &str, password: &str, target: &Path) -> Command {
     command
 }
 
-fn finish(command: &mut Command, is_final: bool, watch: Watch<'_>) -> io::Result<()> {
-    Running::start("rsync", command)?.finish(if is_final { &[] } else { &CHANGED }, watch)
+fn finish(command: &mut Command, pass: Pass, watch: Watch<'_>) -> io::Result<()> {
+    command
+        .args(pass.is_sparse.then_some("--sparse"))
+        .args(pass.has_small_blocks.then_some("--block-size=8192"));
+    Running::start("rsync", command)?.finish(if pass.is_final { &[] } else { &CHANGED }, watch)
 }
 
-/// Makes `target` a copy of a directory of this host. Only the final copy must be complete.
+/// Makes `target` a copy of a directory of this host.
 pub(super) fn copy(
     directory: &Path,
     target: &Path,
-    is_final: bool,
+    pass: Pass,
     watch: Watch<'_>,
 ) -> io::Result<()> {
     let password = uuid::Uuid::new_v4().to_string();
@@ -99,15 +119,15 @@ pub(super) fn copy(
     command
         .env("RSYNC_CONNECT_PROG", r#"exec rsync --daemon --config "$CONFIGURATION""#)
         .arg("--whole-file");
-    finish(command.env("CONFIGURATION", daemon.0.path().join("configuration")), is_final, watch)
+    finish(command.env("CONFIGURATION", daemon.0.path().join("configuration")), pass, watch)
 }
 
 /// Like [`copy`], from the daemon behind a port of the loopback interface.
 pub(super) fn pull(
     (port, password): (u16, &str),
     target: &Path,
-    is_final: bool,
+    pass: Pass,
     watch: Watch<'_>,
 ) -> io::Result<()> {
-    finish(&mut client(&format!("127.0.0.1:{port}"), password, target), is_final, watch)
+    finish(&mut client(&format!("127.0.0.1:{port}"), password, target), pass, watch)
 }

@@ -16,6 +16,7 @@ use task_checks::Hook;
 
 use super::host::{Host, RECORDS, component, optional};
 use super::pause::{Pause, thaw_all};
+use super::rsync::Pass;
 use super::work::Work;
 use super::{changes, rsync, users};
 
@@ -44,7 +45,8 @@ pub(super) fn back_up(
     repository.open()?;
     let (volumes, directories): (Vec<_>, Vec<_>) = host.find_all(wanted)?.into_iter().unzip();
     let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
-    let copy = Copy { host, work, volumes, directories, target };
+    let is_sparse = directories.iter().any(|it| changes::has_sparse_file(it).unwrap_or(true));
+    let copy = Copy { host, work, volumes, directories, target, is_sparse };
     copy.dump(dumps)?;
     let delay_ms = copy.take()?.duration_since(began).as_millis() as u64;
     let mut names =
@@ -61,6 +63,7 @@ struct Copy<'a> {
     volumes: Vec<Volume>,
     directories: Vec<PathBuf>,
     target: PathBuf,
+    is_sparse: bool,
 }
 
 impl Drop for Copy<'_> {
@@ -114,7 +117,8 @@ impl Copy<'_> {
             self.host.check_space(bytes)?;
             self.work.say(format!("copying {}MB", bytes >> 20));
             let mut watch = || self.work.check().and_then(|()| self.host.check_space(0));
-            self.pairs().try_for_each(|(from, to)| rsync::copy(from, &to, false, &mut watch))?;
+            let pass = Pass { is_sparse: self.is_sparse, ..Pass::FIRST };
+            self.pairs().try_for_each(|(from, to)| rsync::copy(from, &to, pass, &mut watch))?;
         }
         for _ in 1..ATTEMPTS_MAX {
             let before = self.containers();
@@ -154,8 +158,9 @@ impl Copy<'_> {
         };
         for (from, to) in self.pairs() {
             if let Some(since) = since {
-                changes::each(from, (since, &mapped), |it| changes::invalidate(&to, it))?;
-                rsync::copy(from, &to, true, &mut watch)?;
+                changes::each(from, (since, &mapped), |it, _| changes::invalidate(&to, it))?;
+                let pass = Pass { is_sparse: self.is_sparse, ..Pass::FINAL };
+                rsync::copy(from, &to, pass, &mut watch)?;
             } else {
                 clone(from, &to, &mut watch)?;
             }

@@ -1,7 +1,8 @@
 //! The source of a move: `POST /volumes/source?volume=POSITION&step=STEP`, with the ticket of an order.
 //!
 //! `begin` returns the time from which changes count and the size. `changes&since=TIME` returns the changed paths, each
-//! followed by a zero byte, and requires that no task uses the volume. `record` returns its record of uploaded files.
+//! after a byte with [`SPARSE`] and [`HUGE`] and before a zero byte, and requires that no task uses the volume.
+//! `record` returns its record of uploaded files.
 //! With `rsync`, the two bodies are the connection to an rsync daemon.
 
 use std::collections::BTreeSet;
@@ -9,12 +10,12 @@ use std::fs;
 use std::io::{self, BufWriter, Seek, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::PoisonError;
 
 use backup::orders;
-use backup::restic::sha256;
 use bytes::Bytes;
 use futures::StreamExt;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -29,13 +30,18 @@ use super::rsync::Daemon;
 use super::{changes, users};
 
 const CHUNK_BYTES: usize = 256 << 10;
+/// The flags of a changed file. The first is always set.
+const CHANGED: u8 = 1;
+pub(super) const SPARSE: u8 = 2;
+pub(super) const HUGE: u8 = 4;
+const HUGE_BYTES: u64 = 4 << 30;
 
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// Returns the volume at a position of the order, if the ticket allows it.
 pub(crate) fn admit(host: &Host, ticket: &str, position: &str) -> Option<orders::Volume> {
     let served = host.served.lock().unwrap_or_else(PoisonError::into_inner);
-    served.get(&sha256(ticket))?.get(position.parse::<usize>().ok()?).cloned()
+    served.get(&pki::fingerprint(ticket.as_bytes()))?.get(position.parse::<usize>().ok()?).cloned()
 }
 
 /// Performs one step. Blocks.
@@ -57,8 +63,10 @@ pub(crate) fn respond(
         }
         "changes" => {
             let mut paths = BufWriter::new(tempfile::tempfile_in(&host.work_dir)?);
-            changes::each(&directory, (since, &BTreeSet::new()), |it| {
-                paths.write_all(&[it.as_os_str().as_bytes(), b"\0"].concat())
+            changes::each(&directory, (since, &BTreeSet::new()), |path, it| {
+                let sparse = if changes::is_sparse(it.len(), it.blocks()) { SPARSE } else { 0 };
+                let flags = CHANGED | sparse | if it.len() > HUGE_BYTES { HUGE } else { 0 };
+                paths.write_all(&[&[flags][..], path.as_os_str().as_bytes(), b"\0"].concat())
             })?;
             let mut file = paths.into_inner()?;
             file.rewind()?;

@@ -8,7 +8,8 @@ use backup::orders::Status;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+const FAILURE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Work {
@@ -51,12 +52,18 @@ impl Work {
             .ok_or_else(cancelled)?
     }
 
-    /// Repeats a step until it succeeds, and shows its error meanwhile.
+    /// Repeats a step until it succeeds, and reports its error meanwhile. [`io::ErrorKind::WouldBlock`] is no failure.
     pub(super) fn insist(&self, mut step: impl FnMut() -> io::Result<()>) -> io::Result<()> {
         while let Err(error) = step() {
-            self.say(error.to_string());
-            std::thread::sleep(RETRY_INTERVAL);
-            self.check()?;
+            let (status, delay) = match error.kind() {
+                io::ErrorKind::WouldBlock => (Status::Running(error.to_string()), RETRY_INTERVAL),
+                _ => (Status::Failed(error.to_string()), FAILURE_INTERVAL),
+            };
+            self.finish(status);
+            self.wait(async {
+                tokio::time::sleep(delay).await;
+                Ok(())
+            })?;
         }
         Ok(())
     }

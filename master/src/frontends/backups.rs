@@ -10,7 +10,7 @@ use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
 use scheduler_core::model::Path;
-use scheduler_core::volumes::transfers::{plan_move, plan_restore};
+use scheduler_core::volumes::transfers::{plan_move, plan_restore, plan_return};
 use scheduler_core::volumes::units::{Part, units};
 use statemachine::Time;
 
@@ -151,9 +151,12 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
                 .version;
             first = first.max(Time(last.0.saturating_sub(SNAPSHOT_AGE_MAX_MS)));
         }
-        let period = first..=last;
+        let (period, all) = (first..=last, units(state, cluster));
         let (mut transfers, mut skipped) =
-            plan_restore(state, cluster, &units(state, cluster), (&path, period));
+            plan_restore(state, cluster, &all, (&path, period.clone()));
+        if let Some(name) = selection.volume.as_ref().filter(|_| path.is_empty()) {
+            transfers.extend(plan_return(state, &all, &period, |it| it.describe() == *name));
+        }
         let had_backups = !transfers.is_empty();
         // Only the volumes without a connected agent wait for a target.
         transfers.retain(|it| !selection.only_lost || it.phase == Phase::Waiting);

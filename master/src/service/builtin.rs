@@ -7,6 +7,7 @@ use network::model::{DNS_PORT, VXLAN_PORT, WIREGUARD_PORT};
 use scheduler_api::{Api, Call, Context, HeldPorts, Request, Response, Transaction as _};
 use scheduler_core::View;
 use scheduler_core::services::{Command, Rejection};
+use scheduler_core::volumes::units::{Unit, units};
 use statemachine::{Settings, Time};
 use tokio::sync::Semaphore;
 
@@ -31,6 +32,8 @@ const CONFLICTS_MAX: usize = 64;
 /// What reads of the scheduler's state need besides the state.
 #[derive(Debug)]
 pub(crate) struct Builtin {
+    /// The units of volumes, with the states that they were computed from.
+    units: arc_swap::ArcSwap<(std::sync::Weak<Machines>, Arc<[Unit]>)>,
     options: scheduler_api::Options,
     settings: Settings,
     readers: Arc<Semaphore>,
@@ -60,6 +63,7 @@ impl Builtin {
             preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),
             prepared_bytes: Semaphore::new(PREPARED_BYTES_MAX),
             ports: HeldPorts::default(),
+            units: arc_swap::ArcSwap::default(),
             conflicts: tokio::sync::broadcast::Sender::new(CONFLICTS_MAX),
         }
     }
@@ -85,6 +89,24 @@ impl Snapshot {
         let cluster = &self.machines.cluster.state;
         View { cluster, settings: &self.settings, now: self.now, wire: &BuiltinWire }
     }
+}
+
+/// Lists the units of volumes. They are computed once for each committed state.
+pub(crate) fn volume_units(
+    master: &Master,
+    scheduler: &scheduler_core::State,
+    cluster: &statemachine::State,
+) -> Arc<[Unit]> {
+    let is_same = |machines: &Machines| std::ptr::eq(&raw const machines.scheduler, scheduler);
+    let (known, latest) = (master.builtin.units.load_full(), master.committed.machines());
+    if known.0.upgrade().is_some_and(|it| is_same(&it)) {
+        return known.1.clone();
+    }
+    let computed: Arc<[Unit]> = units(scheduler, cluster).into();
+    if is_same(&latest) {
+        master.builtin.units.store(Arc::new((Arc::downgrade(&latest), computed.clone())));
+    }
+    computed
 }
 
 /// Renders from the latest states on a blocking thread. Returns `None` if the master is shutting down.

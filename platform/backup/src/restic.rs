@@ -4,13 +4,11 @@
 //! derived from the recovery key, so that agents do not learn that key.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::program::{self, Running, Watch};
@@ -91,21 +89,18 @@ pub fn check_location(location: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the SHA-256 hash of a text in hexadecimal.
-pub fn sha256(text: &str) -> String {
-    digest(&SHA256, text.as_bytes()).as_ref().iter().fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
-}
-
 impl Repository {
     pub fn of_cluster(location: &str, secrets: &Secrets) -> Self {
         Self::new(location, "cluster", secrets.key.clone(), secrets)
     }
 
     pub fn of_volumes(location: &str, secrets: &Secrets) -> Self {
-        Self::new(location, "volumes", sha256(&format!("volumes:{}", secrets.key)), secrets)
+        Self::new(
+            location,
+            "volumes",
+            pki::fingerprint(format!("volumes:{}", secrets.key).as_bytes()),
+            secrets,
+        )
     }
 
     fn new(location: &str, name: &str, password: String, secrets: &Secrets) -> Self {

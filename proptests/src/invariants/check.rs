@@ -19,7 +19,7 @@ pub struct Transition<'a> {
 }
 
 /// Returns a violation unless `holds`.
-pub(super) fn require(
+pub(crate) fn require(
     holds: bool,
     invariant: &'static str,
     text: impl FnOnce() -> String,

@@ -32,7 +32,7 @@ pub mod workloads;
 use journal::Committed;
 use statemachine::{Event, FrameworkId, State, TaskKey, Time, UpdateId};
 
-use self::check::require;
+pub(crate) use self::check::require;
 use crate::cluster::{EPOCH_MS, Node, Output};
 use crate::sim_event::Generation;
 

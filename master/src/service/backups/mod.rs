@@ -1,6 +1,4 @@
 //! The leader's part of backups, moves and restores: it decides what is due, gives agents their orders, and commits the results.
-//!
-//! The orders follow from the committed state, so the next leader continues a transfer where this one has left it.
 
 mod cluster;
 mod images;
@@ -14,7 +12,8 @@ mod volumes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform_state::backups::{Command, Phase};
+use platform_state::backups::Command;
+use scheduler_core::volumes::driver;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -52,7 +51,7 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
 #[derive(Default)]
 struct Driver {
     volumes: volumes::Attempts,
-    transfers: transfers::Absences,
+    transfers: driver::Driver,
     cluster: cluster::Task,
 }
 
@@ -68,7 +67,6 @@ async fn lead(master: &Arc<Master>, term: u64) -> Option<()> {
         let deciding = tokio::task::spawn_blocking(move || {
             let mut round = Round::new(&own, &snapshot);
             transfers::advance(&mut round, &mut driver.transfers);
-            transfers::release_former_copies(&mut round);
             driver.volumes.advance(&mut round, !driver.cluster.is_maintaining());
             driver.cluster.advance(&mut round, term, driver.volumes.is_idle());
             let Round { orders, progress, commands, .. } = round;
@@ -92,14 +90,13 @@ async fn lead(master: &Arc<Master>, term: u64) -> Option<()> {
     None
 }
 
-/// Commits a command. A transfer fails if its volumes cannot be handed over. Returns `None` if the leadership has ended.
+/// Commits a command. Returns `None` if the leadership has ended.
 async fn commit(master: &Master, term: u64, command: Command) -> Option<()> {
     let decide = |it: Command| decide_platform(master, term, Caller::default(), it.into());
-    match (decide(command.clone()).await.ok()?, command) {
-        (Err(rejection), Command::AdvanceTransfer { number, phase: Phase::Installing(_) }) => {
-            let phase = Phase::Failed(rejection.to_string().into());
-            decide(Command::AdvanceTransfer { number, phase }).await.ok().map(drop)
-        }
-        _ => Some(()),
+    if let Err(rejection) = decide(command.clone()).await.ok()?
+        && let Some(next) = driver::after_rejection(&command, &rejection.to_string())
+    {
+        return decide(next).await.ok().map(drop);
     }
+    Some(())
 }

@@ -5,10 +5,11 @@ use platform_state::backups::{CLUSTER, Phase, REPOSITORY, Source, State, Transfe
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
-use scheduler_core::volumes::units::{Part, Unit, units};
+use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 
 use super::volumes::latest;
+use crate::service::builtin::volume_units;
 use crate::service::feed::Assignments;
 use crate::service::master::Master;
 
@@ -110,7 +111,7 @@ pub(crate) fn subjects(
             });
         }
     };
-    for unit in &units(scheduler, view.cluster) {
+    for unit in &*volume_units(master, scheduler, view.cluster) {
         unit.parts.iter().filter(|it| is_shown(it)).for_each(|it| add(unit, it));
     }
     subjects.sort_by(|a, b| a.name.cmp(&b.name));

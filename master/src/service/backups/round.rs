@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use backup::orders::{self, Order, Orders, Report, Status, TOPIC};
 use platform_state::backups::{Command, Failure, State};
-use scheduler_core::volumes::units::{Unit, units};
+use scheduler_core::volumes::driver::UNCONFIRMED;
+use scheduler_core::volumes::units::Unit;
 use statemachine::agent::Agent;
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
-use crate::service::builtin::Snapshot;
+use crate::service::builtin::{Snapshot, volume_units};
 use crate::service::master::Master;
 
 pub(super) struct Round<'a> {
@@ -29,7 +30,8 @@ impl<'a> Round<'a> {
     pub(super) fn new(master: &'a Arc<Master>, snapshot: &'a Snapshot) -> Self {
         let (scheduler, view) = (&snapshot.machines.scheduler, snapshot.view());
         let (orders, progress, commands) = Default::default();
-        let (state, units) = (&scheduler.platform.backups, units(scheduler, view.cluster).into());
+        let (state, units) =
+            (&scheduler.platform.backups, volume_units(master, scheduler, view.cluster));
         Self { master, snapshot, state, units, now: view.now, orders, progress, commands }
     }
 
@@ -59,9 +61,6 @@ impl<'a> Round<'a> {
         });
     }
 }
-
-/// The progress of an order that its agent has not reported on.
-pub(super) const UNCONFIRMED: &str = "waiting for the agent";
 
 pub(super) fn volume_of(resource: &Resource) -> Option<orders::Volume> {
     resource

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use backup::orders::{Order, Status};
 use backup::restic::Repository;
 use platform_state::backups::{Backup, Command, Content, State, Volume};
+use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::units::Unit;
 use statemachine::{AgentId, Time};
 
-use super::round::{Round, UNCONFIRMED, volume_of};
+use super::round::{Round, volume_of};
 use super::settings;
 
 /// How long an agent may take to confirm an order, or to return after a change of the leader.

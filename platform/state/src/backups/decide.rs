@@ -126,11 +126,7 @@ fn start(state: &State, now: Time, transfers: &[Transfer]) -> Result<Vec<Event>,
                 .volumes
                 .iter()
                 .all(|(it, _)| transfer.volumes.iter().any(|(own, _)| own.id() == it.id()));
-            // Volumes whose data is not in place yet must stay held.
-            if matches!(transfer.source, super::Source::Agent(_))
-                || !is_covered
-                || matches!(other.phase, Phase::Installing(_))
-            {
+            if matches!(transfer.source, super::Source::Agent(_)) || !is_covered {
                 return Err(Rejection::Conflict(format!(
                     "{} is being moved or restored; see `mesolith backup status`",
                     volume.describe()

@@ -131,7 +131,7 @@ pub enum Phase {
     /// The target owns the volumes, and puts the data in place. The users stay stopped.
     Installing(AgentId),
     Done(AgentId),
-    /// The volumes have their previous owner and content.
+    /// The volumes have their previous owner and content, or none after a restore that was installing.
     Failed(Arc<str>),
 }
 
@@ -183,10 +183,19 @@ impl Volume {
 
     /// Returns whether `path` names its owner, one of its users, or a group above them.
     pub fn is_under(&self, path: &str) -> bool {
-        let is_within = |own: &Arc<str>| {
-            own.strip_prefix(path).is_some_and(|it| it.is_empty() || it.starts_with('/'))
-        };
-        is_within(&self.owner) || self.users.iter().any(is_within)
+        is_any_under(self.users.iter().chain([&self.owner]), path)
+    }
+}
+
+/// Returns whether `path` is one of some ids, or a group above one.
+pub fn is_any_under<'a>(mut ids: impl Iterator<Item = &'a Arc<str>>, path: &str) -> bool {
+    ids.any(|id| id.strip_prefix(path).is_some_and(|it| it.is_empty() || it.starts_with('/')))
+}
+
+impl Transfer {
+    /// Returns whether it has a volume of the reservation with these labels.
+    pub fn includes(&self, labels: &[u8]) -> bool {
+        self.volumes.iter().any(|(it, _)| it.labels() == labels)
     }
 }
 
@@ -214,7 +223,7 @@ impl State {
             .transfers
             .values()
             .filter(|it| matches!(it.phase, Phase::Stopping(_) | Phase::Installing(_)));
-        holding.any(|transfer| transfer.volumes.iter().any(|(it, _)| it.labels() == labels))
+        holding.any(|transfer| transfer.includes(labels))
     }
 
     /// Returns whether this cluster is a trial restore, which must not act on the world outside by itself.

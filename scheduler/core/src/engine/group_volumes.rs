@@ -1,5 +1,6 @@
 //! Creates the group volumes that a workload lacks, on an agent that suits all of their users.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use statemachine::agent::Agent;
@@ -18,6 +19,7 @@ use crate::placement::{
 use crate::queue::eventual_copies;
 use crate::services::volume_owner;
 use crate::volumes::group::{agent_of, companions, group_of, missing, records, users};
+use crate::volumes::members::member_agents;
 use crate::volumes::{group_volume_on, site};
 
 /// The interval at which a workload that waits looks for its volumes again. They can move with any agent.
@@ -63,14 +65,15 @@ impl Step<'_> {
         }
     }
 
-    /// Prefers an agent that all users of the volumes can run on, and then one with other volumes of the group: a later
-    /// service, such as a backup, may need them together.
+    /// Prefers an agent that all users of the volumes can run on, then one without another member of their database, and then
+    /// one with other volumes of the group: a later service, such as a backup, may need them together.
     fn choose_agent(&self, group: &Path, spec: &Spec, demand: &Demand) -> Option<AgentId> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let (_, others) = companions(state, group, &spec.template);
         let lacking = missing(state, group, &spec.template);
         let homes: Vec<AgentId> =
             records(state, group).filter_map(|it| agent_of(view, it)).collect();
+        let members = member_agents(state, view, &spec.template);
         let suits = |agent: &&Arc<Agent>| {
             // A discarded volume of the same name is destroyed first.
             let mut new =
@@ -100,7 +103,8 @@ impl Step<'_> {
             });
             // On a cluster that jobs fill, the workload needs its volumes to join the queue.
             let fits_now = demand.fit(view, agent, &available(agent), 0).is_ok();
-            (fits_now, eligible.count(), has_room, homes.contains(&agent.id), memory)
+            let neighbors = Reverse(members.iter().filter(|it| **it == agent.id).count());
+            (fits_now, eligible.count(), has_room, neighbors, homes.contains(&agent.id), memory)
         };
         view.cluster.agents.values().filter(suits).max_by_key(rank).map(|it| it.id)
     }

@@ -1,20 +1,20 @@
 //! Changes the owner of volumes for a move or a restore, in the entry that records it.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use platform_state::backups::{Command, Phase, Source, Transfer};
 use statemachine::AgentId;
-use statemachine::agent::MarkGone;
 use statemachine::operation::{Operate, Request};
-use statemachine::resources::{Resource, Resources};
+use statemachine::quota::{Before, SetQuotas};
+use statemachine::resources::{Name, Resource, Resources};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Release, VolumeRecord, Workload};
+use crate::model::{Instance, Release, Workload};
+use crate::placement::available;
 use crate::services::Rejection;
 use crate::volumes::Holding;
-use crate::volumes::transfers::{blocker, former_copies, has_volume, instances};
+use crate::volumes::targets::take_space;
+use crate::volumes::transfers::{blocker, former_copies, instances, is_connected};
+use crate::volumes::units::owners;
 
 impl Step<'_> {
     /// Does what a valid command means for reservations and instances. A rejection leaves both as they were.
@@ -25,6 +25,15 @@ impl Step<'_> {
                 let transfer = state.platform.backups.transfers.get(number).cloned();
                 transfer.map_or(Ok(()), |it| self.change_owner(&it, *target))?;
             }
+            Command::AdvanceTransfer { number, phase: Phase::Failed(_) } => {
+                let transfer = state.platform.backups.transfers.get(number).cloned();
+                if let Some(transfer) =
+                    transfer.filter(|it| matches!(it.phase, Phase::Installing(_)))
+                {
+                    self.take_back(&transfer);
+                }
+            }
+            Command::StartTransfers { transfers } => self.supersede(transfers)?,
             Command::ReleaseFormerCopy { agent, labels } => {
                 let release = Release { agent: *agent, labels: labels.clone().into() };
                 if !former_copies(state, cluster).contains_key(&(*agent, release.labels.clone()))
@@ -36,9 +45,7 @@ impl Step<'_> {
                 }
             }
             Command::AbandonAgents {} => self.abandon_agents(),
-            Command::AdvanceTransfer { .. }
-            | Command::StartTransfers { .. }
-            | Command::CancelTransfer { .. } => {}
+            Command::AdvanceTransfer { .. } | Command::CancelTransfer { .. } => {}
             _ => return Ok(()),
         }
         let state = &self.scheduler.state;
@@ -81,10 +88,24 @@ impl Step<'_> {
         let strays: Vec<_> = instances(state, transfer)
             .map(|(service, it)| (service.id.clone(), it.clone()))
             .collect();
-        self.create_volumes_on(
-            target,
-            &resources().filter(|it| !has_volume(&agent, it)).cloned().collect(),
-        )?;
+        let is_own =
+            |it: &Instance| it.reservation.as_ref().is_some_and(|own| transfer.includes(own));
+        let volumes =
+            take_space((state, self.host.view()), transfer, &agent, &mut available(&agent))
+                .ok_or_else(|| {
+                    Rejection::Conflict(
+                        "cannot reserve the volumes on the target: it has too little disk space"
+                            .into(),
+                    )
+                })?;
+        // A destroyed volume that returns is a further one.
+        if owners(state).any(|(_, it, _)| is_own(it))
+            || transfer.volumes.iter().all(|(it, _)| it.owner.is_empty())
+        {
+            self.create_copies_on(target, &volumes)?;
+        } else {
+            self.create_volumes_on(target, &volumes)?;
+        }
         // Their agent is out of contact, and kills them when it returns.
         for (service, instance) in strays {
             instance.tasks.iter().for_each(|it| self.kill(&it.id));
@@ -93,13 +114,8 @@ impl Step<'_> {
                 None => Event::InstanceRemoved { service, instance: instance.id },
             });
         }
-        let is_own = |it: &Instance| {
-            it.reservation
-                .as_ref()
-                .is_some_and(|own| transfer.volumes.iter().any(|(it, _)| it.labels() == own))
-        };
         for (former, labels) in self.rehome(
-            |it| is_own(it) && it.agent != target,
+            |it| is_own(it) && (it.agent != target || it.awaits_restore()),
             Some(target),
             &agent.description.hostname,
         ) {
@@ -110,7 +126,7 @@ impl Step<'_> {
                 .cluster
                 .agents
                 .get(&former)
-                .filter(|it| it.connection.is_connected());
+                .filter(|it| it.id != target && it.connection.is_connected());
             let rest = former.and_then(|it| Some((it.id, Holding::on(it, &labels)?.rest())));
             if let Some((agent, rest)) = rest.filter(|it| !it.1.is_empty()) {
                 self.operate(agent, Request::Unreserve(Ok(rest)));
@@ -136,61 +152,54 @@ impl Step<'_> {
             .inspect_err(|_| drop(operate(Request::Unreserve(Ok(reserved.clone())), &reserved)))
     }
 
-    /// Gives the selected stateful instances and volume records another home. Returns their former agents and their labels.
-    fn rehome(
-        &mut self,
-        select: impl Fn(&Instance) -> bool,
-        agent: Option<AgentId>,
-        home: &Arc<str>,
-    ) -> Vec<(AgentId, Bytes)> {
-        let (state, mut events, mut former) = (&self.scheduler.state, Vec::new(), Vec::new());
-        let mut moved = |it: &Instance| {
-            former.extend(it.reservation.clone().map(|labels| (it.agent, labels)));
-            Instance {
-                agent: agent.unwrap_or(it.agent),
-                home: Some(home.clone()),
-                tasks: Vec::new(),
-                silence: None,
-                ..it.clone()
-            }
-        };
-        for service in state.services.values() {
-            for instance in
-                service.instances.values().filter(|it| it.reservation.is_some() && select(it))
-            {
-                events.extend((!instance.is_stopped()).then(|| Event::InstanceStopped {
-                    service: service.id.clone(),
-                    instance: instance.id,
-                }));
-                events.push(Event::InstanceAdopted {
-                    service: service.id.clone(),
-                    instance: Arc::new(moved(instance)),
-                });
-            }
+    /// Creates second copies of volumes. They need no quota of their own, so if the role's is exhausted, its disk limits
+    /// are lifted for this one reservation, within the entry.
+    fn create_copies_on(&mut self, agent: AgentId, volumes: &Resources) -> Result<(), Rejection> {
+        let result = self.create_volumes_on(agent, volumes);
+        let limiting = self.host.view().cluster.quotas.iter().filter(|(role, quota)| {
+            quota.limits.contains_key(&Name::Disk)
+                && volumes.iter().filter_map(Resource::role).any(|it| it.is_within(role))
+        });
+        let quotas: Vec<_> = limiting.map(|(role, quota)| (role.clone(), quota.clone())).collect();
+        if result.is_ok() || quotas.is_empty() || crate::planted("SecondCopyCounted") {
+            return result;
         }
-        for record in state.retained.values().filter(|it| select(&it.instance)) {
-            let retained = Arc::new(VolumeRecord {
-                instance: moved(&record.instance),
-                ..VolumeRecord::clone(record)
-            });
-            events.push(Event::VolumesRetained { retained });
+        let mut lifted = quotas.clone();
+        for (_, quota) in &mut lifted {
+            quota.limits.remove(&Name::Disk);
         }
-        for event in &events {
-            self.record(event);
-        }
-        former
+        self.send(SetQuotas { quotas: lifted, force: true, before: Before::Any });
+        let result = self.create_volumes_on(agent, volumes);
+        self.send(SetQuotas { quotas, force: true, before: Before::Any });
+        result
     }
 
-    fn abandon_agents(&mut self) {
-        let cluster = self.host.view().cluster;
-        let (kept, lost): (Vec<_>, Vec<_>) = cluster
-            .agents
-            .values()
-            .map(|it| (it.id, it.connection.is_connected()))
-            .partition(|it| it.1);
-        self.rehome(|it| !kept.contains(&(it.agent, true)), None, &"".into());
-        for (agent, _) in lost {
-            self.send(MarkGone { agent });
+    /// Takes back the volumes of the installations that later restores replace.
+    fn supersede(&mut self, later: &[Transfer]) -> Result<(), Rejection> {
+        let (cluster, mut replaced) = (self.host.view().cluster, Vec::new());
+        for (_, transfer) in self.scheduler.state.platform.backups.active() {
+            let Phase::Installing(target) = transfer.phase else { continue };
+            let mut wanted = later.iter().flat_map(|it| &it.volumes).map(|it| &it.0);
+            let Some(volume) =
+                wanted.find(|it| transfer.volumes.iter().any(|own| own.0.id() == it.id()))
+            else {
+                continue;
+            };
+            // Nothing would keep a framework from the empty volume of a target that returns.
+            if volume.owner.is_empty()
+                || crate::planted("InstallationBlocksRestore")
+                || matches!(transfer.source, Source::Agent(_)) && is_connected(cluster, target)
+            {
+                return Err(Rejection::Conflict(format!(
+                    "{} is being installed; see `mesolith backup status`, and if its target is lost, run `mesolith agent gone`",
+                    volume.describe()
+                )));
+            }
+            replaced.push(transfer.clone());
         }
+        for transfer in replaced {
+            self.take_back(&transfer);
+        }
+        Ok(())
     }
 }

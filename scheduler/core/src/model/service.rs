@@ -370,6 +370,11 @@ impl Instance {
         self.replica.is_some_and(|it| it.has_data || it.has_volumes && self.silence.is_some())
     }
 
+    /// Returns whether no copy of its volumes on any host is valid.
+    pub(crate) fn awaits_restore(&self) -> bool {
+        self.home.as_deref() == Some("")
+    }
+
     /// Returns whether its successor with `version` needs the data in its anonymous volumes.
     pub fn passes_data_to(&self, version: &Version) -> bool {
         self.may_have_data()

@@ -56,7 +56,7 @@ impl DataHold {
         match self {
             Self::Lost { instance, index, agent } => format!(
                 "the volume of instance {label} is lost: it was on {}; start that agent with its \
-                 work directory, restore a backup, or start the instance empty with `mesolith service wipe SERVICE \
+                 work directory, run `mesolith service restore SERVICE`, or start the instance empty with `mesolith service wipe SERVICE \
                  {label}`",
                 name(agent),
                 label = label(instance, index),
@@ -118,8 +118,7 @@ impl DataHold {
 pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instance) -> bool {
     service.is_removed && instance.reservation.is_some()
         || instance.is_stopped_for(StopCause::Wiped)
-        // A restored cluster has given up the agent, and expects the data from a backup.
-        || view.cluster.gone_agents.contains_key(&instance.agent) && instance.home.as_deref() != Some("")
+        || view.cluster.gone_agents.contains_key(&instance.agent) && !instance.awaits_restore()
         || crate::planted("UnreachableDataReplaced") && instance.silence.is_some()
 }
 

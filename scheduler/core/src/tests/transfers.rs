@@ -13,7 +13,8 @@ use crate::Host;
 use crate::model::{Scale, Spec};
 use crate::services::{self, Rejection};
 use crate::testing::Harness;
-use crate::volumes::transfers::{choose_target, former_copies, plan_move, plan_restore};
+use crate::volumes::targets::choose_target;
+use crate::volumes::transfers::{former_copies, plan_move, plan_restore};
 use crate::volumes::units::{Unit, units};
 
 fn both_kinds() -> [Spec; 2] {

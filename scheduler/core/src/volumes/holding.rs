@@ -58,7 +58,7 @@ pub(crate) fn locate<'a>(
     cluster: &'a statemachine::State,
     instance: &'a Instance,
 ) -> Option<Holding<'a>> {
-    let labels = instance.reservation.as_ref()?;
+    let labels = instance.reservation.as_ref().filter(|_| !instance.awaits_restore())?;
     let recorded = cluster.agents.get(&instance.agent).and_then(|it| Holding::on(it, labels));
     if recorded.is_some_and(|it| it.agent.connection.is_connected()) {
         return recorded;
@@ -73,8 +73,10 @@ pub(crate) fn locate<'a>(
                 || it.is_used()
         })
     };
-    let later = later
-        .filter(|it| instance.home.as_ref().is_none_or(|home| *home == it.description.hostname));
+    let later = later.filter(|it| {
+        instance.home.as_ref().is_none_or(|home| *home == it.description.hostname)
+            || crate::planted("FormerCopyAdopted")
+    });
     later.filter_map(|it| Holding::on(it, labels)).find(succeeds).or(recorded)
 }
 

@@ -5,14 +5,17 @@
 
 mod adopt;
 pub(crate) mod anonymous;
+pub mod driver;
 mod external;
 mod former;
 pub(crate) mod group;
 mod holding;
 mod listing;
+pub(crate) mod members;
 mod name;
 mod resize;
 mod restore;
+pub(crate) mod targets;
 pub mod transfers;
 pub mod units;
 pub(crate) mod users;

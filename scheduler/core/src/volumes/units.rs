@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platform_state::backups::Volume;
+use platform_state::backups::{Volume, is_any_under};
 use statemachine::AgentId;
 use statemachine::resources::Resource;
 
@@ -65,10 +65,7 @@ impl Part {
 
     /// Returns whether `path` names its owner, one of its users, or a group above them.
     pub fn is_under(&self, path: &str) -> bool {
-        let mut names = self.users.iter().chain([&self.owner]);
-        names.any(|it| {
-            it.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        })
+        is_any_under(self.users.iter().chain([&self.owner]), path)
     }
 }
 
@@ -113,7 +110,7 @@ impl Unit {
 }
 
 /// Iterates over everything that has a reservation and is not given up, with its owner and the names of its volumes.
-pub(super) fn owners(state: &State) -> impl Iterator<Item = (&Path, &Instance, Vec<Arc<str>>)> {
+pub(crate) fn owners(state: &State) -> impl Iterator<Item = (&Path, &Instance, Vec<Arc<str>>)> {
     let services = state.services.values().filter(|it| it.current.spec.needs.is_stateful());
     let instances = services.flat_map(|service| {
         let kept = service.instances.values().filter(|it| !it.is_stopped_for(StopCause::Wiped));

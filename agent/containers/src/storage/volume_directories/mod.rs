@@ -33,6 +33,8 @@ use super::volume_paths::{DiskPath, VolumePath};
 const FILE: &str = "meta/volumes";
 /// The directory, beside the volumes, in which `NAME/data/ID` waits for its installation.
 pub const ARRIVALS: &str = ".arrivals";
+/// The directory of an arrival with an entry for each volume that is being overwritten.
+pub const INCOMPLETE: &str = "incomplete";
 /// The attribute of a volume's directory that holds its generation. Only root can change it (xattr(7)).
 pub const GENERATION_XATTR: &str = "trusted.mesolith.began";
 
@@ -205,13 +207,14 @@ impl VolumeDirectories {
     /// Opens a volume's directory for a container. It contains no data of an earlier generation.
     pub fn find(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
         // A framework can be offered a restored volume as soon as it is created.
-        let mut arrivals = fs::read_dir(volume.disk.volumes(&self.work_dir).join(ARRIVALS))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let is_awaited = arrivals.any(|it| it.path().join("data").join(&volume.id).exists());
+        let arrivals = DiskSource::Shared(PathBuf::new()).volumes(&self.work_dir).join(ARRIVALS);
+        let is_in = |part: &str| {
+            let mut all = fs::read_dir(&arrivals).into_iter().flatten().flatten();
+            all.any(|it| it.path().join(part).join(&volume.id).exists())
+        };
+        let is_awaited = is_in("data");
         let (path, directory) = self.find_unguarded(volume)?;
-        if is_awaited && fs::read_dir(&path)?.next().is_none() {
+        if is_awaited && (is_in(INCOMPLETE) || fs::read_dir(&path)?.next().is_none()) {
             return Err(io::Error::other("the volume's data is being restored"));
         }
         Ok((path, directory))

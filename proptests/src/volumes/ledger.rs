@@ -1,0 +1,72 @@
+//! The record, outside the cluster, of what each volume must contain and which task writes to it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use statemachine::TaskId;
+
+use crate::invariants::{Violation, require};
+
+pub(super) const CONTENT: &str = "a volume has its latest data";
+pub(super) const WRITER: &str = "a volume has at most one writer";
+pub(super) const RETAINED: &str = "replaced data is retained";
+pub(super) const SPACE: &str = "a second copy needs no quota";
+pub(super) const RESTORABLE: &str = "a lost volume can be restored";
+
+/// The number of the latest write to each volume, by its persistence id.
+pub(super) type Contents = BTreeMap<String, u64>;
+pub(super) const EMPTY: u64 = 0;
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// By [`name`].
+    expected: BTreeMap<String, u64>,
+    /// By [`name`]. A restore takes a volume from its writer on a host that is cut off.
+    writers: BTreeMap<String, TaskId>,
+    writes: u64,
+    pub(super) snapshots: BTreeMap<Arc<str>, Contents>,
+    pub(super) trace: Vec<String>,
+}
+
+/// Returns the end of a persistence id, which an empty replacement of the volume would have too.
+pub(super) fn name(id: &str) -> &str {
+    id.split_once('#').map_or(id, |it| it.1)
+}
+
+impl Ledger {
+    pub(super) fn check(&self, id: &str, found: u64, place: &str) -> Result<(), Violation> {
+        let expected = self.expected.get(name(id)).copied().unwrap_or(EMPTY);
+        require(found == expected, CONTENT, || {
+            format!("{place} has write {found} of {id}, not {expected}")
+        })
+    }
+
+    pub(super) fn mount(&mut self, id: &str, task: &TaskId, found: u64) -> Result<(), Violation> {
+        let other = self.writers.insert(name(id).to_owned(), task.clone());
+        require(other.is_none(), WRITER, || format!("{task} starts beside {other:?}"))?;
+        self.check(id, found, task)
+    }
+
+    pub(super) fn unmount(&mut self, task: &TaskId) {
+        self.writers.retain(|_, it| *it != *task);
+    }
+
+    pub(super) fn writer(&self, id: &str) -> Option<&TaskId> {
+        self.writers.get(name(id))
+    }
+
+    /// Returns the new content of the task's copy.
+    pub(super) fn write(&mut self, id: &str, task: &TaskId) -> u64 {
+        self.writes += 1;
+        if self.writer(id) == Some(task) {
+            self.expected.insert(name(id).to_owned(), self.writes);
+        }
+        self.writes
+    }
+
+    /// Records that a volume has returned to a backup.
+    pub(super) fn restore(&mut self, id: &str, content: u64) {
+        self.writers.remove(name(id));
+        self.expected.insert(name(id).to_owned(), content);
+    }
+}

@@ -1,0 +1,191 @@
+//! Takes each move and restore through its phases, and releases the copies that they leave behind.
+//!
+//! The orders follow from the committed state, so the next leader continues a transfer where this one has left it.
+
+use std::collections::BTreeMap;
+
+use platform_state::backups::{Command, Phase, Source, Transfer};
+use statemachine::resources::Resource;
+use statemachine::{AgentId, Time};
+
+use super::targets::{choose_target, has_volume};
+use super::transfers::{blocker, former_copies, is_connected, running_job};
+use super::units::Unit;
+use crate::host::View;
+use crate::model::State;
+
+/// How long a transfer waits for an agent before it fails, so that its services run again.
+const ABSENCE_MAX_MS: u64 = 30_000;
+/// The text of [`Progress::Unconfirmed`].
+pub const UNCONFIRMED: &str = "waiting for the agent";
+
+/// What the target of a transfer is to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Work {
+    /// Copies the data while its users run. That completes the copy of a backup.
+    Copy,
+    /// Copies the rest from the source agent.
+    Finish,
+    Install,
+}
+
+/// How far an agent is with an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// It has not reported on the order.
+    Unconfirmed,
+    Running(String),
+    Done,
+    Failed(String),
+}
+
+/// Gives orders to agents. An order that a round does not repeat is withdrawn.
+pub trait Agents {
+    /// Orders a step of the transfer with this number.
+    fn work(&mut self, target: AgentId, transfer: (u64, &Transfer), work: Work) -> Progress;
+
+    /// Has outdated copies set aside.
+    fn retire(&mut self, agent: AgentId, volumes: &[Resource]) -> Progress;
+}
+
+/// The result of one round.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    pub commands: Vec<Command>,
+    /// What the other transfers wait for, by their numbers.
+    pub progress: Vec<(u64, String)>,
+}
+
+/// What one leadership retains between rounds: since when each transfer has waited for an agent.
+#[derive(Debug, Default)]
+pub struct Driver(BTreeMap<u64, Time>);
+
+/// What a transfer does in one round.
+enum Step {
+    Wait(String),
+    /// Waits for an agent, for at most [`ABSENCE_MAX_MS`].
+    Absent,
+    Enter(Phase),
+}
+
+impl Driver {
+    /// Runs one round.
+    pub fn advance(
+        &mut self,
+        (state, view): (&State, View<'_>),
+        units: &[Unit],
+        agents: &mut dyn Agents,
+    ) -> Outcome {
+        let (earlier, mut outcome, mut has_chosen) =
+            (std::mem::take(&mut self.0), Outcome::default(), false);
+        for (number, transfer) in state.platform.backups.active() {
+            let transfer: &Transfer = transfer;
+            let step = match transfer.phase {
+                // Each choice must see the previous one.
+                Phase::Waiting if !has_chosen => choose_target(state, view, units, transfer)
+                    .inspect(|_| has_chosen = true)
+                    .map_or_else(Step::Wait, |it| Step::Enter(Phase::Copying(it))),
+                Phase::Copying(target) | Phase::Stopping(target) => {
+                    copy((state, view), (number, transfer), target, agents)
+                }
+                Phase::Installing(target) => install(view, (number, transfer), target, agents),
+                Phase::Waiting | Phase::Done(_) | Phase::Failed(_) => continue,
+            };
+            let since = earlier.get(&number).copied().unwrap_or(view.now);
+            match step {
+                Step::Absent if view.now.since_ms(since) > ABSENCE_MAX_MS => {
+                    let phase =
+                        Phase::Failed("an agent does not respond, or needs an upgrade".into());
+                    outcome.commands.push(Command::AdvanceTransfer { number, phase });
+                }
+                Step::Absent => {
+                    self.0.insert(number, since);
+                    outcome.progress.push((number, UNCONFIRMED.into()));
+                }
+                Step::Wait(progress) => outcome.progress.push((number, progress)),
+                Step::Enter(phase) => {
+                    outcome.commands.push(Command::AdvanceTransfer { number, phase })
+                }
+            }
+        }
+        for ((agent, labels), volumes) in former_copies(state, view.cluster) {
+            if crate::planted("FormerCopyDeleted")
+                || agents.retire(agent, &volumes) == Progress::Done
+            {
+                outcome
+                    .commands
+                    .push(Command::ReleaseFormerCopy { agent, labels: labels.to_vec() });
+            }
+        }
+        outcome
+    }
+}
+
+/// Returns what follows the rejection of a round's command: a transfer fails if its volumes cannot be handed over.
+pub fn after_rejection(command: &Command, cause: &str) -> Option<Command> {
+    let Command::AdvanceTransfer { number, phase: Phase::Installing(_) } = command else {
+        return None;
+    };
+    Some(Command::AdvanceTransfer { number: *number, phase: Phase::Failed(cause.into()) })
+}
+
+fn failure(cause: &str) -> Step {
+    Step::Enter(Phase::Failed(cause.into()))
+}
+
+fn copy(
+    (state, view): (&State, View<'_>),
+    (number, transfer): (u64, &Transfer),
+    target: AgentId,
+    agents: &mut dyn Agents,
+) -> Step {
+    let is_stopping = transfer.phase == Phase::Stopping(target);
+    // A job is not interrupted, and the services keep running while it is awaited.
+    let user = if is_stopping {
+        blocker(state, view.cluster, transfer)
+    } else {
+        running_job(state, view.cluster, transfer)
+    };
+    let is_final = is_stopping
+        && user.is_none()
+        && matches!(transfer.source, Source::Agent(_))
+        && !crate::planted("FinalCopySkipped");
+    let work = if is_final { Work::Finish } else { Work::Copy };
+    match (agents.work(target, (number, transfer), work), user) {
+        (Progress::Unconfirmed, _) => Step::Absent,
+        (Progress::Failed(cause), _) => failure(&cause),
+        (Progress::Running(progress), _) => Step::Wait(progress),
+        (Progress::Done, Some(user)) => Step::Wait(format!("waiting for {user} to stop")),
+        (Progress::Done, None) if is_stopping => Step::Enter(Phase::Installing(target)),
+        (Progress::Done, None) => Step::Enter(Phase::Stopping(target)),
+    }
+}
+
+/// No task has run since the final copy, so a move can still return to its source. A restore waits while its target exists.
+fn install(
+    view: View<'_>,
+    (number, transfer): (u64, &Transfer),
+    target: AgentId,
+    agents: &mut dyn Agents,
+) -> Step {
+    if !view.cluster.agents.contains_key(&target) {
+        return failure("its agent was removed; run the command again");
+    }
+    let can_return =
+        intact_source(view.cluster, transfer).is_some_and(|it| is_connected(view.cluster, it));
+    match agents.work(target, (number, transfer), Work::Install) {
+        _ if crate::planted("InstallationNotAwaited") => Step::Enter(Phase::Done(target)),
+        Progress::Unconfirmed if can_return => Step::Absent,
+        Progress::Unconfirmed => Step::Wait(UNCONFIRMED.into()),
+        Progress::Failed(cause) if can_return => failure(&cause),
+        Progress::Running(progress) | Progress::Failed(progress) => Step::Wait(progress),
+        Progress::Done => Step::Enter(Phase::Done(target)),
+    }
+}
+
+/// Returns the source of a move, if it still has all volumes.
+pub(crate) fn intact_source(cluster: &statemachine::State, transfer: &Transfer) -> Option<AgentId> {
+    let Source::Agent(source) = transfer.source else { return None };
+    let agent = cluster.agents.get(&source)?;
+    transfer.volumes.iter().all(|(it, _)| has_volume(agent, &it.resource)).then_some(source)
+}
