@@ -89,29 +89,38 @@ class Bench:
         own, other = map(statistics.median, zip(*[(self.pause(), self.scripted_pause()) for _ in range(self.rounds)], strict=True))
         report("pause", own, "scripted rsync", other)
 
-    def compare_backups(self) -> None:
-        """Both sides start with an empty repository, and a restore ends when its data is durable."""
+    def restic(self, *words: Any) -> None:
         environment = os.environ | {"RESTIC_PASSWORD": "bench", "RESTIC_REPOSITORY": str(self.scratch / "repository")}
+        result = subprocess.run(["restic", "--quiet", "--cache-dir", self.scratch / "cache", *words], env=environment, check=False)
+        # Status 3 reports files that have vanished.
+        assert result.returncode in (0, 3)
 
-        def restic(*words: Any) -> None:
-            # Status 3 reports files that have vanished.
-            result = subprocess.run(["restic", "--quiet", "--cache-dir", self.scratch / "cache", *words], env=environment, check=False)
-            assert result.returncode in (0, 3)
+    def compare_backups(self, kind: str) -> None:
+        """Both sides start with an empty repository."""
 
         def is_saved() -> bool:
             subjects = json.loads(self.site.hosts.request("GET", "/api/backups")[1])["subjects"]
             return time.sleep(0.1) or any(it["name"] == VOLUME and it["lastMs"] for it in subjects)
 
-        restic("init")
+        self.restic("init")
         source = self.directory()
-        other = timed(lambda: restic("backup", source))
-        self.site.admin("backup", "enable", self.site.hosts.directory / "repository")
-        report("backup", timed(lambda: wait("the first backup", is_saved, COMMAND_TIMEOUT)), "restic", other)
+        other = timed(lambda: self.restic("backup", source))
+        self.site.admin("backup", "enable", self.site.hosts.directory / kind)
+        report(f"backup {kind}", timed(lambda: wait("the first backup", is_saved, COMMAND_TIMEOUT)), "restic", other)
         wait("the verification", lambda: all(it["lastMs"] for it in self.site.status()["subjects"]), COMMAND_TIMEOUT)
-        other = timed(lambda: (restic("restore", "latest", "--target", self.scratch / "restored"), os.sync()))
+
+    def compare_restores(self) -> None:
+        """Both sides end when the data is durable."""
+        os.sync()
+        other = timed(lambda: (self.restic("restore", "latest", "--target", self.scratch / "restored"), os.sync()))
         shutil.rmtree(self.scratch)
         report("restore", timed(lambda: self.site.compose("shop", "restore")), "restic", other)
         self.await_commits(time.time())
+        self.delete_replaced()
+
+    def delete_replaced(self) -> None:
+        for replaced in self.site.hosts.directory.glob("host*/agent/volumes/.replaced/*"):
+            shutil.rmtree(replaced)
 
     def export_and_import(self) -> None:
         self.site.compose("shop", "stop", "db")
@@ -123,7 +132,9 @@ class Bench:
     def move_to(self, target: Host) -> float:
         source = self.site.owner(VOLUME)
         self.site.admin("agent", "reactivate", target.name)
-        return self.downtime(lambda: self.site.admin("node", "drain", source.name, "--wait"))
+        seconds = self.downtime(lambda: self.site.admin("node", "drain", source.name, "--wait"))
+        self.delete_replaced()
+        return seconds
 
 
 def postmaster(directory: Path) -> int:
@@ -156,7 +167,7 @@ def peak_megabytes(site: Site) -> list[int]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("mesolith", type=Path, help="the binary")
-    parser.add_argument("--megabytes", type=int, default=1024, help="the size of the tables; the disk needs ten times as much")
+    parser.add_argument("--megabytes", type=int, default=1024, help="the size of the tables; the disk needs five times as much")
     parser.add_argument("--rounds", type=int, default=3, help="the number of pauses of each kind")
     arguments = parser.parse_args()
     with hosts_with(str(arguments.mesolith.resolve()), 3, "postgres") as hosts, reflinks(hosts.all[0], 40 + arguments.megabytes // 200):
@@ -175,10 +186,12 @@ def main() -> None:
         bench.await_commits(time.time())
         size = subprocess.check_output(["du", "-sm", bench.directory()], text=True).split()[0]
         print(f"{size} MB with the log, on {first.name}; the agents' peak memory is {peak_megabytes(site)} MB", flush=True)
-        bench.compare_backups()
+        bench.compare_backups("without reflinks")
+        bench.compare_restores()
         bench.compare_pauses()
         report("downtime of a move", bench.move_to(second), "export and import", bench.downtime(bench.export_and_import))
         bench.move_to(xfs)
+        bench.compare_backups("with reflinks")
         print(f"pause with reflinks: {statistics.median(bench.pause() for _ in range(arguments.rounds)):.2f} s", flush=True)
         print(f"the agents' peak memory is {peak_megabytes(site)} MB")
 

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from daemons import wait
+from daemons import TIMEOUT, wait
 
 NAME = "shop.example.org"
 ACCOUNTS = 997
@@ -61,10 +61,10 @@ class Ledger:
             for thread in threads:
                 thread.join()
 
-    def await_commits(self) -> None:
+    def await_commits(self, timeout: float = TIMEOUT) -> None:
         """Waits until each database has accepted further commits, which it does only if it has the last one."""
         before = dict(self.acknowledged)
-        wait("new commits", lambda: self.lost or all(self.acknowledged[name] > it + 2 for name, it in before.items()))
+        wait("new commits", lambda: self.lost or all(self.acknowledged[name] > it + 2 for name, it in before.items()), timeout)
         assert not self.lost, self.lost
 
     def check(self, first: dict[str, int], last: dict[str, int]) -> dict[str, int]:

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from second_day import images
 
 from .ledger import NAME, Ledger
 
-RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
+RESOURCES = {"cpus": 8, "mem": 8192, "disk": 1000000}
 CODE = "./code:/code:ro"
 WEB = {"image": "site", "volumes": [CODE, "sqlite:/data"], "expose": [8000], "x-mesolith": {"ingress": NAME}}
 
@@ -64,12 +64,13 @@ def on(host: Host, **keys: Any) -> dict[str, Any]:
 class Site:
     timeout = 2 * TIMEOUT
 
-    def __init__(self, hosts: Hosts, members: list[Host], masters: int = 1) -> None:
+    def __init__(self, hosts: Hosts, members: list[Host], masters: int = 1, disks: Callable[[Host], list[dict]] = lambda _: []) -> None:
+        self.disks = disks
         self.hosts, self.members, self.began = hosts, members, time.monotonic()
         first, *others = members
-        first.init(RESOURCES)
+        first.init(self.resources(first))
         for number, host in enumerate(others, 2):
-            host.join(hosts.token(master=number <= masters), RESOURCES)
+            host.join(hosts.token(master=number <= masters), self.resources(host))
         wait_joined(hosts)
         hosts.cli("namespace", "create", "team", "--operator", "ann")
         token = json.loads(hosts.request("POST", "/api/auth/tokens", {"principal": "ann"})[1])["token"]
@@ -80,6 +81,10 @@ class Site:
             "MESOLITH_TOKEN": token,
             "XDG_CONFIG_HOME": str(hosts.directory / "ann"),
         }
+
+    def resources(self, host: Host) -> str:
+        scalars = [{"name": name, "type": "SCALAR", "scalar": {"value": it}} for name, it in RESOURCES.items()]
+        return f"--agent-flag=--resources={json.dumps(scalars + self.disks(host))}"
 
     def step(self, title: str) -> None:
         print(f"  {time.monotonic() - self.began:4.0f} s  {title}", flush=True)
@@ -123,6 +128,6 @@ class Site:
 
     def restore_cluster(self, host: Host, repository: Any, key: str, *flags: str) -> None:
         (self.hosts.directory / "key").write_text(key)
-        host.init(RESOURCES, f"--restore={repository}", f"--key-file={self.hosts.directory / 'key'}", *flags)
+        host.init(self.resources(host), f"--restore={repository}", f"--key-file={self.hosts.directory / 'key'}", *flags)
         wait("the volumes", lambda: "all volumes are restored" in host.log() or "lacks volumes" in host.log(), self.timeout)
         assert "lacks volumes" not in host.log(), host.log()[-3000:]

@@ -1,6 +1,5 @@
 """Snapshots, backups and moves keep their data through killed daemons, killed programs and a corrupt repository."""
 
-import hashlib
 import json
 import shutil
 import subprocess
@@ -11,6 +10,7 @@ from random import Random
 from cluster import descendants, kill
 from daemons import TIMEOUT, wait
 from data_loss.gate import RSYNC_CLIENT, Gate
+from data_loss.keys import passwords
 from data_loss.ledger import Ledger
 from data_loss.site import CODE, WEB, Site, hosts_with, on, reflinks
 from managed import Host
@@ -42,6 +42,7 @@ def run(mesolith: str, _: Random) -> None:
             for phase in ("copying", "stopping", "installing"):
                 for victim in ("source", "target", "leader"):
                     check_interrupted_move(site, gate, ledger, phase, victim)
+            check_failed_installation(site, gate, ledger)
         ledger.check(ledger.acknowledged, ledger.acknowledged)
         check_rehearsal(site, ledger, repository, key)
         with ledger.load():
@@ -115,7 +116,7 @@ def check_killed_restic(site: Site, gate: Gate, repository: Path, key: str) -> N
     status, output = finish(backup)
     assert status == 1 and "restic" in output, output
     site.admin("backup", "now")
-    environment = site.hosts.environment | {"RESTIC_PASSWORD": hashlib.sha256(f"volumes:{key.strip()}".encode()).hexdigest()}
+    environment = site.hosts.environment | {"RESTIC_PASSWORD": passwords(key)["volumes"]}
     restic = ["restic", "--quiet", "--no-cache", "-r", repository / "volumes"]
     subprocess.run([*restic, "unlock"], env=environment, check=True)
     with subprocess.Popen([*restic, "prune"], env=environment) as prune:
@@ -197,6 +198,23 @@ def check_interrupted_move(site: Site, gate: Gate, ledger: Ledger, phase: str, v
     status, output = finish(drain)
     wait("the restart", lambda: all(it.daemon("master") and it.daemon("agent") for it in site.members))
     assert settle(site, ledger, source) is not source or status != 0, output
+
+
+def check_failed_installation(site: Site, gate: Gate, ledger: Ledger) -> None:
+    site.step("the target owns the volume, but cannot install it")
+    source = site.owner(BANK)
+    with gate.closed(RSYNC_CLIENT):
+        drain = start(site, "node", "drain", source.name, "--wait")
+        gate.hold(lambda: active(site)["phase"] == "stopping")
+        [target] = [it for it in site.members if it.name == active(site)["host"]]
+        [volume] = [it.parent for it in source.work_dir.glob("agent/volumes/roles/*/*/bank.db")]
+        # The installation replaces a file at this path.
+        obstacle = target.work_dir / "agent/meta/merges" / volume.parent.name / volume.name
+        obstacle.unlink(missing_ok=True)
+        obstacle.mkdir(parents=True)
+    status, output = finish(drain)
+    assert status == 1 and "Is a directory" in output and settle(site, ledger, source) is source, output
+    shutil.rmtree(obstacle, ignore_errors=True)
 
 
 def check_rehearsal(site: Site, ledger: Ledger, repository: Path, key: str) -> None:

@@ -3,11 +3,13 @@
 `FEATURES` selects cases, such as `pod,rename`.
 """
 
+import contextlib
 import json
 import os
 import signal
 import socket
 import stat
+import subprocess
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -25,7 +27,22 @@ SLEEP = ["--", "trap exit TERM; sleep 100000 & wait"]
 
 def directories(site: Site, pattern: str) -> dict[Path, Host]:
     """Returns the directories of the volumes whose ids match."""
-    return {it: host for host in site.members for it in host.work_dir.glob(f"agent/volumes/roles/*/{pattern}")}
+    places = [(host, f"{host.name}{it}/volumes/roles/*/{pattern}") for host in site.members for it in ("/agent", "-path", "-mount")]
+    return {it: host for host, place in places for it in site.hosts.directory.glob(place)}
+
+
+def create_disks(host: Host, cleanup: contextlib.ExitStack) -> list[dict]:
+    """Returns a PATH and a MOUNT disk, whose roots and sizes differ from those of every other host."""
+    roots, size = {it: Path(f"{host.work_dir}-{it}") for it in ("path", "mount")}, 32 + int(host.name[-1])
+    for root in roots.values():
+        root.mkdir()
+        with root.with_suffix(".disk").open("wb") as file:
+            file.truncate(size << 20)
+        subprocess.run(["mkfs.ext4", "-q", file.name], check=True)
+        subprocess.run(["mount", "-o", "loop", file.name, root], check=True)
+        cleanup.callback(subprocess.run, ["umount", "--lazy", root], check=True)
+    sources = [{"type": kind.upper(), kind: {"root": str(root)}} for kind, root in roots.items()]
+    return [{"name": "disk", "type": "SCALAR", "scalar": {"value": size}, "disk": {"source": it}} for it in sources]
 
 
 def directory(site: Site, pattern: str) -> Path:
@@ -193,14 +210,35 @@ def array(site: Site) -> None:
 
 
 def quota(site: Site) -> None:
-    """A move needs the quota for a second volume, and none for further CPUs or memory."""
+    """A move needs no further quota, and leaves the quota as it was."""
     site.admin("namespace", "create", "small", "--quota", "cpus:1;mem:256;disk:100")
     site.admin("service", "run", "small/db", "--image=plain", "--cpus=1", "--mem=256", "--volume=data:/data=100", *SLEEP)
-    await_serving(site, "/small/db")
-    result = site.admin("node", "drain", site.owner("/small/db/data#0").name, check=False)
-    assert result.returncode == 1 and "quota" in result.stderr, result
-    site.admin("namespace", "create", "small", "--quota", "cpus:1;mem:256;disk:200")
+    before = site.hosts.request("POST", "/api/v1", {"type": "GET_QUOTA"})
     cycle(site, "/small/db", "small_db*")
+    assert before[0] == 200 and site.hosts.request("POST", "/api/v1", {"type": "GET_QUOTA"}) == before
+
+
+def spread(site: Site) -> None:
+    """The members of a database start on different hosts, also under a quota that one host would satisfy."""
+    site.admin("namespace", "create", "ring", "--quota", "cpus:3;mem:768;disk:100")
+    site.admin("service", "run", "ring/db", "--image=plain", "--instances=3", "--volume=data:/data=16", *SLEEP)
+    await_serving(site, "/ring/db")
+    site.up("ring", {it: IDLE | {"volumes": [f"{it}:/data"]} for it in "abc"}, list("abc"))
+    for pattern in ("ring_db*", "team_ring*"):
+        assert set(directories(site, pattern).values()) == set(site.members), pattern
+    site.admin("service", "remove", "ring/db", "--destroy-volumes")
+    site.compose("ring", "down", "-v")
+
+
+def disks(site: Site) -> None:
+    """The MOUNT disk has no space for two copies, and the move goes to a smaller one if there is no other."""
+    volumes = [{"containerPath": it, "persistent": {"type": it, "size": 20}} for it in ("path", "mount")]
+    status, body = site.hosts.request("POST", "/v2/apps", {"id": "/disks", "cmd": "sleep 100000", "container": {"volumes": volumes}})
+    assert status == 201, body
+    await_serving(site, "/disks")
+    (directory(site, "disks*#mount#*") / "large").write_bytes(os.urandom(18 << 20))
+    cycle(site, "/disks", "disks*#path#*", "disks*#mount#*")
+    assert any(site.hosts.directory.glob("host*/agent/volumes/.replaced/*/disks*#mount#*/later"))
 
 
 def ports(site: Site) -> None:
@@ -232,6 +270,41 @@ def framework(site: Site) -> None:
     assert "foreign" not in site.member("backup", "status", check=False).stdout
 
 
+def removed(site: Site) -> None:
+    """After `node remove --force`, no kind of volume starts empty, and each can be restored."""
+    host, others = site.members[1], site.members[::2]
+    if not directories(site, "foreign"):
+        framework(site)
+    for it in others:
+        site.admin("agent", "deactivate", it.name)
+    run_service(site, "team/lost")
+    site.up("gone", {"named": IDLE, "anonymous": IDLE | {"volumes": ["/data"]}}, ["data"])
+    await_serving(site, "/team/lost")
+    (directory(site, "team_lost*") / "mark").touch()
+    for name in ("named", "anonymous"):
+        site.compose("gone", "exec", name, "touch", "/data/mark")
+    wait("the anonymous volume", lambda: sum(it["name"].startswith("/team/gone/") for it in site.status()["subjects"]) == 2)
+    for it in others:
+        site.admin("agent", "reactivate", it.name)
+    site.admin("backup", "now")
+    before = {it.name: describe(it) for it in directories(site, "*")}
+    groups = {it["name"].split("/")[1] for it in site.status()["subjects"] if it["host"] == host.name and it["name"].startswith("/")}
+    host.stop(signal.SIGKILL)
+    ip(f"link delete {host.name}")
+    site.members = others
+    site.admin("node", "remove", host.name, "--force")
+    wait("the advice", lambda: "service restore" in site.admin("service", "show", "team/lost"))
+    for group in groups:
+        site.admin("service", "restore", group, "--lost")
+    site.admin("backup", "restore-volume", "other:foreign")
+    for service in ("/team/lost", "/team/gone/named", "/team/gone/anonymous"):
+        await_serving(site, service)
+    for name in ("named", "anonymous"):
+        site.compose("gone", "exec", name, "test", "-e", "/data/mark")
+    after = {it.name: describe(it) for it in directories(site, "*")}
+    assert after == before, [name for name in before | after if before.get(name) != after.get(name)]
+
+
 def cluster(site: Site) -> None:
     site.admin("backup", "now")
     before = {it.name: describe(it) for it in directories(site, "*")}
@@ -248,13 +321,13 @@ def cluster(site: Site) -> None:
 
 
 CASES: list[Callable[[Site], None]] = [ports, instances, pod, rename, odd_files, uploads, destroyed, stopped, labels, array, quota]
-CASES += [framework, cluster]
+CASES += [spread, disks, framework, removed, cluster]
 
 
 def run(mesolith: str, _: Random) -> None:
-    with hosts_with(mesolith, 4) as hosts:
+    with hosts_with(mesolith, 4) as hosts, contextlib.ExitStack() as cleanup:
         save(hosts.registry, "plain", {"Env": ["PATH=/bin"]}, build_layer())
-        site, failed = Site(hosts, hosts.all[:3]), []
+        site, failed = Site(hosts, hosts.all[:3], disks=lambda it: create_disks(it, cleanup)), []
         (hosts.directory / "key").write_text(site.admin("backup", "enable", hosts.directory / "repository"))
         for case in CASES:
             if case.__name__ in os.environ.get("FEATURES", case.__name__).split(","):

@@ -3,6 +3,9 @@
 `SNAPSHOTS` is the number of snapshots, by default 100. SeaweedFS's `weed` must be in the PATH.
 """
 
+import contextlib
+import hashlib
+import http.client
 import json
 import os
 import shutil
@@ -13,6 +16,7 @@ from random import Random
 
 from cluster import descendants, is_running, kill, unmount_secrets
 from daemons import require, wait
+from data_loss.keys import cheapen, passwords
 from data_loss.ledger import Ledger
 from data_loss.site import WEB, Site, hosts_with
 from managed import GATEWAY, Hosts, ip
@@ -38,8 +42,28 @@ def start_s3(hosts: Hosts) -> subprocess.Popen:
         return subprocess.Popen(["weed", "server", *flags], cwd=directory, stdout=log, stderr=log, env=hosts.environment)
 
 
+def cheapen_keys(site: Site, key: str) -> None:
+    """Replaces the key file of each repository, through SeaweedFS's filer, once no restic runs."""
+
+    def request(method: str, path: str, body: bytes | None = None) -> bytes:
+        with contextlib.closing(http.client.HTTPConnection(GATEWAY, 8888)) as connection:
+            connection.request(method, path, body, {"Accept": "application/json"})
+            response = connection.getresponse()
+            assert response.status < 300, (method, path, response.status)
+            return response.read()
+
+    site.admin("backup", "now")
+    wait("the verification", lambda: all(it["lastMs"] and not it["progress"] for it in site.status()["subjects"]), site.timeout)
+    for name, password in passwords(key).items():
+        directory = f"/buckets/backups/{name}/keys/"
+        [entry] = json.loads(request("GET", directory))["Entries"]
+        file = cheapen(request("GET", entry["FullPath"]), password)
+        request("PUT", directory + hashlib.sha256(file).hexdigest(), file)
+        request("DELETE", entry["FullPath"])
+
+
 def run(mesolith: str, _: Random) -> None:
-    require(weed="seaweedfs")
+    require(weed="seaweedfs", openssl="openssl")
     with hosts_with(mesolith, 4, "postgres", "mariadb", "site") as hosts:
         s3, site = start_s3(hosts), Site(hosts, hosts.all[:3])
         # After the loss of all hosts, only the backup has this image.
@@ -50,6 +74,7 @@ def run(mesolith: str, _: Random) -> None:
         site.up("shop", SERVICES, VOLUMES, secrets={"password": {"file": "password"}})
         ledger = site.ledger(*VOLUMES)
         key = site.admin("backup", "enable", REPOSITORY, env=hosts.administrator() | CREDENTIALS)
+        cheapen_keys(site, key)
         check_snapshots(site, ledger, int(os.environ.get("SNAPSHOTS", "100")))
         with ledger.load():
             check_outage(site, s3)

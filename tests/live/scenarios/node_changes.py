@@ -65,6 +65,7 @@ def run(mesolith: str, _: Random) -> None:
         check_broken_link(hosts, site, third)
         check_demotion(hosts, second)
         check_leave(hosts, third)
+        check_promotion_after_demotion(hosts, second)
 
 
 def check_clone(hosts: Hosts, original: Host, copy: Host) -> None:
@@ -99,6 +100,12 @@ def check_demotion(hosts: Hosts, host: Host) -> None:
     node = hosts.nodes()[host.name]
     assert (node["role"], node["quorum"]) == ("agent", None) and node["ca_generation"] > generation, node
     assert not (host.work_dir / "node/authority.json").exists()
+
+
+def check_promotion_after_demotion(hosts: Hosts, host: Host) -> None:
+    host.stop()
+    host.join(hosts.token(master=True))
+    assert hosts.nodes()[host.name]["quorum"] == "voter"
 
 
 def check_leave(hosts: Hosts, host: Host) -> None:

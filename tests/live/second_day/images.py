@@ -18,6 +18,7 @@ IMAGES = {
     "celery": ("python3-celery", "celery", None),
     "site": ("python3-psycopg2 python3-pymysql", "site", None),
     "postgres": ("postgresql", "postgres", "/var/lib/postgresql/data"),
+    "patroni": ("postgresql patroni python3-etcd etcd-server etcd-client", "postgres", "/var/lib/postgresql/data"),
     "prometheus": ("prometheus", "prometheus", "/prometheus"),
     "etcd": ("etcd-server etcd-client", "etcd", None),
     "mosquitto": ("mosquitto mosquitto-clients", "mosquitto", "/mosquitto/data"),

@@ -22,6 +22,8 @@ CHECKPOINTS = {"postgres": "CHECKPOINT", "sqlite": "PRAGMA wal_checkpoint"}
 def connect(name: str) -> Any:
     if name == "postgres":
         return psycopg2.connect(host=name, user="postgres", dbname="shop", connect_timeout=5)
+    if name == "patroni":
+        return psycopg2.connect("postgresql://postgres:secret@db1,db2,db3/postgres?target_session_attrs=read-write&connect_timeout=2")
     if name == "mariadb":
         return pymysql.connect(host=name, user="wordpress", password="secret", database="wordpress", read_timeout=60)
     connection = sqlite3.connect("/data/bank.db", timeout=60)
@@ -52,7 +54,7 @@ def read(cursor: Any, name: str) -> dict[str, list]:
         cursor.execute(query)
         return [it[index] for it in cursor.fetchall()]
 
-    if name == "postgres":
+    if name in ("postgres", "patroni"):
         cursor.execute("CREATE EXTENSION IF NOT EXISTS amcheck")
         cursor.execute("SELECT bt_index_check('accounts_pkey', true), bt_index_check('transfers_pkey', true)")
         verdicts = ["ok"]

@@ -1,0 +1,1 @@
+exec patroni /patroni.yaml
