@@ -85,6 +85,8 @@ pub(super) fn restore(
             }
             let bytes = changes::bytes(&extracted).unwrap_or(0);
             work.say(format!("extracted {} of {}MB", bytes >> 20, snapshot.bytes >> 20));
+            // This shortens the last flush.
+            flush(&arrival.0)?;
             shown = Instant::now();
         }
         work.check().and_then(|()| host.check_space(0))

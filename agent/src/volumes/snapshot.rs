@@ -14,7 +14,7 @@ use backup::program::{Running, Watch};
 use backup::restic::{Repository, Snapshot};
 use task_checks::Hook;
 
-use super::host::{Host, RECORDS, component, optional};
+use super::host::{Host, RECORDS, component, flush, optional};
 use super::pause::{Pause, thaw_all};
 use super::rsync::Pass;
 use super::work::Work;
@@ -42,8 +42,13 @@ pub(super) fn back_up(
 ) -> io::Result<Snapshot> {
     let (began, repository) = (Instant::now(), host.open(repository)?);
     work.say("opening the repository");
-    repository.open()?;
     let (volumes, directories): (Vec<_>, Vec<_>) = host.find_all(wanted)?.into_iter().unzip();
+    std::thread::scope(|scope| {
+        // The disk is idle meanwhile. The snapshot flushes again, and reports any error.
+        let flushing = || directories.iter().try_for_each(|it: &PathBuf| flush(it));
+        std::thread::Builder::new().spawn_scoped(scope, flushing)?;
+        repository.open()
+    })?;
     let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
     let is_sparse = directories.iter().any(|it| changes::has_sparse_file(it).unwrap_or(true));
     let copy = Copy { host, work, volumes, directories, target, is_sparse };

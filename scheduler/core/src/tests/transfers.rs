@@ -114,6 +114,10 @@ fn the_owner_does_not_change_while_a_task_writes() {
     let number = start(&mut harness, transfer);
     request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Stopping(target) })
         .expect("stopping");
+    assert!(
+        harness.cluster().tasks.values().all(|it| it.kill.is_some()),
+        "the only instance is killed without a delay"
+    );
     request(&mut harness, Command::AdvanceTransfer { number, phase: Phase::Installing(target) })
         .expect_err("the task still runs");
     assert_eq!(unit(&harness).agent(), all[0].agent());

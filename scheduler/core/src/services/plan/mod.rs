@@ -464,6 +464,9 @@ impl<'a> Planner<'a> {
             .filter(|_| !is_replaced_in_place(self.service, self.target));
         let longest_delay = self.view.now.after_ms(self.service.current.spec.withdrawal_ms);
         let unreplaced = unreplaced(&self.members, self.plan.desired);
+        // Clients then have no other instance to turn to, so a delay would only prolong the outage.
+        let is_transferred = self.service.current.spec.template.routes.is_empty()
+            && self.members.iter().all(|it| is_held(self.state, self.service, it.instance));
         for member in &self.members {
             let instance = member.instance;
             let is_expunged =
@@ -484,7 +487,10 @@ impl<'a> Planner<'a> {
             let is_due = |at: Time, timer: &mut Timer| at > longest_delay || timer.reached(at);
             if is_expunged {
                 self.plan.expunge.push(instance.id);
-            } else if instance.stopping.is_some_and(|it| is_due(it.kill_at, &mut self.timer)) {
+            } else if instance
+                .stopping
+                .is_some_and(|it| is_transferred || is_due(it.kill_at, &mut self.timer))
+            {
                 self.plan.kill.push(instance.id);
             }
         }
