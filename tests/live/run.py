@@ -66,6 +66,7 @@ from scenarios import (
     lend,
     libmesos,
     load_balancing,
+    logs,
     marathon_client,
     migration,
     module_access,
@@ -225,6 +226,9 @@ SCENARIOS = {
     "jobs": jobs.run,
     "job-runs": job_runs.run,
     "webhooks": webhooks.run,
+    "logs": logs.run,
+    "logs-teams": logs.run_teams,
+    "logs-upgrade": logs.run_upgrade,
     "task-slots": task_slots.run,
     "team-arrays": team_arrays.run,
     "preemption": jobs.run_preemption,
@@ -266,7 +270,7 @@ SCENARIOS = {
 }
 # The main paths, the access tests, and the released APIs and data.
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
-SHORT += ["stored-host", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
+SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
 SHORT += ["backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-mounts", "compose-pipes", "compose-comparison"]
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}

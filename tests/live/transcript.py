@@ -20,6 +20,7 @@ VARIABLE = {
     "TIME": r"\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d{13}\b",
     "INDEX": r"^ *\d+(?=  TIME)",
     "ID": r"\b[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}(-S\d+)?\b",
+    "INSTANCE": r"(?<=\w-)[0-9a-f]{6}\b",
     "ELECTION": r"(?:(?<=leader=)|(?<=term[= ])|(?<=master ))\d+\b",
     "DURATION": r"\b\d+m?s( \d+ms)?\b",
     "ADDRESS": r"\b\d+(\.\d+){3}\b",

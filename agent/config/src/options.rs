@@ -25,6 +25,13 @@ pub struct Options {
     #[serde(serialize_with = "listing::size")]
     pub min_free_disk: Option<u64>,
 
+    /// Size of the log that each service or job keeps on this host for `mesolith logs`. `0B` keeps none. Default: 100MB,
+    /// or 2.5% of a smaller disk
+    #[arg(long, env = "MESOLITH_WORKLOAD_LOG_SIZE", value_name = "SIZE", help_heading = "Garbage collection",
+          value_parser = protocol::size_text::parse_bytes)]
+    #[serde(serialize_with = "listing::size")]
+    pub workload_log_size: Option<u64>,
+
     /// Accept changed --attributes on restart, whatever the reconfiguration policy. Tasks keep running. Default: true,
     /// unless --reconfiguration-policy is set
     #[arg(long, env = "MESOLITH_ALLOW_ATTRIBUTE_CHANGES", value_name = "BOOL", help_heading = None::<&str>)]

@@ -6,7 +6,7 @@ use crate::sandbox_layout::STANDALONE;
 pub const CHECKPOINT: &str = "meta/agent.redb";
 
 /// The entries that an agent creates in its work directory.
-pub const TOP_LEVEL_ENTRIES: [&str; 13] = [
+pub const TOP_LEVEL_ENTRIES: [&str; 14] = [
     STANDALONE,
     FETCHED,
     GPUS,
@@ -20,6 +20,7 @@ pub const TOP_LEVEL_ENTRIES: [&str; 13] = [
     "slaves",
     SOCKETS,
     "volumes",
+    WORKLOAD_LOGS,
 ];
 
 /// The directory of the executor socket.
@@ -27,6 +28,9 @@ pub const SOCKETS: &str = "socket";
 
 /// The containers that outlast their tasks.
 pub const REPLICAS: &str = "replicas";
+
+/// The logs of services and jobs.
+pub const WORKLOAD_LOGS: &str = "workload_logs";
 
 /// GPU assignments.
 pub const GPUS: &str = "gpus";

@@ -19,6 +19,7 @@ use crate::container::process_tree;
 use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
 use crate::meter::Meter;
+use crate::recording::Copier;
 use crate::runtime_directory::RuntimeDirectory;
 use crate::slot::{Advance, Slot};
 use crate::switchboard::{Switchboard, connect};
@@ -48,6 +49,7 @@ pub(crate) struct Running {
     pid: Pid,
     slot: Option<Slot>,
     meter: Option<Meter>,
+    copier: Option<Copier>,
     /// The pipe on which a separate init process reports the program's exit status.
     status: Option<File>,
     completion_deadline: Option<Instant>,
@@ -120,6 +122,7 @@ impl Supervisor {
             .ok_or_else(|| io::Error::other("cannot find the container's process in /proc"))?;
         let completion_deadline = self.completion_deadline();
         Ok(Running {
+            copier: Copier::of(&self.spec),
             supervisor: self,
             process,
             pid,
@@ -159,6 +162,7 @@ impl Running {
                 if !reaped.is_empty_tree {
                     process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
                 }
+                self.copy_output(true);
                 let status = self.status.take().map_or(status, |pipe| program_status(pipe, status));
                 let killed = self.killing.map(|killing| killing.reason);
                 let accounting = self.meter.as_mut().map(|meter| Box::new(meter.finish(status)));
@@ -181,13 +185,21 @@ impl Running {
             if let Some(slot) = &mut self.slot {
                 slot.settle(&self.supervisor.spec, self.pid, &mut self.process);
             }
-            self.wait(self.meter.as_ref().and_then(Meter::next_sample))?;
+            self.copy_output(false);
+            let sample = self.meter.as_ref().and_then(Meter::next_sample);
+            self.wait(sample.or(self.copier.as_ref().map(Copier::next_copy)))?;
             self.read_signals()?;
             self.read_commands()?;
             self.relay();
             if self.parent.take_if(|parent| parent.has_exited()).is_some() {
                 self.kill(KillReason::Ordered, Duration::ZERO);
             }
+        }
+    }
+
+    fn copy_output(&mut self, has_exited: bool) {
+        if let Some(copier) = &mut self.copier {
+            copier.update(&self.supervisor.spec, has_exited);
         }
     }
 
@@ -237,6 +249,9 @@ impl Running {
     fn deliver(&mut self, mut exit: Exit) -> io::Result<Exit> {
         self.has_exited = true;
         (self.parent, self.completion_deadline) = (None, None);
+        if self.supervisor.spec.stored_log.is_some() {
+            self.switchboard.iter_mut().for_each(Switchboard::drain);
+        }
         let mut deadline = None;
         while self.switchboard.as_mut().is_some_and(Switchboard::owes_output) {
             if self.killing.take().is_some() && self.supervisor.spec.awaits_owner {

@@ -9,6 +9,7 @@ mod containers;
 mod executor;
 mod files;
 mod flat;
+mod logs;
 mod metered;
 mod metrics;
 mod operator;
@@ -395,6 +396,10 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         }
         () if is("/port-forward") => return containers::forward_port(api, &caller, request).await,
         () if is("/volumes/import") => volumes::import(api, &caller, request).await,
+        () if is("/logs") => match caller.permit(Action::AccessSandboxes, None) {
+            Ok(()) => Box::pin(logs::handle(&api.config, &api.data, request)).await,
+            Err(_) => reply::text(StatusCode::FORBIDDEN, "This requires access to all sandboxes"),
+        },
         () if is("/files/browse") => files::browse(api, &caller, &query).await,
         () if is("/files/read") => files::read(api, &caller, &query).await,
         () => {

@@ -22,6 +22,7 @@ use super::reply::{self, Reply};
 /// Maximum body sizes. An executor's is larger, since it resubscribes with all unacknowledged updates in one call.
 const BODY_LIMIT_BYTES: usize = 16 << 20;
 const EXECUTOR_BODY_LIMIT_BYTES: usize = 64 << 20;
+const JSON_BYTES_MAX: usize = 2 << 20;
 /// Larger bodies, and compressed ones, are decoded one at a time, since decoding multiplies their size.
 const SMALL_BYTES: usize = 16 << 10;
 static LARGE: Semaphore = Semaphore::const_new(1);
@@ -211,6 +212,17 @@ pub(super) fn pending_body<B>(request: &Request<B>) -> PendingBody {
 /// Returns the token that evicts the request's connection.
 pub(super) fn eviction_token<B>(request: &Request<B>) -> CancellationToken {
     request.extensions().get::<CancellationToken>().cloned().unwrap_or_default()
+}
+
+/// Receives a body in JSON.
+pub(super) async fn read_json<T: serde::de::DeserializeOwned>(
+    request: Request<Incoming>,
+) -> Result<T, Box<Reply>> {
+    let (mut part, pending_body) =
+        (BodyBudget::new(eviction_token(&request)), pending_body(&request));
+    let body = read_body(request.into_body(), JSON_BYTES_MAX, &mut part).await?;
+    pending_body.received();
+    serde_json::from_slice(&body).map_err(|error| Box::new(reply::bad_request(error.to_string())))
 }
 
 async fn read_body(

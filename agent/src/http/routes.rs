@@ -14,6 +14,7 @@ pub(super) const PREFIXES: &[&str] = &[
     "/health",
     "/images",
     "/logging/toggle",
+    "/logs",
     "/metrics",
     "/metrics/prometheus",
     "/metrics/snapshot",

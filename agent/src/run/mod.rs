@@ -139,6 +139,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
     let _monitors = eviction::start(&config, cgroups.clone().ok(), monitored);
     let samplers = usage::start(&recorder, &event_loop.data);
+    let _logs = crate::runtime::logs::start(&config, &info.hostname, feed.clone());
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());

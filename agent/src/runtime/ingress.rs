@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_config::Flags;
+use agent_containers::isolators::LogStore;
 use ingress::config::{AGENTS_KEY, Config, KEY_PREFIX};
 use ingress::process::{self, Options};
 use ingress::report::TOPIC;
@@ -28,11 +29,13 @@ pub(crate) fn run(
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let (given, everywhere) = (&flags.options.ingress, IpAddr::from(Ipv6Addr::UNSPECIFIED));
     let executable = flags.launcher_exe.clone().or_else(|| std::env::current_exe().ok());
+    let LogStore { root, bytes_max, .. } = LogStore::new(flags);
     let options = Options {
         directory: directory(&flags.work_dir),
         executable: executable.unwrap_or_default(),
         address: given.ingress_address.unwrap_or(if own.is_loopback() { own } else { everywhere }),
         threads: given.ingress_threads.map_or(cpus.min(DEFAULT_THREADS_MAX), |it| it.get().into()),
+        logs: (bytes_max > 0).then_some((root, bytes_max)),
         on_start: leave_service,
     };
     let (work_dir, views) = (flags.work_dir.clone(), feed.subscribe());

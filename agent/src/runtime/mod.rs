@@ -14,6 +14,7 @@ mod health_report;
 pub(crate) mod history_file;
 pub(crate) mod info;
 pub(crate) mod ingress;
+pub(crate) mod logs;
 pub(crate) mod modules;
 pub(crate) mod oversubscribe;
 mod periodic;

@@ -63,7 +63,8 @@ impl Leader {
         let (method, key) = (request.route.method.parse::<Method>()?, new_key());
         let mut headers = vec![("content-type", "application/json"), ("accept", PROBLEM_JSON)];
         // The key also marks the request as a change, whose outcome is unknown without a response.
-        headers.extend((method != Method::GET).then_some((IDEMPOTENCY_KEY, key.as_str())));
+        let is_change = method != Method::GET && request.route != routes::LOGS.route();
+        headers.extend(is_change.then_some((IDEMPOTENCY_KEY, key.as_str())));
         let sent = self.request((method, &request.target()), &headers, &request.body).await;
         let (address, response) = sent.map_err(OperatorError::from)?;
         accepted(&address, response).await.map(|body| (address, body))

@@ -31,6 +31,7 @@ mod join;
 mod key_file;
 mod leave;
 mod local;
+mod logs;
 mod maintenance;
 mod man;
 mod master;
@@ -149,6 +150,8 @@ pub(crate) enum Verb {
     Top(top::Top),
     Queue(queue::Queue),
     Preemption(preemption::Preemption),
+    Logs(logs::Logs),
+    LogShipping(logs::LogShipping),
     Webhook(webhook::Webhook),
     Namespace(namespace::Namespace),
     Admin(namespace::Admin),
@@ -296,6 +299,8 @@ impl Verb {
             Self::Top(verb) => verb.run(),
             Self::Queue(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
+            Self::Logs(verb) => verb.run(),
+            Self::LogShipping(verb) => verb.run(),
             Self::Webhook(verb) => verb.run(),
             Self::Ingress(verb) => verb.run(),
             Self::Namespace(verb) => verb.run(),

@@ -11,6 +11,9 @@ use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
 #[serde(default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct LaunchMessage {
+    /// Set by the agent if the message came in the typed form, which no Mesos framework sends.
+    #[serde(skip)]
+    pub is_typed: bool,
     /// The principal that the agent's ACLs apply to, if the framework has none.
     #[serde(skip_serializing_if = "is_default")]
     pub principal: Option<String>,

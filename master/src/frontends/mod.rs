@@ -14,6 +14,7 @@ pub(crate) mod extensions;
 pub(crate) mod http;
 pub(crate) mod images;
 pub(crate) mod ingress;
+pub(crate) mod logs;
 pub(crate) mod marathon;
 pub(crate) mod mesos_agents;
 pub(crate) mod nodes;

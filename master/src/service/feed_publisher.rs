@@ -23,6 +23,7 @@ fn sources() -> Vec<Box<dyn Source>> {
     vec![
         Box::new(super::network::source::NetworkSource::default()),
         Box::new(super::ingress::source::IngressSource::default()),
+        Box::new(super::log_shipping::ShippingSource::default()),
         Box::new(super::usage::UsageSource::default()),
     ]
 }

@@ -14,6 +14,7 @@ pub(crate) mod images;
 pub(crate) mod ingress;
 pub(crate) mod keys;
 pub(crate) mod leader_info;
+pub(crate) mod log_shipping;
 pub(crate) mod master;
 pub(crate) mod metrics;
 pub(crate) mod modules;

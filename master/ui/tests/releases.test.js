@@ -92,7 +92,7 @@ test("an application's page merges and searches the logs, and opens a shell", as
   await see("DATABASE_URL is 42", "pre");
   await page.getByRole("searchbox").fill("LISTENING");
   await until(async () => (await page.locator("pre > div").count()) === 2);
-  for (const line of await page.locator("pre > div").allTextContents()) assert.match(line, /^web-\w{6} listening$/);
+  for (const line of await page.locator("pre > div").allTextContents()) assert.match(line, /^[\d: -]+ web-\w{6} listening$/);
   await checkLayout("logs");
   await follow("Terminal");
   await button("Open a shell").click();

@@ -17,4 +17,5 @@ pub mod password;
 pub mod process;
 pub mod proxy;
 pub mod report;
+pub mod requests;
 pub mod statistics;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Version;
+use crate::requests::Requests;
 
 /// The topic of a [`Report`] in the agents' feed.
 pub const TOPIC: &str = "ingress";
@@ -91,6 +92,7 @@ pub struct Activity {
     pub connections: usize,
     /// The number of connections that were closed for lack of memory.
     pub shed: u64,
+    pub requests: Requests,
 }
 
 impl Activity {
@@ -100,6 +102,7 @@ impl Activity {
         self.instances.extend(other.instances);
         self.connections += other.connections;
         self.shed += other.shed;
+        self.requests.merge(other.requests);
         for (service, traffic) in other.traffic {
             self.traffic.entry(service).or_default().add(&traffic);
         }

@@ -35,6 +35,7 @@ impl Event {
             Self::Ingress(ingress::Event::CertificateRetired { host }) => {
                 ingress::Event::CertificateDeleted { host }.into()
             }
+            Self::Logs(_) => return requires("log shipping"),
             Self::Nodes(nodes::Event::NodeChanged { name, node }) => {
                 nodes::Event::NodeJoined { name, node, token: None }.into()
             }

@@ -12,6 +12,7 @@ pub mod backups;
 pub mod images;
 pub mod ingress;
 mod level;
+pub mod logs;
 pub mod namespaces;
 pub mod network;
 pub mod nodes;

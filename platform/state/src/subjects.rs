@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use crate::{
-    Facts, Rejection, audit, backups, images, ingress, namespaces, network, nodes, people, secrets,
-    webhooks,
+    Facts, Rejection, audit, backups, images, ingress, logs, namespaces, network, nodes, people,
+    secrets, webhooks,
 };
 
 macro_rules! subjects {
@@ -108,6 +108,7 @@ subjects! {
     Network: network,
     Ingress: ingress,
     Images: images,
+    Logs: logs,
     Webhooks: webhooks,
     Backups: backups
 }
@@ -128,6 +129,12 @@ impl AsRef<backups::State> for State {
 impl AsRef<images::State> for State {
     fn as_ref(&self) -> &images::State {
         &self.images
+    }
+}
+
+impl AsRef<logs::State> for State {
+    fn as_ref(&self) -> &logs::State {
+        &self.logs
     }
 }
 

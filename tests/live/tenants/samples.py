@@ -282,6 +282,11 @@ public   POST   /enroll/leave {}
 member   GET    /api/network
 viewer   GET    /api/network/explain?from=zebra/web&to=pod
 admin    PUT    /api/network {}
+viewer   POST   /api/logs {"workloads": ["/zebra/web"]}
+member   POST   /api/logs {"workloads": ["/", "*"]}
+admin    GET    /api/logs/shipping
+admin    PUT    /api/logs/shipping {"url": "none"}
+admin    DELETE /api/logs/shipping
 member   GET    /api/backups
 admin    PUT    /api/backups/settings {"repository": "none"}
 admin    DELETE /api/backups/settings
@@ -377,6 +382,7 @@ admin    GET    /files/download?path=/frameworks/$framework/executors/$task/runs
 admin    GET    /volumes/export?role=zebra&id=$volume&live=true
 admin    POST   /volumes/import?role=zebra&id=$volume&replace=true
 admin    POST   /volumes/source?volume=0&step=begin
+admin    POST   /logs {"query": {"workloads": ["/"]}}
 admin    POST   /port-forward?port=80
 admin    POST   /api/v1 {"type": "GET_STATE"}
 admin    POST   /api/v1 $session

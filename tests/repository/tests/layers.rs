@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "agent/shim",
         "allocator huge_pages tools cgroups container executable memory_directory runtime_directory channel \
-         progress_file inherited counters meter values switchboard slot exec_in_container fork_server supervisor entry",
+         progress_file inherited counters meter recording values switchboard slot exec_in_container fork_server supervisor entry",
     ),
     ("common/samples", "api frame table segments store"),
     ("statemachine", "types model allocator events commands codec invariants api"),
@@ -41,7 +41,10 @@ const LAYERS: &[(&str, &str)] = &[
         "platform/images",
         "compression blob archive api store peer server node catalog coordinator pack builder",
     ),
-    ("platform/ingress", "password config report statistics api certificates acme proxy process"),
+    (
+        "platform/ingress",
+        "password config requests report statistics api certificates acme proxy process",
+    ),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),

@@ -17,6 +17,7 @@ mod network;
 mod posix;
 pub mod registry;
 pub(crate) mod reservations;
+mod stored_log;
 pub(crate) mod volume;
 
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ pub(crate) use self::disk::du::unlinked::unlinked_bytes;
 pub use self::linux::seccomp::{default_seccomp_profile_error, seccomp_profile_errors};
 pub use self::network::cluster_dns::Resolver;
 pub use self::network::helper::network_helper_main;
+pub use self::stored_log::LogStore;
 use crate::container::{Container, RunningParent};
 
 /// Enforces one limit or namespace. Every method must be idempotent, because it may be called again after an agent

@@ -49,6 +49,7 @@ use super::network::ports::Ports;
 use super::posix::rlimits::ResourceLimits;
 use super::posix::usage::ProcessUsage;
 use super::reservations::{FullVolumes, Reservations};
+use super::stored_log::LogStore;
 use super::volume::host_path::HostPaths;
 use super::volume::image::ImageVolumes;
 use super::volume::sandbox_path::SandboxPaths;
@@ -65,6 +66,7 @@ const ISOLATORS: &[Entry] = &[
         let rotations = it.config.logs.rotations();
         rotations.are_any().then(|| Box::new(LogRotation(rotations)) as _)
     }),
+    Entry::Always(|it| Box::new(LogStore::new(it.config))),
     // First of the cgroup isolators, so that the container's cgroup exists even if a later one fails.
     Entry::IfNeeded(|it| {
         Some(Box::new(TrackingCgroups::new(Arc::clone(it.cgroups?), it.uses_linux_launcher)))

@@ -15,6 +15,7 @@ use protocol::access::user_of;
 use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;
 use protocol::v1::task_status::Reason;
+use task_launch::Form;
 
 use super::check::kill_cause;
 use super::client_container::end_of;
@@ -105,7 +106,9 @@ impl Transition<'_> {
         let limit =
             task.filter(|_| task_key.is_some()).and_then(|task| task.max_completion_time.as_ref());
         let own = task_key.as_ref().and_then(|task| self.state.tasks.get(task));
-        let message = own.map(|task| task.message(Some(&executor.info))).unwrap_or_default();
+        let mut message = own.map(|task| task.message(Some(&executor.info))).unwrap_or_default();
+        let task_info = own.and_then(|task| task.info.as_ref());
+        message.is_typed = task_info.is_some_and(|info| Form::of(info) == Form::Typed);
         Some(ContainerLaunch {
             id: container_id.to_owned(),
             sandbox,

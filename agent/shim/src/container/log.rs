@@ -11,6 +11,7 @@ use nix::fcntl::{AtFlags, OFlag, openat, renameat};
 use nix::sys::stat::{Mode, fstatat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use serde::{Deserialize, Serialize};
+use task_logs::write::Recorder;
 
 use super::log_driver::Forwarder;
 use super::program::context;
@@ -54,6 +55,7 @@ pub struct Log {
     file: File,
     size_bytes: u64,
     forwarder: Option<Forwarder>,
+    recorder: Option<Recorder>,
 }
 
 impl Log {
@@ -67,7 +69,16 @@ impl Log {
         let sandbox = file::open(sandbox)?;
         let file = open(&sandbox, name, owner.as_ref(), OFlag::empty())?;
         let size_bytes = file.metadata().map_or(0, |metadata| metadata.len());
-        Ok(Self { sandbox, name, owner, rotation, file, size_bytes, forwarder: None })
+        Ok(Self {
+            sandbox,
+            name,
+            owner,
+            rotation,
+            file,
+            size_bytes,
+            forwarder: None,
+            recorder: None,
+        })
     }
 
     /// Also sends the output to a log driver.
@@ -76,8 +87,16 @@ impl Log {
         Self { forwarder, ..self }
     }
 
+    /// Also adds the output to the log of its workload.
+    pub(crate) fn recorded(self, recorder: Option<Recorder>) -> Self {
+        Self { recorder, ..self }
+    }
+
     /// Appends data. Output that does not fit on a full disk is dropped, so that the program keeps running.
     pub fn write(&mut self, data: &[u8]) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.write(data);
+        }
         if let Some(forwarder) = &mut self.forwarder {
             forwarder.write(data);
         }

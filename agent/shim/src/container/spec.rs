@@ -69,6 +69,9 @@ pub struct Spec {
     /// The rotation of its output files, if it has `streams`.
     #[serde(default)]
     pub rotations: Rotations,
+    /// Set if its output also goes to the log of its workload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_log: Option<StoredLog>,
     /// The working directory inside the container; defaults to the sandbox.
     #[serde(default)]
     pub working_directory: Option<PathBuf>,
@@ -214,6 +217,13 @@ impl Spec {
     pub fn is_root(&self) -> bool {
         self.user.as_ref().map_or_else(|| geteuid().as_raw(), |user| user.user) == 0
     }
+}
+
+/// The log of a workload, and the task whose lines a container adds to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredLog {
+    pub target: task_logs::write::Target,
+    pub task: String,
 }
 
 /// A persistent volume in a container.

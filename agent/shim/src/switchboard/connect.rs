@@ -4,11 +4,14 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 
+use task_logs::api::Stream;
+
 use super::Switchboard;
 use crate::container::log::{Log, Rotation, Rotations};
 use crate::container::log_driver::{ERROR, Forwarder, INFO};
 use crate::container::spec::Spec;
 use crate::container::streams::{self, ChildStreams};
+use crate::recording;
 use crate::runtime_directory::RuntimeDirectory;
 
 /// The default rotation of a container whose owner receives all output, which may be a whole database.
@@ -24,18 +27,26 @@ pub(crate) fn connect(
     };
     let (ends, shim_ends) = streams::open(spec, streams.terminal).map_err(io::Error::other)?;
     let driver = spec.docker.as_ref().and_then(|it| it.log_driver.as_ref());
-    let log = |name, rotation: Option<Rotation>, severity| {
+    let log = |stream: Stream, rotation: Option<Rotation>, severity| {
         let rotation = rotation.or(spec.awaits_owner.then_some(OWNED_ROTATION));
         let forwarder = driver.map(|it| Forwarder::new(it.clone(), severity));
         let owner = spec.user.clone();
-        let log = Log::open(&spec.directory, name, owner, rotation);
-        log.map(|it| it.forwarded(forwarder)).map_err(io::Error::other)
+        let log = Log::open(&spec.directory, stream.name(), owner, rotation);
+        let mut recorder = recording::recorder(spec, stream);
+        if let Some(recorder) = &mut recorder {
+            // The agent may have written messages about the launch.
+            let _ = recording::copy(spec, stream, &mut 0, recorder);
+        }
+        log.map(|it| it.forwarded(forwarder).recorded(recorder)).map_err(io::Error::other)
     };
     let Rotations { stdout, stderr } = spec.rotations;
     let (owner, logs) = if streams.is_session {
         (Some(io::stdin().as_fd().try_clone_to_owned()?.into()), [None, None])
     } else {
-        (None, [Some(log("stdout", stdout, INFO)?), Some(log("stderr", stderr, ERROR)?)])
+        (
+            None,
+            [Some(log(Stream::Stdout, stdout, INFO)?), Some(log(Stream::Stderr, stderr, ERROR)?)],
+        )
     };
     // A relative path, because the absolute one may exceed the limit for sockets.
     let listener = UnixListener::bind(directory.streams().file_name().unwrap_or_default())?;

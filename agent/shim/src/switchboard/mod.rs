@@ -34,6 +34,8 @@ const PEERS: usize = 64;
 const INPUT_BYTES: usize = 64 << 10;
 /// Size of each client's output buffer. If the owner's is full the program blocks; other clients lose output.
 const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
+/// The default of `fs.pipe-max-size`.
+const PIPE_BYTES_MAX: usize = 1 << 20;
 /// How long attached clients may take to read the last output of an exited program.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a container waits for its owner.
@@ -108,6 +110,15 @@ impl Switchboard {
         while self.owner.is_some() && self.read_outputs() {}
         self.owner_deadline.is_some()
             || self.owner.as_ref().is_some_and(|it| it.pending_bytes() > 0)
+    }
+
+    /// Reads what an exited program has left in its pipes, so that the logs are complete before its status is sent.
+    pub(crate) fn drain(&mut self) {
+        for _ in 0..PIPE_BYTES_MAX / CHUNK_BYTES {
+            if !self.read_outputs() {
+                break;
+            }
+        }
     }
 
     /// Returns whether a process may still write to a pipe that the owner reads.

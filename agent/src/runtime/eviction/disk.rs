@@ -1,5 +1,5 @@
-//! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume or a kept layer is closed to writers instead,
-//! and the results of jobs stop their owner's jobs.
+//! Evicts for disk space. It deletes only logs and the sandboxes of terminated containers: a volume or a kept layer is closed to
+//! writers instead, and the results of jobs stop their owner's jobs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use task_usage::{Budgets, DISK_TOPIC, Report, Usage, heaviest, is_job_task, pref
 use super::disk_scan::{DiskUser, Kind, Sandboxes, Scanner, name_of};
 use super::results;
 use super::workloads::{Workload, Workloads};
+use crate::runtime::logs;
 
 const RESERVE_BYTES: u64 = 2 << 30;
 const RESERVE_DIVISOR: u64 = 10;
@@ -190,15 +191,18 @@ impl DiskMonitor {
                 };
                 self.periods.insert(path.clone(), period);
             }
+            let shortage =
+                format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
+            let freed = shorten_logs(own(), deficit, &shortage);
+            deficit = deficit.saturating_sub(freed >> 20);
             for victim in heaviest(own().map(|user| (weight(user), user)), deficit) {
-                let shortage =
-                    format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
                 self.stop(victim, own(), (&shortage, deficit), relief);
                 deficit = deficit.saturating_sub(weight(victim));
                 // Otherwise the leader could choose another agent for the same shortage.
                 remaining.retain(|user| user.data.is_some() || !std::ptr::eq(*user, victim));
             }
-            let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
+            let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add);
+            let used = used.saturating_sub(freed) >> 20;
             let mut usage = Usage::new(used, remaining.into_iter().map(weight));
             usage.layers = self.scanner.layers.remove(namespace).unwrap_or_default();
             if usage != Usage::default() {
@@ -309,6 +313,9 @@ impl DiskMonitor {
                 }
                 relief.full_volumes.insert(path.clone(), cause);
             }
+            Kind::Logs(all) => {
+                logs::shrink(all, (deficit_mb.saturating_mul(1 << 20), 0), shortage);
+            }
             Kind::Terminated(sandboxes) => {
                 delete_largest(sandboxes, (shortage, deficit_mb), relief);
             }
@@ -329,6 +336,19 @@ impl DiskMonitor {
             }
         }
     }
+}
+
+/// Deletes old lines before any task gives way. Returns the freed bytes.
+fn shorten_logs<'a>(
+    users: impl Iterator<Item = &'a DiskUser>,
+    deficit_mb: u64,
+    cause: &str,
+) -> u64 {
+    let shorten = |user: &DiskUser| match &user.kind {
+        Kind::Logs(all) => logs::shrink(all, (deficit_mb.saturating_mul(1 << 20), 1), cause),
+        _ => 0,
+    };
+    users.map(shorten).sum()
 }
 
 fn delete_largest<'a>(

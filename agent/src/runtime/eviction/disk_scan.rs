@@ -11,10 +11,13 @@ use agent_containers::replicas::ReplicaFiles;
 use agent_containers::storage::volume_paths::VolumePath;
 use agent_model::allocation::scalar;
 use agent_model::container_id;
+use agent_model::layout::WORKLOAD_LOGS;
 use agent_model::sandbox_layout::{self, LATEST};
 use agent_model::volume::{ROLES, Volume};
 use agent_sys::{du, mountinfo};
 use protocol::v1;
+use task_logs::layout::{Log, namespace_of};
+use task_logs::retention;
 use task_usage::{Budgets, Layers, prefix_of_task};
 
 use super::results::{is_tombstone, take_newest};
@@ -44,6 +47,8 @@ pub(super) enum Kind {
     HostPath(PathBuf),
     /// The writable layer of a replica that does not run.
     Layer(PathBuf),
+    /// The logs of a namespace's services and jobs.
+    Logs(Vec<Log>),
     /// The other sandboxes of a namespace's terminated containers.
     Terminated(Sandboxes),
     /// The sandboxes of the terminated tasks and finished indexes of one [owner](Budgets::owner_of_results)'s jobs.
@@ -159,9 +164,33 @@ impl Scanner {
                 });
             }
         }
+        users.extend(self.measure_logs(budgets, is_wanted));
         let host_paths = self.measure_host_paths(&users, is_complete);
         users.extend(host_paths);
         users
+    }
+
+    fn measure_logs(
+        &self,
+        budgets: &Budgets,
+        is_wanted: impl Fn(Option<&str>) -> bool,
+    ) -> Vec<DiskUser> {
+        let mut groups = BTreeMap::<Option<String>, Vec<Log>>::new();
+        for log in Log::all(&self.work_dir.join(WORKLOAD_LOGS)).unwrap_or_default() {
+            let namespace =
+                namespace_of(&log.workload).filter(|_| log.belongs_to(&budgets.framework));
+            if is_wanted(namespace) {
+                groups.entry(namespace.map(str::to_owned)).or_default().push(log);
+            }
+        }
+        let users = groups.into_iter().map(|(namespace, logs)| DiskUser {
+            namespace,
+            bytes: logs.iter().map(retention::size).sum(),
+            reserved_mb: 0,
+            data: None,
+            kind: Kind::Logs(logs),
+        });
+        users.collect()
     }
 
     /// Measures the host paths on this disk that services and jobs can write to, if the host `is_short` of space.

@@ -1,4 +1,4 @@
-//! Prints the output from before a crash or restart. Docker has one log per container, and the cluster one per task.
+//! Finds the tasks from before a crash or restart, whose output Docker would have in the log of the same container.
 
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
@@ -8,61 +8,57 @@ use protocol::v1::master::call::Type;
 use scheduler_api::types::{Service, Version};
 
 use crate::client::Leader;
-use crate::verbs::definitions::Logs;
-use crate::verbs::service::task_ids;
+use crate::verbs::logs::Listed;
+use crate::verbs::service::listed_tasks;
 
 /// The maximum number of earlier tasks per instance.
 const TASKS_MAX: usize = 10;
 /// The ends of the fields whose change replaces no container.
 const SCALING: [&str; 4] = ["replicas", "instances", "stopped", "stopTimeout"];
 
-pub(super) struct EarlierLogs {
-    tail: Option<u64>,
-    /// The tasks that were printed or skipped.
+pub(super) struct EarlierTasks {
+    per_instance: usize,
+    /// The tasks that were listed or skipped.
     seen: BTreeSet<String>,
 }
 
-impl EarlierLogs {
-    pub(super) fn new(tail: Option<u64>) -> Self {
-        Self { tail, seen: BTreeSet::new() }
+impl EarlierTasks {
+    pub(super) fn new(wants_last_only: bool) -> Self {
+        Self { per_instance: if wants_last_only { 1 } else { TASKS_MAX }, seen: BTreeSet::new() }
     }
 
-    /// Prints the exited tasks in the order of their starts, and removes them from `current`.
-    pub(super) async fn print(
+    /// Lists the exited tasks that no earlier call has, in the order of their starts, and then the running ones.
+    pub(super) async fn with_current(
         &mut self,
         leader: &Leader,
         services: &[Service],
-        current: &mut Vec<&str>,
-    ) -> anyhow::Result<()> {
-        let has_changed = self.seen.is_empty() || current.iter().any(|it| !self.seen.contains(*it));
-        let services: Vec<&Service> = services.iter().filter(|it| !it.summary.step).collect();
+    ) -> anyhow::Result<Vec<Listed>> {
+        let current: Vec<_> = services.iter().flat_map(|it| listed_tasks(it, false)).collect();
+        let has_changed =
+            self.seen.is_empty() || current.iter().any(|it| !self.seen.contains(&it.id));
+        self.seen.extend(current.iter().filter(|it| !it.has_ended).map(|it| it.id.clone()));
+        let mut tasks = if has_changed { self.unseen(leader, services).await? } else { Vec::new() };
         // A service without a started instance names its last exit or failure, which need not be its last task.
-        let mut exited: Vec<&str> = Vec::new();
-        for service in &services {
-            let is_live =
-                |id: &str| service.instances.iter().flat_map(|it| &it.tasks).any(|it| it.id == id);
-            exited.extend(task_ids(service, false).into_iter().filter(|id| !is_live(id)));
-        }
-        self.seen
-            .extend(current.iter().filter(|it| !exited.contains(it)).map(|it| (*it).to_owned()));
-        if has_changed {
-            self.print_unseen(leader, &services).await?;
-        }
-        current.retain(|it| !exited.contains(it) || self.seen.insert((*it).to_owned()));
-        Ok(())
+        tasks.extend(
+            current.into_iter().filter(|it| !it.has_ended || self.seen.insert(it.id.clone())),
+        );
+        Ok(tasks)
     }
 
-    async fn print_unseen(&mut self, leader: &Leader, services: &[&Service]) -> anyhow::Result<()> {
-        let tail = self.tail.take();
+    async fn unseen(
+        &mut self,
+        leader: &Leader,
+        services: &[Service],
+    ) -> anyhow::Result<Vec<Listed>> {
+        let per_instance = std::mem::replace(&mut self.per_instance, TASKS_MAX);
         let mut ended =
             leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().completed_tasks;
         ended.sort_by(|one, other| started_at(one).total_cmp(&started_at(other)));
-        let mut unreadable: BTreeSet<&str> = BTreeSet::new();
-        for service in services {
-            let prefix = format!(
-                "{}.instance-",
-                service.summary.id.trim_start_matches('/').replace('/', "_")
-            );
+        let mut all = Vec::new();
+        for service in services.iter().filter(|it| !it.summary.step) {
+            let summary = &service.summary;
+            let prefix =
+                format!("{}.instance-", summary.id.trim_start_matches('/').replace('/', "_"));
             let (framework, since) =
                 (service.framework_id.as_deref().unwrap_or_default(), updated_at(service));
             let own = ended.iter().filter(|it| {
@@ -70,21 +66,23 @@ impl EarlierLogs {
                     && it.task_id.value.starts_with(&prefix)
                     && started_at(it) >= since
             });
-            let new: Vec<_> = own.filter(|it| self.seen.insert(it.task_id.value.clone())).collect();
-            let count = service.summary.desired.max(1) * if tail.is_some() { 1 } else { TASKS_MAX };
-            for task in &new[new.len().saturating_sub(count)..] {
-                let (id, agent) = (task.task_id.value.as_str(), task.agent_id.value.as_str());
-                if unreadable.contains(agent) {
-                    continue;
-                }
-                let mut logs = Logs::new(tail, false);
-                logs.locate(leader, (framework, id), agent, false);
-                if logs.print(leader, framework, &[id]).await? != std::process::ExitCode::SUCCESS {
-                    unreadable.insert(agent);
-                }
+            let mut new = Vec::from_iter(own.map(|it| Listed {
+                id: it.task_id.value.clone(),
+                has_ended: true,
+                agent: Some(it.agent_id.value.clone()),
+            }));
+            // Other workloads may have displaced it from the master's list.
+            if new.is_empty()
+                && summary.last_failure.as_ref().is_some_and(|it| it.version == summary.version)
+            {
+                new = listed_tasks(service, true);
             }
+            new.retain(|it| self.seen.insert(it.id.clone()));
+            all.extend(
+                new.split_off(new.len().saturating_sub(summary.desired.max(1) * per_instance)),
+            );
         }
-        Ok(())
+        Ok(all)
     }
 }
 

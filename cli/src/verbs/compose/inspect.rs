@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Args;
 use compose::Names;
@@ -11,16 +10,15 @@ use scheduler_api::types::{Failure, Job, Service, ServiceSummary};
 use serde::Serialize;
 use serde_json::json;
 
-use super::earlier_logs::EarlierLogs;
+use super::earlier_logs::EarlierTasks;
 use super::leftovers::warn_of_unused_data;
 use super::list::{ListFlags, print_names};
 use super::project::{Deployed, ProjectFlags};
 use crate::client::{Leader, ServiceError};
 use crate::table::{Row, or_dash};
 use crate::verbs::ingress::report::flag_failing_requests;
+use crate::verbs::logs::{Layout, LineFlags, Listed, POLL_INTERVAL, Reader};
 use crate::verbs::{definitions, job};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// List the project's services and jobs
 #[derive(Debug, Args)]
@@ -176,7 +174,8 @@ impl Ps {
 
 /// Print the stdout and stderr of all instances, and of the latest run of each job
 ///
-/// A line on stderr names each task. The tasks that have exited since the last update come first.
+/// A line on stderr names each task. It includes those that have exited since the last update, and with --since, --until
+/// or --grep all earlier ones.
 #[derive(Debug, Default, Args)]
 pub(super) struct Logs {
     /// Only these services
@@ -190,6 +189,9 @@ pub(super) struct Logs {
     /// Print only the last LINES lines of each stream
     #[arg(long, short = 'n', value_name = "LINES")]
     tail: Option<u64>,
+
+    #[command(flatten)]
+    lines: LineFlags,
 
     /// Has no effect: lines have no prefix
     #[arg(long = "no-log-prefix")]
@@ -220,8 +222,8 @@ impl Logs {
     }
 
     async fn print(self, leader: &Leader, names: Names) -> anyhow::Result<ExitCode> {
-        let mut logs = definitions::Logs::new(self.tail, self.follow);
-        let mut earlier = EarlierLogs::new(self.tail);
+        let mut reader = Reader::new(&self.lines, Layout::Headings, self.tail, self.follow);
+        let mut earlier = EarlierTasks::new(self.tail.is_some());
         loop {
             let deployed =
                 Deployed::read(leader, names.clone(), None).await?.select(&self.services)?;
@@ -233,12 +235,26 @@ impl Logs {
             let framework = frameworks.flatten().next().map_or("", String::as_str);
             let runs =
                 jobs.iter().filter_map(|it| it.summary.runs.iter().max_by_key(|it| it.number));
-            let of_services =
-                services.iter().flat_map(|it| crate::verbs::service::task_ids(it, false));
-            let mut tasks: Vec<&str> =
-                of_services.chain(runs.flat_map(|it| job::task_ids(it, None))).collect();
-            earlier.print(leader, &services, &mut tasks).await?;
-            let code = logs.print(leader, framework, &tasks).await?;
+            let ids = services
+                .iter()
+                .map(|it| &it.summary.id)
+                .chain(jobs.iter().map(|it| &it.summary.name));
+            reader.query.workloads = ids.cloned().collect();
+            let code = if self.lines.is_search() {
+                reader.print_all(leader).await?
+            } else {
+                let mut tasks = earlier.with_current(leader, &services).await?;
+                for run in runs {
+                    let (ids, has_ended) =
+                        (job::task_ids(run, None).into_iter(), run.ended_at.is_some());
+                    tasks.extend(ids.map(|id| Listed {
+                        id: id.to_owned(),
+                        has_ended,
+                        agent: None,
+                    }));
+                }
+                reader.print_tasks(leader, framework, tasks).await?
+            };
             if !self.follow {
                 return Ok(code);
             }

@@ -1,9 +1,10 @@
-//! Prints the output of a changing set of tasks.
+//! Prints the sandbox files of a changing set of tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use protocol::v1::master::call::Type;
+use task_usage::names::short_name;
 
 use crate::client::{AgentTarget, Leader, OutputError, Sandbox};
 use crate::exit;
@@ -84,7 +85,10 @@ impl Logs {
         }
         let (tail, mut code) = (self.tail.take(), ExitCode::SUCCESS);
         self.failures.clear();
-        for (id, sandbox) in &mut self.sandboxes {
+        let positions: BTreeMap<&str, usize> = tasks.iter().copied().zip(0..).collect();
+        let mut ordered = Vec::from_iter(&mut self.sandboxes);
+        ordered.sort_by_key(|(id, _)| positions.get(id.as_str()).copied());
+        for (id, sandbox) in ordered {
             let copied = match sandbox {
                 Some(sandbox) => copy(sandbox, id, &mut self.last, tail, self.ended.remove(id))
                     .await
@@ -145,7 +149,7 @@ async fn copy(
     }
     if sandbox.has_output().await? {
         if last != id {
-            say(&format!("==> {id} <=="));
+            say(&format!("==> {} <==", short_name(id)));
             id.clone_into(last);
         }
         sandbox.copy().await?;

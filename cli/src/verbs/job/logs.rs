@@ -11,8 +11,12 @@ use super::target::{find, read_run, run_id, select, tasks};
 use super::wait::{OUTAGE_TIMEOUT, POLL_INTERVAL, result};
 use crate::client::Leader;
 use crate::verbs::definitions::Logs;
+use crate::verbs::logs::{Layout, LineFlags, Reader};
 
 /// Print the stdout and stderr of every attempt of a run
+///
+/// It prints the sandboxes' files byte for byte. --since, --until, --grep, --timestamps and --json read the job's stored
+/// lines instead, and the first three search all runs.
 #[derive(Debug, Args)]
 pub(super) struct ShowLogs {
     /// Job name
@@ -42,6 +46,9 @@ pub(super) struct ShowLogs {
     /// Print only the last LINES lines of each stream
     #[arg(long, short = 'n', value_name = "LINES")]
     tail: Option<u64>,
+
+    #[command(flatten)]
+    lines: LineFlags,
 }
 
 /// The attempts that a command has printed.
@@ -60,6 +67,9 @@ impl ShowLogs {
         let number = select(&find(leader, &self.name).await?, self.run)?;
         let patient = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
         let leader = if self.follow { &patient } else { leader };
+        if !self.lines.is_plain() {
+            return Box::pin(self.print_stored(leader, number)).await;
+        }
         let (mut logs, mut printed) = (Logs::new(self.tail, true), Printed::default());
         let mut followed = BTreeSet::new();
         loop {
@@ -76,6 +86,27 @@ impl ShowLogs {
                 );
                 let usual = if self.follow { result(&detail.run) } else { ExitCode::SUCCESS };
                 return Ok(logs.finish(printed.failure.unwrap_or(usual)));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn print_stored(&self, leader: &Leader, number: u64) -> anyhow::Result<ExitCode> {
+        ensure!(
+            !self.failed && self.attempt.is_none(),
+            "--failed and --attempt cannot be used with --since, --until, --grep, --timestamps or --json"
+        );
+        let mut reader = Reader::new(&self.lines, Layout::Headings, self.tail, self.follow);
+        (reader.query.workloads, reader.query.index) = (vec![self.name.clone()], self.index);
+        reader.query.run = if self.lines.is_search() { self.run } else { Some(number) };
+        if !self.follow {
+            return reader.print_all(leader).await;
+        }
+        loop {
+            let run = read_run(leader, &self.name, number).await?.run;
+            let code = reader.print_all(leader).await?;
+            if run.ended_at.is_some() {
+                return Ok(if code == ExitCode::SUCCESS { result(&run) } else { code });
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

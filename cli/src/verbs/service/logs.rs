@@ -6,19 +6,21 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Args;
 use scheduler_api::types::Service;
+use task_logs::api::Query;
 
 use super::target::{ServiceId, Target};
 use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::verbs::definitions;
+use crate::verbs::logs::{Layout, LineFlags, Listed, POLL_INTERVAL, Reader};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FAILURE_LINES: u64 = 10;
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Print the stdout and stderr of all instances
 ///
-/// A line on stderr names each task. While no instance exists, it prints the last task that exited.
+/// A line on stderr names each task. While no instance exists, it prints the last task that exited. --since, --until and
+/// --grep search all tasks that the service has had.
 #[derive(Debug, Args)]
 pub(super) struct Logs {
     /// Id of a service or group
@@ -26,8 +28,12 @@ pub(super) struct Logs {
     id: ServiceId,
 
     /// Print the last task that failed, instead of the running ones
-    #[arg(long, visible_alias = "previous")]
+    #[arg(long)]
     failed: bool,
+
+    /// Like --failed, but if no task has failed, print the last one that was replaced
+    #[arg(long)]
+    previous: bool,
 
     /// Keep printing, including the output of new instances
     #[arg(long, short)]
@@ -36,24 +42,50 @@ pub(super) struct Logs {
     /// Print only the last LINES lines of each stream
     #[arg(long, short = 'n', value_name = "LINES")]
     tail: Option<u64>,
+
+    #[command(flatten)]
+    lines: LineFlags,
 }
 
 impl Logs {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let mut logs = definitions::Logs::new(self.tail, self.follow);
+        let mut reader = Reader::new(&self.lines, Layout::Headings, self.tail, self.follow);
+        let wants_ended = self.failed || self.previous;
+        let is_search = self.lines.is_search() && !wants_ended;
+        reader.query.includes_new_tasks &= !wants_ended;
         loop {
             let services = self.services(leader).await?;
             let framework = services.iter().find_map(|it| it.framework_id.as_deref());
-            let tasks: Vec<&str> =
-                services.iter().flat_map(|it| task_ids(it, self.failed)).collect();
-            ensure!(!self.failed || self.follow || !tasks.is_empty(), "no task has failed");
-            let code = logs.print(leader, framework.unwrap_or_default(), &tasks).await?;
+            reader.query.workloads = vec![self.id.0.clone(), format!("{}/", self.id.0)];
+            let mut tasks: Vec<_> =
+                services.iter().flat_map(|it| listed_tasks(it, wants_ended)).collect();
+            if self.previous && tasks.is_empty() {
+                tasks.extend(last_replaced(leader, &services).await);
+            }
+            ensure!(!wants_ended || self.follow || !tasks.is_empty(), "no task has failed");
+            if wants_ended
+                && reader
+                    .query
+                    .tasks
+                    .as_ref()
+                    .is_some_and(|known| tasks.iter().any(|it| !known.contains(&it.id)))
+            {
+                // The lines of a task that has just failed precede the cursor.
+                reader.query.except_tasks.extend(reader.query.tasks.take().into_iter().flatten());
+                reader.query.cursor = None;
+            }
+            let code = if is_search {
+                reader.print_all(leader).await?
+            } else {
+                reader.print_tasks(leader, framework.unwrap_or_default(), tasks.clone()).await?
+            };
             if !self.follow {
-                for it in &services {
+                for it in services.iter().filter(|_| !is_search) {
                     let failure = it.summary.last_failure.as_ref();
                     let is_current = it.summary.update_failure.is_some()
                         || failure.is_some_and(|failure| failure.version == it.summary.version);
-                    if is_current && failure.is_some_and(|it| !tasks.contains(&it.task_id.as_str()))
+                    if is_current
+                        && failure.is_some_and(|it| tasks.iter().all(|task| task.id != it.task_id))
                     {
                         say(&format!(
                             "a task of {} has failed; --failed prints its output",
@@ -97,8 +129,35 @@ pub(super) async fn print_failure(leader: &Leader, service: &Service) {
     }
 }
 
+/// Finds the task with the latest line among those that no instance has.
+async fn last_replaced(leader: &Leader, services: &[Service]) -> Option<Listed> {
+    let tasks = services.iter().flat_map(|it| &it.instances).flat_map(|it| &it.tasks);
+    let query = Query {
+        workloads: services.iter().map(|it| it.summary.id.clone()).collect(),
+        except_tasks: tasks.map(|it| it.id.clone()).collect(),
+        tail: Some(1),
+        ..Query::default()
+    };
+    let entry = leader.call(routes::LOGS.with(&query)).await.ok()?.entries.pop()?;
+    Some(Listed { id: entry.task, has_ended: true, agent: None })
+}
+
+/// Describes the [`task_ids`] for a reader.
+pub(crate) fn listed_tasks(service: &Service, wants_failed: bool) -> Vec<Listed> {
+    let describe = |id: &str| {
+        let failure = service.summary.last_failure.as_ref().filter(|it| it.task_id == id);
+        let is_live = service.instances.iter().flat_map(|it| &it.tasks).any(|it| it.id == id);
+        Listed {
+            id: id.to_owned(),
+            has_ended: !is_live || failure.is_some(),
+            agent: failure.map(|it| it.slave_id.clone()),
+        }
+    };
+    task_ids(service, wants_failed).into_iter().map(describe).collect()
+}
+
 /// Returns the tasks that have started, or the last one that failed if there are none or `wants_failed`.
-pub(crate) fn task_ids(service: &Service, wants_failed: bool) -> Vec<&str> {
+fn task_ids(service: &Service, wants_failed: bool) -> Vec<&str> {
     let tasks = service.instances.iter().flat_map(|it| &it.tasks);
     let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
     let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();

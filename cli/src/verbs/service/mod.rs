@@ -28,7 +28,7 @@ use clap::{Args, Subcommand};
 pub(super) use self::deploy::{DeployFlags, Submission, ensure_allowed, print_prediction};
 pub(super) use self::follow::WaitFlags;
 pub(super) use self::inspect::print_last_known;
-pub(super) use self::logs::task_ids;
+pub(super) use self::logs::listed_tasks;
 pub(crate) use self::port_forward::PortForward;
 use super::{Masters, block_on};
 

@@ -215,6 +215,7 @@ async fn dispatch_declared(feature: Feature, call: Call<'_>) -> Result<Response<
         Feature::Usage => {
             Box::pin(super::usage::handle(call.master, call.parts, &call.permissions())).await
         }
+        Feature::Logs => Box::pin(super::logs::handle(&call)).await,
         Feature::Network => Box::pin(super::extensions::network::handle(&call)).await,
         Feature::Ingress => Box::pin(super::ingress::handle(&call)).await,
         Feature::Backups => Box::pin(super::backups::handle(&call)).await,

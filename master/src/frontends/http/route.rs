@@ -50,6 +50,7 @@ pub(crate) enum Feature {
     Keys,
     Network,
     Usage,
+    Logs,
     Ingress,
     Images,
     Backups,
@@ -105,6 +106,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/network", Route::Declared(Feature::Network)),
     ("api/usage", Route::Declared(Feature::Usage)),
     ("api/workloads", Route::Workloads(Api::Workloads)),
+    ("api/logs", Route::Declared(Feature::Logs)),
     ("api/ingress", Route::Declared(Feature::Ingress)),
     ("api/backups", Route::Declared(Feature::Backups)),
     ("api/images", Route::Declared(Feature::Images)),
@@ -196,6 +198,7 @@ impl Route {
             | Self::Ping => return None,
             Self::Declared(
                 Feature::Description
+                | Feature::Logs
                 | Feature::Network
                 | Feature::Usage
                 | Feature::Ingress

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use http::StatusCode;
 use http::request::Parts;
+use http::{Request, StatusCode};
 use serde::de::DeserializeOwned;
 use statemachine::agent::Agent;
 use tokio::time::{Instant, timeout_at};
@@ -23,6 +24,8 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for all agents. It is below the CLI's timeout.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(20);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The cause for an agent that lacks the path.
+pub(crate) const UNSUPPORTED: &str = "the agent's version does not support this";
 
 /// Gets a JSON document from the path of each agent, and yields it or the cause of its absence, in order of arrival.
 pub(crate) fn get<'a, T: DeserializeOwned + Send + 'static>(
@@ -30,11 +33,22 @@ pub(crate) fn get<'a, T: DeserializeOwned + Send + 'static>(
     client: &'a Parts,
     requests: Vec<(Arc<Agent>, String)>,
 ) -> BoxStream<'a, (Arc<Agent>, Result<T, String>)> {
+    send(master, client, requests, None)
+}
+
+/// Like [`get`], but posts what `body` returns for each agent.
+pub(crate) fn send<'a, T: DeserializeOwned + Send + 'static>(
+    master: &'a Master,
+    client: &'a Parts,
+    requests: Vec<(Arc<Agent>, String)>,
+    body: Option<&'a (dyn Fn(&Agent) -> Bytes + Sync)>,
+) -> BoxStream<'a, (Arc<Agent>, Result<T, String>)> {
     let end = Instant::now() + TOTAL_TIMEOUT;
     let ask = move |(agent, path): (Arc<Agent>, String)| {
         let asked = async move {
             let deadline = end.min(Instant::now() + AGENT_TIMEOUT);
-            let result = timeout_at(deadline, get_one(master, client, &agent, &path)).await;
+            let body = body.map(|encode| encode(&agent));
+            let result = timeout_at(deadline, get_one(master, client, &agent, &path, body)).await;
             (agent, result.unwrap_or_else(|_| Err("the agent did not respond in time".into())))
         };
         asked.boxed()
@@ -47,18 +61,23 @@ async fn get_one<T: DeserializeOwned>(
     client: &Parts,
     agent: &Agent,
     path: &str,
+    body: Option<Bytes>,
 ) -> Result<T, String> {
     let cause = |error| match error {
         ApiError::BadGateway(text) | ApiError::Forbidden(text) => text,
         _ => "the agent is unreachable".to_owned(),
     };
     let link = Link::to(master, client, Some(agent.id)).map_err(cause)?;
-    let response = link.get(path).await.map_err(cause)?;
+    let response = match body {
+        Some(body) => link.send(|| Request::post(path), body).await,
+        None => link.get(path).await,
+    };
+    let response = response.map_err(cause)?;
     match response.status() {
         StatusCode::OK => proxy::json(response, RESPONSE_BYTES_MAX)
             .await
             .ok_or_else(|| "cannot read the agent's response".into()),
-        StatusCode::NOT_FOUND => Err("the agent's version does not support this".into()),
+        StatusCode::NOT_FOUND => Err(UNSUPPORTED.into()),
         status => Err(format!("the agent returned {status}")),
     }
 }

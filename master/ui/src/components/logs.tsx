@@ -1,4 +1,4 @@
-// The merged output of several tasks, and the last lines of one.
+// The view of merged lines, and output from sandboxes: that of several tasks, and the last lines of one.
 import type { VNode } from "preact";
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ApiError, get, POLL_MS, StatusContext, useCluster } from "../api";
@@ -6,13 +6,12 @@ import { link, type Params, route } from "../router";
 import type { Page, Task } from "../types";
 import { ownerOf, plural, shortName } from "../workloads";
 import { Ansi, PALETTE, withoutAnsi } from "./ansi";
-import { Empty, Load } from "./basics";
-import { Search } from "./table";
+import { Empty, Load, Time } from "./basics";
 
 const STREAMS = ["stdout", "stderr"];
 /** The most that one poll reads of one file. */
 const READ_BYTES_MAX = 48 * 1024;
-const LINES_MAX = 5000;
+export const LINES_MAX = 5000;
 const TAIL_LINES = 40;
 const ACTIVE_TASKS_MAX = 10;
 const FAILED_TASKS_MAX = 3;
@@ -93,68 +92,78 @@ function useLines(tasks: Task[]): { lines?: Line[]; errors: string[] } {
   return state;
 }
 
-function Lines({ tasks, omitted }: { tasks: Task[]; omitted: number }): VNode {
-  const { lines, errors } = useLines(tasks);
-  const { search = "", at } = route().query;
-  const shown = lines?.filter((it) => `${shortName(it.task.task_id)} ${withoutAnsi(it.text)}`.toLowerCase().includes(search.toLowerCase()));
+export interface ShownLine {
+  name: string;
+  href?: string;
+  time?: number;
+  isError: boolean;
+  text: string;
+}
+
+/** Shows lines with a color for each instance, and stays at their end. */
+export function LogView({ lines, notices, empty }: { lines?: ShownLine[]; notices: string[]; empty: string }): VNode {
   const [view, atEnd, colors] = [useRef<HTMLPreElement>(null), useRef(true), useRef(new Map<string, string>()).current];
   useLayoutEffect(() => (atEnd.current ? view.current?.scrollTo(0, view.current.scrollHeight) : undefined));
   const color = (id: string): string => colors.get(id) ?? (colors.set(id, PALETTE[2 + (colors.size % 5)]), color(id));
   return (
     <>
-      {errors.map((it) => (
+      {notices.map((it) => (
         <p key={it} class="notice warn">
           {it}
         </p>
       ))}
-      {shown?.length ? (
+      {lines?.length ? (
         <pre
           class="log merged"
           ref={view}
           tabIndex={0}
           onScroll={({ currentTarget: it }) => (atEnd.current = it.scrollHeight - it.scrollTop - it.clientHeight < 20)}
         >
-          {shown.map(({ task, stream, text }, i) => (
-            <div key={i} class={stream}>
-              <a style={{ color: color(task.task_id) }} href={link(["tasks", task.framework_id, task.task_id], { tab: stream })}>
-                {shortName(task.task_id)}
+          {lines.map(({ name, href, time, isError, text }, i) => (
+            <div key={i} class={isError ? "stderr" : "stdout"}>
+              {time && <Time value={time} />}
+              {time && " "}
+              <a style={{ color: color(name) }} href={href}>
+                {name}
               </a>{" "}
               <Ansi text={text} />
             </div>
           ))}
         </pre>
       ) : (
-        <Empty>{!lines ? "Loading…" : search ? `No line matches “${search}”.` : "No output yet."}</Empty>
+        (lines || !notices.length) && <Empty>{lines ? empty : "Loading…"}</Empty>
       )}
+    </>
+  );
+}
+
+function Lines({ tasks, omitted }: { tasks: Task[]; omitted: number }): VNode {
+  const { lines, errors } = useLines(tasks);
+  const { search = "" } = route().query;
+  const shown = lines
+    ?.filter((it) => withoutAnsi(it.text).toLowerCase().includes(search.toLowerCase()))
+    .map(({ task, stream, text }) => {
+      const href = link(["tasks", task.framework_id, task.task_id], { tab: stream });
+      return { name: shortName(task.task_id), href, isError: stream === "stderr", text };
+    });
+  return (
+    <>
+      <LogView lines={shown} notices={errors} empty={search ? `No recent line matches “${search}”.` : "No output yet."} />
       <footer>
-        {plural(tasks.length, "task")}
-        {omitted > 0 && `, without ${omitted} older ones`}
-        {at ? " of that moment, with their current output" : ""}. Earlier output is grouped by task, and new lines follow as they arrive. A
-        red edge marks stderr.
+        The last {READ_BYTES_MAX / 1024} KiB of each file in the sandboxes of {plural(tasks.length, "task")}
+        {omitted > 0 && `, without ${omitted} older ones`}.
       </footer>
     </>
   );
 }
 
-/** Shows the output of the running tasks of some services, and of those that failed last. */
-export function Logs({ prefix, services }: { prefix: string; services: string[] }): VNode {
+/** Shows the files of the running tasks of some services and of those that failed last, if their lines are not stored. */
+export function SandboxLogs({ prefix, services, only }: { prefix: string; services: string[]; only?: string[] }): VNode {
   const [active, failed] = [useTasks(prefix, services, "active"), useTasks(prefix, services, "failed")];
-  const tasks = [...active.tasks.slice(0, ACTIVE_TASKS_MAX), ...failed.tasks.slice(0, FAILED_TASKS_MAX)].sort(
-    (a, b) => a.launched - b.launched,
-  );
-  const readOnly = useContext(StatusContext)?.read_only;
-  const content = (): VNode => {
-    if (readOnly || !tasks.length) return <Empty>{readOnly ? "A journal copy has no sandbox files." : "No task has been launched."}</Empty>;
-    return <Lines key={route().query.at} tasks={tasks} omitted={active.tasks.length - ACTIVE_TASKS_MAX} />;
-  };
-  return (
-    <section class="card">
-      <header>
-        <Search label="Search the logs" />
-      </header>
-      <Load result={active.result}>{() => <Load result={failed.result}>{content}</Load>}</Load>
-    </section>
-  );
+  const [running, ended] = [active, failed].map(({ tasks }) => tasks.filter((it) => only?.includes(it.task_id) ?? true));
+  const tasks = [...running.slice(0, ACTIVE_TASKS_MAX), ...ended.slice(0, FAILED_TASKS_MAX)].sort((a, b) => a.launched - b.launched);
+  const content = (): VNode => <Lines key={route().query.at} tasks={tasks} omitted={running.length - ACTIVE_TASKS_MAX} />;
+  return <Load result={active.result}>{() => <Load result={failed.result}>{content}</Load>}</Load>;
 }
 
 /** Shows the last lines of a task's output. The master finds a task that it no longer retains in the state at `at`. */

@@ -5,7 +5,7 @@ import { Badge, Card, Empty, Header, Load, Tabs, Time } from "../components/basi
 import { paged, useWorkloads } from "../components/builtin";
 import { Incidents } from "../components/incidents";
 import { Traffic } from "../components/ingress";
-import { Logs } from "../components/logs";
+import { Logs } from "../components/stored-logs";
 import { addresses } from "../components/reach";
 import { type Column, Rows, Table } from "../components/table";
 import { Terminal } from "../components/terminal";
@@ -142,7 +142,7 @@ function History({ group }: { group: string }): VNode {
   );
 }
 
-function View({ group, services }: Application): VNode {
+function View({ group, services, time }: Application & { time?: number }): VNode {
   const [may, isLive] = [useMay(), useIsLive()];
   const scope = { prefix: `${taskPrefix(group)}_`, services: services.map((it) => it.id) };
   const [name, namespace, deeper] = group.split("/").filter(Boolean).reverse();
@@ -157,7 +157,7 @@ function View({ group, services }: Application): VNode {
       <Tabs
         tabs={[
           ["", "Overview", <Overview group={group} services={services} />],
-          ["logs", "Logs", <Logs {...scope} />],
+          ["logs", "Logs", <Logs {...scope} time={time} />],
           ["terminal", "Terminal", isLive && may("define", group) && <Terminal {...scope} />],
           ["deployments", "Deployments", <History group={group} />],
           ["incidents", "Incidents", may("audit") && <Incidents name={group} />],
@@ -171,9 +171,9 @@ function View({ group, services }: Application): VNode {
 export function ApplicationPage({ group }: { group: string }): VNode {
   return (
     <Load result={useWorkloads<Services>("services")}>
-      {({ services: all }) => {
+      {({ services: all, time }) => {
         const services = all.filter((it) => groupOf(it.id) === group);
-        return services.length ? <View group={group} services={services} /> : <Empty>The group {group} has no services.</Empty>;
+        return services.length ? <View {...{ group, services, time }} /> : <Empty>The group {group} has no services.</Empty>;
       }}
     </Load>
   );

@@ -6,7 +6,8 @@ import { Definition, useNow, useWorkloads } from "../components/builtin";
 import { Former, Incidents } from "../components/incidents";
 import { Editor } from "../components/editor";
 import { Traffic } from "../components/ingress";
-import { Logs, Tail, useTasks } from "../components/logs";
+import { Tail, useTasks } from "../components/logs";
+import { Logs } from "../components/stored-logs";
 import { Differences } from "../components/plan";
 import { addresses, HostPort } from "../components/reach";
 import { DeployVersion, ServiceActions } from "../components/steering";
@@ -103,11 +104,13 @@ function Facts({ service }: { service: Service }): VNode {
 
 function Overview({ service, now }: { service: Service; now: number }): VNode {
   const { prefix, services } = scope(service);
-  const [failed, isLive, { lastFailure }] = [useTasks(prefix, services, "failed").tasks, useIsLive(), service];
+  const [{ tasks: failed, result }, isLive, { lastFailure }] = [useTasks(prefix, services, "failed"), useIsLive(), service];
+  // All workloads share the master's list of completed tasks.
+  const isDisplaced = result.data && !failed.length && lastFailure?.version === service.version;
   return (
     <div class="stack">
       <Facts service={service} />
-      {lastFailure && problem(service, now) && (
+      {lastFailure && (problem(service, now) || isDisplaced) && (
         <Card name="Log of the last failed task" aside={<Time value={lastFailure.timestamp} />}>
           <p class="lead">
             {sentence(lastFailure.message)} <span class="muted">on {lastFailure.host}</span>
@@ -191,7 +194,7 @@ function View({ service }: { service: Service & { time?: number } }): VNode {
       <Tabs
         tabs={[
           ["instances", "Overview", <Overview service={service} now={now} />],
-          ["logs", "Logs", <Logs {...scope(service)} />],
+          ["logs", "Logs", <Logs {...scope(service)} time={now} />],
           ["terminal", "Terminal", isLive && service.mayChange && <Terminal {...scope(service)} />],
           ["versions", "Versions", <Versions service={service} />],
           ["definition", "Definition", <Definition of={service} />],

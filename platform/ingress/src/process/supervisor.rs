@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use super::control::Identity;
 use super::link::{self, Link};
@@ -36,6 +37,8 @@ pub struct Options {
     /// The address of the ports.
     pub address: IpAddr,
     pub threads: usize,
+    /// The directory of the workloads' logs and the size of one, unless none is stored.
+    pub logs: Option<(PathBuf, u64)>,
     /// Receives the id of each new process, on a thread that may block.
     pub on_start: fn(u32),
 }
@@ -65,6 +68,7 @@ pub async fn supervise(
         crashed_at: None,
         shed_at: None,
         tallies: Tallies::default(),
+        storing: None,
     };
     let mut published = Report::default();
     loop {
@@ -104,6 +108,8 @@ struct Supervisor {
     crashed_at: Option<Instant>,
     shed_at: Option<Instant>,
     tallies: Tallies,
+    /// Writes the last logged requests.
+    storing: Option<JoinHandle<()>>,
 }
 
 impl Supervisor {
@@ -149,6 +155,7 @@ impl Supervisor {
         self.shed_at = (all.shed > 0).then(Instant::now).or(self.shed_at);
         let is_recent =
             |at: Option<Instant>| at.is_some_and(|it| it.elapsed() < INCIDENT_RETENTION);
+        self.store(all.requests).await;
         let directory = self.options.directory.display();
         problems.extend(is_recent(self.crashed_at).then(|| format!("{CRASHED} {directory}")));
         problems.extend(is_recent(self.shed_at).then(|| SHED.to_owned()));
@@ -160,6 +167,21 @@ impl Supervisor {
             ports: addresses.iter().flatten().map(SocketAddr::port).collect(),
             problems,
         }
+    }
+
+    /// Appends to the logs in the background. A stalled disk loses lines, so that routes still change.
+    async fn store(&mut self, requests: crate::requests::Requests) {
+        let Some((root, bytes_max)) = self.options.logs.clone().filter(|_| !requests.is_empty())
+        else {
+            return;
+        };
+        if let Some(earlier) = &mut self.storing
+            && tokio::time::timeout(INTERVAL, earlier).await.is_err()
+        {
+            tracing::warn!("cannot store the log of requests: the disk does not respond");
+            return;
+        }
+        self.storing = Some(tokio::task::spawn_blocking(move || requests.store(&root, bytes_max)));
     }
 
     /// Connects to the proxies that have no link. Returns their sockets, and whether every proxy now has a link.

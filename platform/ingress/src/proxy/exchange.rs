@@ -18,6 +18,7 @@ use super::compress::Gzip;
 use super::headers;
 use super::hints::Hints;
 use super::limits::ATTEMPTS_MAX;
+use super::log_line::LogLine;
 use super::reply::{INVALID, Refusal, Reply};
 use super::socket::is_unread;
 use super::sticky::Affinity;
@@ -46,8 +47,6 @@ pub(super) struct Exchange {
     pub(super) rule: Rc<Rule>,
     pub(super) began: Instant,
     pub(super) first: Option<Rc<Upstream>>,
-    /// The instance that was tried last.
-    pub(super) instance: Option<Rc<str>>,
     /// The connection to `first` on which the client has logged in.
     pub(super) private: Option<Sender>,
     /// The client's address, if no other client may use the connection afterwards.
@@ -66,13 +65,14 @@ impl Exchange {
         client: &Rc<Client>,
         mut request: Request<RequestBody>,
         mut inform: impl Inform,
+        line: &mut LogLine,
     ) -> Result<Reply, Refusal> {
         let (mut upstream, mut tried) = (self.first.take().ok_or(NO_INSTANCE)?, Vec::new());
         let mut reused = self.private.take().or_else(|| upstream.reuse(self.began));
         let hints = Hints::default();
         while !client.account.is_shed() {
-            self.instance = Some(upstream.instance.clone());
             let is_new = reused.is_none();
+            (line.instance, line.cause) = (Some(upstream.instance.clone()), None);
             let sender = match reused.take() {
                 None => Box::pin(upstream.connect(&client.shared)).await,
                 sender => sender,
@@ -94,7 +94,11 @@ impl Exchange {
                 }
                 match sent {
                     Ok(response) => return self.reply(client, response, upstream, sender),
-                    Err(error) => request = self.recover(error, copy)?,
+                    Err(error) => {
+                        let cause = error.error().source().unwrap_or(error.error());
+                        line.cause = Some(cause.to_string().into());
+                        request = self.recover(error, copy)?;
+                    }
                 }
             }
             if is_new {

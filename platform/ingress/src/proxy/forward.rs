@@ -13,8 +13,9 @@ use super::budget::{Charge, EXCHANGE_BYTES, HEAD_COPIES};
 use super::client::{Active, Client};
 use super::exchange::{Exchange, Inform};
 use super::headers::{self, FORWARDED_PREFIX};
+use super::log_line::LogLine;
 use super::origin::Origin;
-use super::reply::{INVALID, Refusal, Reply, plain, redirect, refuse};
+use super::reply::{INVALID, Refusal, Reply, plain, redirect};
 use super::sticky::Affinity;
 use super::table::Target;
 use super::upload::{Inbound, RequestBody, Upload};
@@ -30,6 +31,7 @@ const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "No service has this ho
 /// A request that has been routed. Its connection counts as active until the response's body is dropped.
 pub(super) struct Routed {
     step: Step,
+    line: LogLine,
     hsts: Option<HeaderValue>,
     active: Active,
     charge: Charge,
@@ -62,21 +64,24 @@ impl Routed {
         let bytes = EXCHANGE_BYTES + (target + headers::size(request.headers())) * HEAD_COPIES;
         let (charge, mut hsts) = (client.account.charge(bytes), None);
         let has_body = !request.body().is_end_stream();
-        let step = route(client, request, &mut hsts).unwrap_or_else(|it| refuse(it).into());
+        let mut line = LogLine::default();
+        let step = route(client, request, &mut hsts, &mut line)
+            .unwrap_or_else(|it| line.refuse(it).into());
         client.head.borrow_mut().clear();
         client.has_abandoned_body.update(|it| it || has_body && matches!(step, Step::Reply(_)));
-        Self { step, hsts, active, charge, bytes, is_http1, is_head }
+        Self { step, line, hsts, active, charge, bytes, is_http1, is_head }
     }
 
-    pub(super) async fn respond(self, inform: impl Inform) -> Response<ResponseBody> {
+    pub(super) async fn respond(mut self, inform: impl Inform) -> Response<ResponseBody> {
         let client = &self.active.0;
         let mut reply = match self.step {
             Step::Reply(reply) => *reply,
             Step::Send(mut exchange, request) => {
-                let reply = exchange.send(client, request, inform).await.unwrap_or_else(refuse);
+                let reply = exchange.send(client, request, inform, &mut self.line).await;
+                let reply = reply.unwrap_or_else(|it| self.line.refuse(it));
                 let latency_us = exchange.began.elapsed().as_micros() as u64;
                 exchange.rule.traffic.borrow_mut().record(
-                    exchange.instance.clone(),
+                    self.line.instance.clone(),
                     reply.status().as_u16(),
                     latency_us,
                 );
@@ -84,6 +89,7 @@ impl Routed {
             }
         };
         let (status, mut is_rejected) = (reply.status().as_u16(), false);
+        self.line.status = Some(status);
         if let Source::Proxy(text) = reply.body_mut() {
             is_rejected = matches!(status, 400 | 408 | 501);
             text.take_if(|_| self.is_head);
@@ -103,6 +109,7 @@ fn route(
     client: &Rc<Client>,
     request: Request<Inbound>,
     hsts: &mut Option<HeaderValue>,
+    line: &mut LogLine,
 ) -> Result<Step, Refusal> {
     let (table, (mut parts, body)) = (client.shared.table.borrow(), request.into_parts());
     let (settings, path) = (&table.settings, parts.uri.path());
@@ -126,6 +133,7 @@ fn route(
     let route = &target.rule.route;
     let origin = Origin::direct(client.ip(), &client.address, client.is_tls);
     let origin = origin.through(&settings.trusted_proxies, &parts.headers);
+    line.begin(&table.requests, &target.rule.service, (&origin.client, &name), &parts);
     *hsts = target.rule.hsts.clone().filter(|_| origin.is_https);
     let guards = access::guards(siblings, route, path);
     access::check_address(&guards, &origin)?;
@@ -177,7 +185,6 @@ fn prepare(
         rule: target.rule.clone(),
         began,
         first: first.or_else(|| target.choose(began, &[], &affinity)),
-        instance: None,
         private,
         owner: is_private.then(|| origin.client.clone()),
         affinity,

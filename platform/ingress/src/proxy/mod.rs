@@ -18,6 +18,7 @@ mod headers;
 mod hints;
 mod http2;
 mod limits;
+mod log_line;
 mod memory;
 mod origin;
 mod proxy_protocol;

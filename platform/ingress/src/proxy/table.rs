@@ -14,11 +14,13 @@ use super::sticky::{self, Affinity};
 use super::upstream::Upstream;
 use crate::config::{Config, Endpoint, Entry, Route, Service, Settings};
 use crate::report::{Activity, Traffic};
+use crate::requests::Requests;
 
 /// The configuration in the form that requests use.
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) settings: Settings,
+    pub(super) requests: Rc<RefCell<Requests>>,
     /// The responses to ACME challenges, by token.
     pub(super) challenges: HashMap<String, String>,
     /// The longest prefix comes first.
@@ -45,6 +47,7 @@ pub(super) struct Target {
 
 /// A route without its instances.
 pub(super) struct Rule {
+    pub(super) service: Rc<str>,
     pub(super) route: Route,
     /// The value of `Strict-Transport-Security`.
     pub(super) hsts: Option<HeaderValue>,
@@ -131,7 +134,12 @@ impl Table {
             let route =
                 Route { endpoints: Vec::new(), guarded_endpoints: Vec::new(), ..route.clone() };
             let hsts = route.hsts_seconds.and_then(|it| format!("max-age={it}").try_into().ok());
-            let rule = Rc::new(Rule { route, hsts, traffic: traffic.clone() });
+            let rule = Rc::new(Rule {
+                service: service.id.as_str().into(),
+                route,
+                hsts,
+                traffic: traffic.clone(),
+            });
             Rc::new(Target { rule, stable, canaries, credit: Cell::new(0) })
         };
         service.routes.iter().map(target).collect()

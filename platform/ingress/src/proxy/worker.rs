@@ -81,7 +81,9 @@ async fn run(shared: Rc<Shared>, mut messages: mpsc::UnboundedReceiver<Message>)
             }
             Message::Report(reply) => {
                 let activity = shared.table.borrow_mut().activity();
-                let _ = reply.send(Activity { shed: shared.ledger.shed.take(), ..activity });
+                let (shed, requests) =
+                    (shared.ledger.shed.take(), shared.table.borrow().requests.take());
+                let _ = reply.send(Activity { shed, requests, ..activity });
             }
             Message::Retire => shared.is_retired.set(true),
         }

@@ -26,6 +26,8 @@ use crate::sim_event::UserRequest;
 /// The services with routes. They have no instances.
 const ROUTED: [&str; 3] = ["/shop/web", "/shop/api", "/blog/web"];
 const HOSTS: [&str; 3] = ["a.example.org", "b.example.org", "*.example.org"];
+const RECEIVERS: [&str; 3] =
+    ["http://logs.example.org", "syslog+tcp://logs.example.org", "invalid"];
 /// The number of commands of one action.
 const COMMANDS_MAX: u64 = 4;
 
@@ -51,6 +53,10 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
             }
             Subject::Namespaces => Some(identities::namespace(rng)),
             Subject::Secrets => resources::secret(&scheduler, now, rng),
+            Subject::Network if has_grants && rng.chance(100) => {
+                let url = rng.chance(700).then(|| one_of(&RECEIVERS, rng).into());
+                Some((platform_state::logs::Command::ConfigureLogShipping { url }.into(), None))
+            }
             Subject::Network => Some(resources::network(&state.network, rng)),
             Subject::Routes => {
                 route(quorum, env);

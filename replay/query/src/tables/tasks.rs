@@ -33,12 +33,13 @@ pub(crate) fn is_failure(state: TaskState) -> bool {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "`is_failure` classifies the other states")]
-fn phase(state: TaskState) -> &'static str {
-    match state {
+fn phase(task: &Task) -> &'static str {
+    match task.state {
         TaskState::Finished => "finished",
+        TaskState::Killed if health(task) == Some(false) => "failed",
         TaskState::Killed => "killed",
         TaskState::Unreachable => "unreachable",
-        _ if is_failure(state) => "failed",
+        state if is_failure(state) => "failed",
         _ => "active",
     }
 }
@@ -105,7 +106,7 @@ fn searched<'a>() -> [Column<'a, &'a Task>; 6] {
 
 fn others<'a>() -> [Column<'a, &'a Task>; 15] {
     [
-        ("phase", |_, it| phase(it.state).into()),
+        ("phase", |_, it| phase(it).into()),
         ("framework_id", |frame, it| frame.framework_id(it.key.framework)),
         ("agent_id", |frame, it| frame.agent_id(it.agent)),
         ("executor_id", |_, it| executor(it).into()),

@@ -8,6 +8,7 @@ use network::explain::{self, Configuration, Explanation};
 use pki::api as nodes;
 use protocol::access::Action::ChangeQuorum;
 use serde_json::Value;
+use task_logs::api as logs;
 
 use crate::endpoint::Raw;
 use crate::route::Permission::{Acl, Administrator, Member, Public, User};
@@ -126,6 +127,15 @@ routes! {
 
     /// Show the history of CPU, memory, disk, OOM kills and requests
     USAGE = GET "api/usage" [name, host, since, until, last, points, by], () => task_samples::api::Usage, Member, SMALL, Safe;
+
+    /// Read a page of the lines of services and jobs, or of their requests
+    LOGS = POST "api/logs", logs::Query => logs::Page, Member, 1 << 20, Safe;
+    /// Show where agents ship the logs, and their problems with that
+    LOG_SHIPPING = GET "api/logs/shipping", () => logs::Shipping, Administrator, SMALL, Safe;
+    /// Ship the logs by OTLP or syslog
+    SHIP_LOGS = PUT "api/logs/shipping", logs::Destination => (), Administrator, SMALL, Safe;
+    /// Stop shipping the logs
+    STOP_LOG_SHIPPING = DELETE "api/logs/shipping", () => (), Administrator, SMALL, Safe;
 
     /// List the pushed images
     IMAGES = GET "api/images", () => Images, Member, SMALL, Safe;

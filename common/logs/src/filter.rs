@@ -1,0 +1,157 @@
+//! Decides which lines a query selects.
+
+use std::collections::BTreeMap;
+
+use memchr::memmem::Finder;
+use regex_lite::{Regex, RegexBuilder};
+
+use crate::api::{Entry, Query, Stream};
+
+const WORKLOADS_MAX: usize = 1000;
+const PATTERN_BYTES_MAX: usize = 256;
+/// Limits the time that a pattern takes for each byte.
+const COMPILED_BYTES_MAX: usize = 16 << 10;
+
+impl Query {
+    /// Returns why the query is invalid, if it is.
+    pub fn check(&self) -> Result<(), String> {
+        if !(1..=WORKLOADS_MAX).contains(&self.workloads.len()) {
+            return Err(format!("expected 1 to {WORKLOADS_MAX} workloads"));
+        } else if self.since.zip(self.until).is_some_and(|(since, until)| since > until) {
+            return Err("'since' is later than 'until'".into());
+        }
+        Pattern::new(self.grep.as_deref()).map(drop)
+    }
+
+    pub fn has_workload(&self, workload: &str) -> bool {
+        self.workloads.iter().any(|name| match name.strip_suffix('*') {
+            Some(start) => !workload.starts_with('/') && workload.starts_with(start),
+            None if name.ends_with('/') => workload.starts_with(name.as_str()),
+            None => name == workload,
+        })
+    }
+
+    /// Returns the selected streams.
+    pub fn streams(&self) -> &[Stream] {
+        if self.streams.is_empty() { &[Stream::Stdout, Stream::Stderr] } else { &self.streams }
+    }
+
+    /// Returns whether it selects one of the ingress's streams.
+    pub fn has_requests(&self) -> bool {
+        self.streams.iter().any(|stream| matches!(stream, Stream::Access | Stream::Error))
+    }
+
+    /// Returns whether it selects a task's line, which `is_new` if it was written after the first page.
+    pub fn has_task(&self, task: &str, is_new: bool) -> bool {
+        let is_listed = self.tasks.as_ref().is_none_or(|tasks| tasks.contains(task));
+        // The id of a job's task ends with `~RUN.INDEX`.
+        let number = |from_end| task.rsplit(['~', ':', '.']).nth(from_end)?.parse::<u64>().ok();
+        (is_listed || is_new && self.includes_new_tasks)
+            && !self.except_tasks.contains(task)
+            && self.run.is_none_or(|run| number(1) == Some(run))
+            && self.index.is_none_or(|index| number(0) == Some(index.into()))
+    }
+}
+
+/// The compiled form of [`Query::grep`].
+pub(crate) enum Pattern {
+    Any,
+    /// Far faster than an expression.
+    Literal(Box<Finder<'static>>),
+    /// A literal in lower case that ignores the case of ASCII letters, as the web UI's search does.
+    Folded(Box<Finder<'static>>),
+    Expression(Regex),
+}
+
+impl Pattern {
+    pub(crate) fn new(pattern: Option<&str>) -> Result<Self, String> {
+        let Some(pattern) = pattern else { return Ok(Self::Any) };
+        if pattern.len() > PATTERN_BYTES_MAX {
+            return Err(format!("a pattern has at most {PATTERN_BYTES_MAX} bytes"));
+        }
+        let finder = |text: String| Box::new(Finder::new(&text).into_owned());
+        if let Some(text) = literal(pattern) {
+            return Ok(Self::Literal(finder(text)));
+        }
+        if let Some(text) = pattern.strip_prefix("(?i)").and_then(literal) {
+            return Ok(Self::Folded(finder(text.to_ascii_lowercase())));
+        }
+        let compiled = RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build();
+        compiled.map(Self::Expression).map_err(|error| format!("invalid pattern: {error}"))
+    }
+
+    /// Returns the matching lines as text.
+    pub(crate) fn select(&self, lines: &[u8]) -> String {
+        let keep = |matches: &dyn Fn(&str) -> bool| -> String {
+            let text = String::from_utf8_lossy(lines);
+            let all = text.split_inclusive('\n');
+            all.filter(|line| matches(line.trim_end_matches(['\r', '\n']))).collect()
+        };
+        match self {
+            Self::Any => String::from_utf8_lossy(lines).into_owned(),
+            Self::Literal(finder) if finder.find(lines).is_none() => String::new(),
+            Self::Literal(finder) => keep(&|line| finder.find(line.as_bytes()).is_some()),
+            Self::Folded(finder) => {
+                let matches = |bytes: &[u8]| finder.find(&bytes.to_ascii_lowercase()).is_some();
+                if matches(lines) { keep(&|line| matches(line.as_bytes())) } else { String::new() }
+            }
+            Self::Expression(regex) => keep(&|line| regex.is_match(line)),
+        }
+    }
+}
+
+/// Returns the one text that a pattern matches, unless it has an operator.
+fn literal(pattern: &str) -> Option<String> {
+    let is_operator = |it: &char| r"\.+*?()|[]{}^$".contains(*it);
+    let (mut text, mut rest) = (String::new(), pattern.chars());
+    while let Some(next) = rest.next() {
+        text.push(match next {
+            '\\' => rest.next().filter(is_operator)?,
+            _ if is_operator(&next) => return None,
+            _ => next,
+        });
+    }
+    Some(text)
+}
+
+/// Counts the lines of [`Query::tail`], from the newest entry backwards.
+#[derive(Debug)]
+pub struct Tail {
+    lines: u64,
+    is_per_task: bool,
+    taken: BTreeMap<Option<(String, Stream)>, u64>,
+}
+
+impl Tail {
+    pub fn of(query: &Query) -> Option<Self> {
+        Some(Self {
+            lines: query.tail?,
+            is_per_task: query.tasks.is_some(),
+            taken: BTreeMap::new(),
+        })
+    }
+
+    /// Returns whether no earlier line is wanted.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.lines == 0 || self.taken.get(&None) == Some(&self.lines)
+    }
+
+    /// Removes the lines that exceed the count, and returns whether any remains.
+    pub(crate) fn take(&mut self, entry: &mut Entry) -> bool {
+        let key = self.is_per_task.then(|| (entry.task.clone(), entry.stream));
+        let (taken, mut start) = (self.taken.entry(key).or_default(), entry.text.len());
+        for line in entry.text.split_inclusive('\n').rev().take((self.lines - *taken) as usize) {
+            start -= line.len();
+            *taken += 1;
+        }
+        entry.text.drain(..start);
+        !entry.text.is_empty()
+    }
+
+    /// Keeps the last lines of entries that are in the order of their times.
+    pub fn apply(mut self, entries: &mut Vec<Entry>) {
+        entries.reverse();
+        entries.retain_mut(|entry| self.take(entry));
+        entries.reverse();
+    }
+}

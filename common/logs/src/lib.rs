@@ -1,0 +1,17 @@
+//! The logs of services and jobs. On each host, all tasks of a workload append to one log, which outlasts them.
+//!
+//! Shims [`write`] it, agents [`read`] it, and masters [`merge`] the agents' excerpts into the pages of the [`api`].
+#![forbid(unsafe_code)]
+
+pub mod api;
+mod block;
+pub mod filter;
+pub mod layout;
+pub mod merge;
+pub mod read;
+pub mod retention;
+#[cfg(test)]
+mod tests;
+pub mod write;
+
+pub use block::now;

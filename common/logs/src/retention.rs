@@ -1,0 +1,57 @@
+//! Deletes the oldest segments of logs, for their age or for disk space.
+
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::fs::{self, File};
+use std::io;
+use std::time::SystemTime;
+
+use crate::layout::{Log, segment, segments};
+
+/// Returns the bytes of a log.
+pub fn size(log: &Log) -> u64 {
+    let all = segments(&log.directory).unwrap_or_default();
+    let Some((first, last)) = all.first().zip(all.last()) else { return 0 };
+    last - first + fs::metadata(segment(&log.directory, *last)).map_or(0, |file| file.len())
+}
+
+/// Deletes the segments that were last written before a time, and then an empty log.
+pub fn expire(log: &Log, before: SystemTime) -> io::Result<()> {
+    for start in segments(&log.directory)? {
+        let path = segment(&log.directory, start);
+        let is_old = || fs::metadata(&path).and_then(|file| file.modified()).map(|at| at < before);
+        if !is_old()? {
+            return Ok(());
+        }
+        let directory = File::open(&log.directory)?;
+        if directory.try_lock().is_err() {
+            return Ok(());
+        }
+        let result =
+            is_old().and_then(|is_old| if is_old { fs::remove_file(&path) } else { Ok(()) });
+        directory.unlock().and(result)?;
+    }
+    fs::remove_dir(&log.directory)
+}
+
+/// Frees `bytes`, always from the log that is largest. The `kept` newest segments of each stay.
+///
+/// Returns the bytes that it has freed, and the workloads that have lost lines.
+pub fn shrink(logs: &[Log], bytes: u64, kept: usize) -> (u64, BTreeSet<&str>) {
+    let measure = |(index, log): (usize, &Log)| {
+        (size(log), index, VecDeque::from(segments(&log.directory).unwrap_or_default()))
+    };
+    let mut heap: BinaryHeap<_> = logs.iter().enumerate().map(measure).collect();
+    let (mut freed, mut workloads) = (0, BTreeSet::new());
+    while freed < bytes
+        && let Some((size, index, mut starts)) = heap.pop()
+    {
+        let Some(oldest) = starts.pop_front().filter(|_| starts.len() >= kept) else { continue };
+        let length = starts.front().map_or(size, |next| next - oldest);
+        if fs::remove_file(segment(&logs[index].directory, oldest)).is_ok() {
+            freed += length;
+            workloads.insert(logs[index].workload.as_str());
+        }
+        heap.push((size.saturating_sub(length), index, starts));
+    }
+    (freed, workloads)
+}

@@ -1,0 +1,233 @@
+"""Logs belong to workloads: their lines, queries, requests and shipping, and who may read them."""
+
+import http.server
+import json
+import os
+import random
+import re
+import signal
+import socket
+import subprocess
+import threading
+from pathlib import Path
+from unittest import SkipTest, mock
+
+from cluster import Cluster, free_ports
+from daemons import cli, require, wait
+from tenants.site import site_of, template
+
+from scenarios.upgrade_managed import RELEASED
+
+INCOMPLETE = 125
+IDLE = "exec sleep 1000"
+# Closes the connection for the path /broken.
+BACKEND = """
+import http.server, os
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if not self.path.startswith("/broken"):
+            self.send_error(404)
+http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+"""
+RSYSLOG = """
+module(load="imtcp") input(type="imtcp" address="127.0.0.1" port="{port}")
+module(load="imudp") input(type="imudp" address="127.0.0.1" port="{port}")
+template(name="fields" type="string" string="%inputname% %app-name% %procid% %msgid% %syslogseverity-text% %msg%\\n")
+action(type="omfile" file="{file}" template="fields")
+"""
+
+
+class Operator:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.directory = cluster, Path(cluster.directory)
+        self.environment = os.environ | {"MESOLITH_MASTER": ",".join(cluster.addresses())}
+
+    def run(self, *words: str, status: int = 0) -> subprocess.CompletedProcess:
+        return cli(self.cluster.mesolith, *words, status=status, env=self.environment)
+
+    def serve(self, name: str, script: str, *flags: str) -> None:
+        self.run("service", "run", name, "--cpus=0.01", "--mem=64", *flags, "--", script)
+
+    def lines(self, *words: str) -> list[dict]:
+        return [json.loads(it) for it in self.run("logs", *words, "--json").stdout.splitlines()]
+
+    def texts(self, *words: str) -> list[str]:
+        return [it.split(" | ", 1)[1] for it in self.run("logs", *words).stdout.splitlines()]
+
+    def follow(self, *words: str) -> Path:
+        path = self.directory / f"followed-{words[0]}"
+        with path.open("wb") as output:
+            subprocess.Popen([self.cluster.mesolith, *words, "-f"], env=self.environment, stdout=output, stderr=subprocess.DEVNULL)
+        return path
+
+    def problems(self) -> str:
+        return self.cluster.cli("log-shipping", check=False).stdout
+
+
+def run(mesolith: str, rng: random.Random) -> None:
+    require(rsyslogd="rsyslog")
+    settings = {"MESOLITH_MAX_COMPLETED_TASKS_PER_FRAMEWORK": "2", "MESOLITH_WORKLOAD_LOG_SIZE": "8MB"}
+    with mock.patch.dict(os.environ, settings), Cluster(mesolith, masters=1, agents=2) as cluster:
+        operator = Operator(cluster)
+        for check in check_instances, check_history, check_bad_input, check_requests, check_syslog, check_otlp:
+            check(operator)
+        cluster.kill("agent-2")
+        assert "cannot read the logs on" in operator.run("logs", "shop", status=INCOMPLETE).stderr
+
+
+def check_instances(operator: Operator) -> None:
+    """Lines stay whole, in order and readable through an update and a removal."""
+    gate = operator.directory / "gate"
+    script = f"echo begin; printf $$-; until test -e {gate}; do sleep 0.1; done; echo $$; {IDLE}"
+    operator.serve("shop/web", script, "--instances=2")
+    followers = [operator.follow("logs", "shop"), operator.follow("service", "logs", "shop/web")]
+    wait("the followers", lambda: all(it.read_text().count("begin") == 2 for it in followers))
+    gate.touch()
+    wait("whole lines", lambda: len(operator.texts("shop/web", "--grep", r"^\d+-\d+$")) == 2)
+    # Each line waits for the previous one to reach the sandbox.
+    say = "say() { echo $1 > /dev/$2; until grep -q $1 $2; do sleep 0.01; done; sleep 0.01; }"
+    operator.serve("shop/web", f"{say}; say a stdout; say b stderr; say c stdout; say d stderr; {IDLE}", "--instances=1")
+    wait("the new instance", lambda: operator.texts("shop/web", "--tail=4") == list("abcd"))
+    for path in followers:
+        wait("the new lines", lambda path=path: "c\n" in path.read_text())
+        assert len(re.findall(r"\b(\d+)-\1\n", path.read_text())) == 2, path.read_text()
+    lines = operator.lines("shop")
+    assert len({it["instance"] for it in lines}) == 3 and [it["stream"] for it in lines[4:]] == ["stdout", "stderr"] * 2
+    assert operator.texts("shop/web", "--since", lines[5]["time"], "--until", lines[6]["time"]) == ["b", "c"]
+    assert operator.run("service", "logs", "shop/web", "-t", "-n1").stdout == f"{lines[6]['time']} c\n"
+    assert operator.run("service", "logs", "shop/web", "--previous").stdout.startswith("begin\n")
+    assert operator.run("task", "log", lines[-1]["taskId"]).stdout == "a\nc\n"
+    operator.run("service", "remove", "shop/web")
+    assert operator.lines("shop/web") == lines
+
+
+def check_history(operator: Operator) -> None:
+    """Neither other jobs nor a talkative neighbor hide a crash."""
+    operator.serve("flaky", f"mkdir {operator.directory}/once 2>/dev/null && printf crashed && exit 1; echo up; {IDLE}", "--detach")
+    wait("the restart", lambda: operator.texts("flaky") == ["crashed", "up"])
+    for count in 40, 2, 1:
+        operator.run("job", "run", "sum", f"--count={count}", "--mem=32", "--", "printf $MESOLITH_JOB_RUN.$MESOLITH_JOB_INDEX")
+    lines = operator.lines("sum")
+    assert len(lines) == 43 and all(it["instance"] == f"sum-{it['text']}" for it in lines), lines
+    assert operator.run("job", "logs", "sum", "--index=1", "--since=1h").stdout == "1.1\n2.1\n"
+    operator.serve("loud", f"seq -f %0999g 20000; {IDLE}")
+    wait("the last line", lambda: operator.texts("loud", "-n1") == [f"{20000:0999}"])
+    numbers = list(map(int, operator.texts("loud")))
+    assert 6000 < len(numbers) < 8500 and numbers == list(range(numbers[0], 20001)), len(numbers)
+    assert list(map(int, operator.texts("loud", "-n3000"))) == numbers[-3000:]
+    assert operator.run("service", "logs", "flaky", "--failed").stdout == "crashed\n"
+
+
+def check_bad_input(operator: Operator) -> None:
+    operator.serve("odd", rf"printf '\377\0\033[2J\n%300000s\n' x; {IDLE}")
+    lines = wait("the lines", lambda: len(found := operator.lines("odd")) == 3 and found)
+    assert [it["text"] for it in lines] == ["\ufffd\0\x1b[2J", " " * (256 << 10), "x".rjust(300000 - (256 << 10))]
+    assert "invalid pattern" in operator.run("logs", "odd", "--grep=(", status=1).stderr
+    assert "later than" in operator.run("logs", "odd", "--since=1h", "--until=2h", status=1).stderr
+    assert "flaky" in operator.run("logs", "flakey", status=1).stderr
+    assert "syslog+tcp://" in operator.run("log-shipping", "127.0.0.1:1", status=1).stderr
+
+
+def check_requests(operator: Operator) -> None:
+    def status(path: str) -> int:
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(f"GET {path} HTTP/1.0\r\nHost: api.test\r\n\r\n".encode())
+            return int(connection.recv(12)[9:])
+
+    port, backend = free_ports(2), operator.directory / "backend.py"
+    backend.write_text(BACKEND)
+    operator.run("ingress", "configure", f"--http-port={port}", f"--https-port={port + 1}")
+    operator.serve("api", f"exec /usr/bin/python3 -S {backend}", "--host=api.test", "--allow-http")
+    wait("the access log", lambda: status("/ok") == 404 and operator.lines("api", "--requests", "--grep=/ok 404"))
+    assert status("/broken?token=1") == 502
+    (line,) = wait("the error log", lambda: operator.lines("api", "--failed-requests", "--grep=broken| 404 "))
+    assert re.fullmatch(r"127.0.0.1 GET api.test/broken 502 \d+ms The service sent no valid response: .*closed.*", line["text"]), line
+    assert line["instance"] == operator.lines("api")[0]["instance"]
+
+
+def check_syslog(operator: Operator) -> None:
+    """A receiver that is absent or stopped blocks no task, and later gets each line once."""
+    port, file, settings = free_ports(1), operator.directory / "syslog", operator.directory / "rsyslog.conf"
+    settings.write_text(RSYSLOG.format(port=port, file=file))
+    operator.run("log-shipping", f"syslog+tcp://127.0.0.1:{port}")
+    operator.run("job", "run", "early", "--", "echo oops >&2")
+    wait("the problem", lambda: "refused" in operator.problems())
+    receiver = subprocess.Popen(["rsyslogd", "-n", "-iNONE", "-f", settings], stderr=subprocess.DEVNULL)
+    wait("the backlog", lambda: "imtcp early early-1.0 stderr err oops\n" in file.read_text())
+    assert "crashed" not in file.read_text()
+    receiver.send_signal(signal.SIGSTOP)
+    operator.serve("shop/bulk", f"seq -f %0999g 6000; {IDLE}")
+    wait("the last line", lambda: operator.texts("shop/bulk", "-n1") == [f"{6000:0999}"])
+    receiver.send_signal(signal.SIGCONT)
+    wait("all lines", lambda: file.read_text().count("imtcp shop_bulk") >= 6000)
+    assert sorted(map(int, re.findall(r"stdout info (\d+)\n", file.read_text()))) == list(range(1, 6001))
+    operator.run("log-shipping", f"syslog+udp://127.0.0.1:{port}")
+    wait("a datagram", lambda: operator.run("job", "start", "early") and "imudp early" in file.read_text())
+
+
+def check_otlp(operator: Operator) -> None:
+    """A rejected batch is sent again, and an agent continues after a restart where it has stopped."""
+    received, statuses = [], [503]
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body, status = json.loads(self.rfile.read(int(self.headers["Content-Length"]))), statuses.pop() if statuses else 200
+            for group in body["resourceLogs"] if (status, self.path) == (200, "/v1/logs") else []:
+                name = next(it["value"]["stringValue"] for it in group["resource"]["attributes"] if it["key"] == "service.name")
+                received.extend((name, it["body"]["stringValue"]) for it in group["scopeLogs"][0]["logRecords"])
+            self.send_response_only(status)
+            self.end_headers()
+
+    server, gate = http.server.HTTPServer(("127.0.0.1", 0), Handler), operator.directory / "agents-down"
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    operator.run("log-shipping", f"http://127.0.0.1:{server.server_port}")
+    operator.serve("shop/late", f"echo before; until test -e {gate}; do sleep 0.1; done; echo meanwhile; rm {gate}; {IDLE}")
+    wait("the retry", lambda: ("shop/late", "before") in received)
+    for agent in operator.cluster.agents:
+        operator.cluster.kill(agent)
+    gate.touch()
+    wait("the line", lambda: not gate.exists())
+    for agent in operator.cluster.agents:
+        operator.cluster.start(agent)
+    wait("the line from the outage", lambda: ("shop/late", "meanwhile") in received)
+    assert "shop/bulk" not in dict(received)
+    assert operator.run("log-shipping", "--off").stdout == "Receiver: none\n"
+    server.shutdown()
+
+
+def run_teams(mesolith: str, rng: random.Random) -> None:
+    """Members read only their namespace, and not that of an earlier owner. Logs give way to a quota before tasks do."""
+    with site_of(mesolith, 1) as site:
+        for name in "zebra", "blog":
+            site.admin.workloads("PUT", "services", {"services": [{"id": f"{name}/web", "template": template(f"echo of {name}; {IDLE}")}]})
+            wait("the line", lambda name=name: f"of {name}" in site.admin.run("logs", name).stdout)
+        page = site.vic.call("POST", "/api/logs", {"workloads": ["/", "*", "/blog/web"]})
+        assert [it["text"] for it in page["entries"]] == ["of zebra\n"] and "blog" not in json.dumps(page)
+        assert "Not authorized" in site.vic.run("logs", "blog/web", status=1).stderr
+        site.admin.run("service", "remove", "blog/web")
+        site.admin.run("namespace", "remove", "blog")
+        site.admin.run("namespace", "create", "blog", "--operator=bob", "--quota=disk:20")
+        assert not site.bob.call("POST", "/api/logs", {"workloads": ["/blog/"]})["entries"]
+        loud = template(f"yes $(printf %999s x) | head -n 12000; echo end; {IDLE}")
+        site.bob.workloads("PUT", "services", {"services": [{"id": "blog/loud", "template": loud}]})
+        wait("the last line", lambda: site.bob.run("logs", "blog/loud", "-n1").stdout.endswith("end\n"))
+        wait("the quota", lambda: re.search("deleted the oldest lines.*quota.*/blog/loud", site.host.log()))
+        assert not site.healthy("blog/loud").get("lastFailure") and "of zebra" in site.vic.run("logs", "zebra").stdout
+
+
+def run_upgrade(mesolith: str, rng: random.Random) -> None:
+    """The sandbox is read for an agent of the last release, and afterwards for the tasks that it has started."""
+    if not RELEASED:
+        raise SkipTest("MESOLITH_0_3 is not set")
+    with Cluster(RELEASED, masters=1, agents=1) as cluster:
+        operator = Operator(cluster)
+        operator.serve("web", f"echo old; {IDLE}")
+        cluster.mesolith = mesolith
+        wait("the line", lambda: operator.run("service", "logs", "web").stdout == "old\n")
+        for daemon in "master-1", "agent-1":
+            cluster.switch(daemon, mesolith)
+            wait("the daemon", lambda: not cluster.cli("logs", "web", check=False).returncode)
+            assert operator.run("logs", "web").stdout == operator.run("service", "logs", "web").stdout == "old\n"
+            assert "no stored lines" in operator.run("logs", "web", "--since=1h", status=INCOMPLETE).stderr
+        operator.serve("web", f"echo new; {IDLE}")
+        wait("the stored line", lambda: operator.texts("web", "--since=1h") == ["new"])
