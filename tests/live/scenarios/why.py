@@ -25,7 +25,7 @@ MASTER_FLAGS = [*FLAGS, "--master-flag=--agent-ping-timeout=3secs", "--master-fl
 # For each name: the kind of an incident or action, and the texts that each of its fields must contain.
 EXPECTED = [
     ("zebra/spike", "out-of-memory", {"cause": ["Memory limit exceeded", "spiked"], "log": ["loading everything"]}),
-    ("zebra/leak", "out-of-memory", {"cause": ["leak"], "memory": ["of 64 MB"]}),
+    ("zebra/leak", "out-of-memory", {"cause": ["leak"], "memory": ["of 96 MB"]}),
     ("zebra/sick", "unhealthy", {"cause": ["database is down"]}),
     ("zebra/typo", "deployment-failed", {"cause": ["404", "by ann"]}),
     ("zebra/api", "exited", {"cause": ["secret zebra/password by ann"], "reason": ["rotation"], "log": ["login failed"]}),
@@ -120,7 +120,7 @@ def deploy(night: Night) -> None:
     night.start("zebra/batch", 3, IDLE, "--cpus=3")
     night.start("zebra/moved", 4, IDLE)
     night.start("zebra/lost", 5, IDLE)
-    night.cli("ann", "job", "run", "zebra.report", "--image=plain", "--constraint=hostname:IS:host2", "--detach", "echo no rows; exit 9")
+    night.cli("ann", "job", "run", "zebra.report", "--image=plain", "--constraint=hostname:IS:host2", "-d", "--", "echo no rows; exit 9")
     wait("the probe's result", lambda: "404" in night.cli("ann", "service", "show", "zebra/typo"))
     night.healthy(*(f"zebra/{it}" for it in ("sick", "api", "front", "db", "old", "batch", "moved", "lost")))
 
@@ -161,7 +161,7 @@ def access(night: Night) -> None:
     assert request("POST", forward, b"GET / HTTP/1.0\r\n\r\n", token=tokens["ann"])[0] == 200
     assert request("POST", "/api/auth/sessions", token=tokens["ann"])[0] == 200
     assert request("POST", "/api/workloads/services/zebra/db/scale", {"instances": 2}, token=tokens["deployer"])[0] == 401
-    assert request("DELETE", "/api/workloads/services/zebra/db", token=tokens["bob"])[0] == 403
+    assert request("DELETE", "/api/workloads/services/zebra/db", token=tokens["bob"])[0] == 404
     for number in range(REFUSALS):
         assert request("POST", f"/teardown/{number}", token=tokens["bob"])[0] == 403
     assert request("POST", "/api/workloads/services/zebra/db/restart", headers={"Mesolith-Reason": "x" * 501})[0] == 400

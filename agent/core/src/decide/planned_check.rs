@@ -34,9 +34,10 @@ pub(super) struct PlannedChecks {
 struct EarlyFailures(Vec<(usize, String)>);
 
 impl EarlyFailures {
-    /// Returns whether a failure is to be reported, because it differs from the check's previous one.
-    fn insert(&mut self, index: usize, cause: String) -> bool {
-        let previous = self.0.iter().rfind(|it| it.0 == index);
+    /// Returns whether a failure is to be reported, because it differs from the check's previous one, or because
+    /// another update has replaced that.
+    fn insert(&mut self, index: usize, cause: String, is_shown: bool) -> bool {
+        let previous = self.0.iter().rfind(|it| it.0 == index).filter(|_| is_shown);
         let is_new = self.0.len() < EARLY_FAILURES_MAX && previous.is_none_or(|it| it.1 != cause);
         self.0.extend(is_new.then_some((index, cause)));
         is_new
@@ -132,8 +133,15 @@ impl Transition<'_> {
         }
         let message = (!passes).then(|| format!("{FAILED}{}", details.description));
         if !passes && is_in_grace_period {
-            // Mesos sends nothing during the grace period.
-            if !*is_converted && early_failures.insert(index, details.description) {
+            // Mesos sends nothing during the grace period. The built-in scheduler's single check has no plan, and is
+            // recognized by its limit.
+            let Some(known) = self.state.tasks.get(task) else { return };
+            let limit =
+                known.info.as_ref().and_then(|it| it.health_check.as_ref()?.consecutive_failures);
+            let is_shown = known.statuses.last().is_some_and(|it| it.message().starts_with(FAILED));
+            if (!*is_converted || limit == Some(u32::MAX))
+                && early_failures.insert(index, details.description, is_shown)
+            {
                 self.report_check(key, task, Reason::TaskCheckStatusUpdated, message);
             }
             return;

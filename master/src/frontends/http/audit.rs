@@ -93,7 +93,16 @@ pub(super) async fn note_refusal(
     parts: &Parts,
     response: Response<Body>,
 ) -> Response<Body> {
-    let is_forbidden = response.status() == StatusCode::FORBIDDEN;
+    let is_forbidden = response.status() != StatusCode::UNAUTHORIZED;
+    let path = without_tokens(&route::decode(parts.uri.path()));
+    let volume = || workload_of(&route::parameter(parts.uri.query()?, "id")?);
+    let defined = response.extensions().get::<Defined>().map(|it| it.0.clone());
+    let workload = workload(parts.method.as_str(), &path).or(defined).or_else(volume);
+    if response.status() == StatusCode::NOT_FOUND
+        && !workload.as_ref().is_some_and(|it| is_hidden(master, parts, it))
+    {
+        return response;
+    }
     let is_audited = match Route::find(parts.uri.path()) {
         // Many clients send credentials only after a challenge.
         _ if !is_forbidden => parts.headers.contains_key(AUTHORIZATION),
@@ -106,12 +115,8 @@ pub(super) async fn note_refusal(
     if !is_audited || response.body().size_hint().exact().is_none() {
         return response;
     }
-    let (mut head, body) = response.into_parts();
+    let (head, body) = response.into_parts();
     let text = body.collect().await.map(Collected::to_bytes).unwrap_or_default();
-    let path = without_tokens(&route::decode(parts.uri.path()));
-    let volume = || workload_of(&route::parameter(parts.uri.query()?, "id")?);
-    let defined = head.extensions.remove::<Defined>().map(|it| it.0);
-    let workload = workload(parts.method.as_str(), &path).or(defined).or_else(volume);
     let (principal, detail) = match (is_forbidden, &workload) {
         (false, _) => rejected_credentials(master, parts),
         // The workload's namespace reads this, and the message lists the client's own namespaces.
@@ -122,6 +127,17 @@ pub(super) async fn note_refusal(
     let access = Access { action, workload, detail, ..Access::default() };
     audit::refused(master, Caller { principal, ..caller::operator(parts) }, access);
     Response::from_parts(head, boxed(Full::new(text)))
+}
+
+/// Returns whether a workload is in another team's namespace, for which a refusal has the status 404.
+fn is_hidden(master: &Master, parts: &Parts, workload: &str) -> bool {
+    let (permissions, path) =
+        (caller::permissions(master, parts), history::topics::path_of(workload));
+    let (machines, namespace) =
+        (master.committed.machines(), platform_state::namespaces::prefix_of(&path));
+    !permissions.can_view_all()
+        && !permissions.is_member_of(namespace)
+        && machines.scheduler.platform.namespaces.created_at(namespace).is_some()
 }
 
 /// Returns the owner of a token that has ended, and why the credentials are invalid.

@@ -70,7 +70,7 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     let _in_flight = master.counters.requests.enter();
     let mut response =
         serve(&master, &mut parts, upload).await.unwrap_or_else(ApiError::into_response);
-    if matches!(response.status().as_u16(), 401 | 403) {
+    if matches!(response.status().as_u16(), 401 | 403 | 404) {
         response = Box::pin(audit::note_refusal(&master, &parts, response)).await;
     }
     if response.status().as_u16() >= 400 && problem::is_accepted(&parts.headers) {

@@ -4,7 +4,7 @@ use history::notes::{Category, Note, Object, Recorded};
 use platform_state::audit::{Access, Event as Audit};
 use platform_state::{Event as Platform, people, secrets};
 use protocol::redact::uri_passwords;
-use scheduler_core::model::{ActionKind, Eviction, Outcome, Path, Scale, Uuid};
+use scheduler_core::model::{ActionKind, Eviction, Failure, Outcome, Path, Scale, Uuid};
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState, Time};
 use task_usage::names::workload_of;
@@ -63,6 +63,13 @@ impl Draft {
                 draft.read_failure(search, event)?
             }
             Recorded::Scheduler(event, record) => draft.read_action(event, record),
+        }
+        if draft.incident.kind == "deployment-failed" {
+            let events = entry.scheduled.iter().flat_map(|it| &it.events);
+            let mut own = events
+                .filter(|it| it.service().is_some_and(|it| it.as_str() == draft.incident.name));
+            let stalled = own.find_map(stalled_task).map(|it| (it.task.to_string(), it.agent));
+            (draft.incident.task_id, draft.agent) = stalled.unzip();
         }
         if draft.incident.kind.is_empty() {
             draft.read_facts(search, note.event);
@@ -294,6 +301,13 @@ impl Draft {
         self.incident.task_id = Some(access.task.clone()).filter(|it| !it.is_empty());
         self.incident.add("detail", Some(access.detail.clone()).filter(|it| !it.is_empty()));
     }
+}
+
+/// Returns the task that a failing deployment has waited for, which is part of that incident.
+pub(super) fn stalled_task(event: &Scheduled) -> Option<&Failure> {
+    let Scheduled::FailureRecorded { failure, .. } = event else { return None };
+    matches!(failure.state, TaskState::Staging | TaskState::Starting | TaskState::Running)
+        .then_some(&**failure)
 }
 
 /// Returns what a deployment does to a service, and whether it is a rollback.

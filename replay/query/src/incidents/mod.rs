@@ -13,14 +13,14 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use history::Journal;
-use history::notes::{Category, Object};
+use history::notes::{Category, Object, Recorded};
 use history::states::States;
 use history::tenancy::Tenancy;
 use history::topics::Topic;
 use scheduler_core::Event;
 use statemachine::Time;
 
-use self::describe::Draft;
+use self::describe::{Draft, stalled_task};
 use self::merge::Merger;
 pub use self::report::{Evidence, Incident, Report, time_text};
 use self::scope::Scope;
@@ -188,7 +188,9 @@ fn collect(
                 Object::Host(_) => is_cluster,
                 Object::Cluster => is_cluster && founding != Some(index),
             };
-            if is_selected && !note.is_routine {
+            let is_stalled =
+                matches!(note.event, Recorded::Scheduler(it, _) if stalled_task(it).is_some());
+            if is_selected && !note.is_routine && !is_stalled {
                 let draft = Draft::of(search, &entry, &note)?;
                 if scope.agents.is_empty()
                     || draft.agent.is_some_and(|it| scope.agents.contains(&it))

@@ -1,5 +1,6 @@
 //! Serves `mesolith why`: the journal's incidents, with the evidence that only a running cluster has.
 
+mod logs;
 mod usage;
 mod waiting;
 
@@ -58,5 +59,13 @@ async fn complete(master: &Arc<Master>, parts: &Parts, incident: &mut Incident) 
         usage::add_memory(master, parts, incident).await;
     } else if incident.kind == "disk-full" {
         usage::add_disk(master, parts, incident).await;
+    }
+    match incident.kind.as_str() {
+        "requests" => logs::add_requests(master, parts, incident).await,
+        "exited" | "failed" | "deployment-failed" | "out-of-memory" | "unhealthy"
+        | "health-check" => {
+            logs::add_output(master, parts, incident).await;
+        }
+        _ => {}
     }
 }

@@ -20,6 +20,8 @@ const STEPS: u64 = 144;
 const PAUSE_MS_MAX: u64 = 3_600_000;
 /// Disks are measured once a minute, so the sample with the cause can follow the fault.
 const DISK_MARGIN_MS: u64 = 150_000;
+/// Coarser samples cannot show that growth was sudden.
+const SPIKE_MS_MAX: u64 = 120_000;
 const SHOWN_MAX: usize = 5;
 
 async fn read(master: &Arc<Master>, parts: &Parts, query: &Query) -> Option<Usage> {
@@ -129,13 +131,18 @@ pub(super) async fn add_memory(
     };
     // The first query finds the task's lifetime, which determines the resolution of the second.
     query.since = own(read(master, parts, &query).await?)?.first()?.time;
-    let samples = own(read(master, parts, &query).await?)?;
+    let usage = read(master, parts, &query).await?;
+    let step_ms = usage.step_ms;
+    let mut samples = own(usage)?;
+    // A stateful instance keeps its name, so the samples can include its earlier and later tasks.
+    samples.retain(|it| it.time + step_ms <= incident.last);
+    let samples = samples.rsplit(|it| it.oom_kills > 0).find(|it| !it.is_empty())?;
     let limit = samples.iter().map(|it| it.memory_limit_bytes).max()?;
     let course: Vec<_> = samples
         .iter()
         .filter_map(|it| Some((it.time, it.memory_bytes.filter(|it| *it > 0)?)))
         .collect();
-    if let Some((cause, shape)) = incident.cause.as_mut().zip(shape(&course, limit)) {
+    if let Some((cause, shape)) = incident.cause.as_mut().zip(shape(&course, limit, step_ms)) {
         *cause = format!("{shape}; {cause}");
     }
     let shown = course.iter().rev().step_by(course.len().div_ceil(SHOWN_MAX).max(1)).rev();
@@ -149,7 +156,7 @@ pub(super) async fn add_memory(
 }
 
 /// Distinguishes a leak from a spike, if the samples allow that.
-fn shape(course: &[(u64, u64)], limit: u64) -> Option<String> {
+fn shape(course: &[(u64, u64)], limit: u64, step_ms: u64) -> Option<String> {
     let (first, middle, last) = (course.first()?.1, course[course.len() / 2].1, course.last()?.1);
     let step = limit / 10;
     if limit > 0 && first + step <= middle && middle + step <= last && last >= limit / 2 {
@@ -159,7 +166,8 @@ fn shape(course: &[(u64, u64)], limit: u64) -> Option<String> {
             megabytes(last)
         ))
     } else {
-        (last < limit / 2).then(|| format!("its memory spiked from {}", megabytes(last)))
+        (last < limit / 2 && step_ms <= SPIKE_MS_MAX)
+            .then(|| format!("its memory spiked from {}", megabytes(last)))
     }
 }
 
@@ -207,7 +215,11 @@ mod tests {
     #[test]
     fn a_leak_differs_from_a_spike() {
         let of = |course: &[u64]| {
-            shape(&course.iter().map(|it| (0, it << 20)).collect::<Vec<_>>(), 100 << 20)
+            shape(
+                &course.iter().map(|it| (0, it << 20)).collect::<Vec<_>>(),
+                100 << 20,
+                INTERVAL_MS,
+            )
         };
         assert_eq!(
             of(&[10, 50, 90]).as_deref(),
