@@ -17,7 +17,7 @@ const NAME: &str = "memory";
 const SHARED_PREFIX: &str = "/dev/shm/mesolith-secrets-";
 
 /// Returns the path through which a runtime directory's memory is reached.
-pub(crate) fn path(runtime: &Path) -> PathBuf {
+pub fn path(runtime: &Path) -> PathBuf {
     runtime.join(NAME)
 }
 

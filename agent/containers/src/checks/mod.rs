@@ -3,6 +3,7 @@
 mod connect;
 mod docker;
 mod http;
+mod masking;
 mod output;
 mod pauses;
 mod probe;

@@ -6,6 +6,8 @@ use std::os::fd::OwnedFd;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
+use super::masking::mask;
+
 const TAIL_BYTES: usize = 200;
 const CHUNK_BYTES: usize = 4096;
 /// Enough chunks to empty a pipe of the default size.
@@ -36,16 +38,16 @@ impl OutputTail {
         std::future::pending::<()>().await;
     }
 
-    /// Reads what is left without waiting, and returns the tail as one line.
-    pub(super) fn finish(mut self) -> String {
+    /// Reads what is left without waiting, and returns the tail as one line without the secrets.
+    pub(super) fn finish(mut self, secrets: &[Vec<u8>]) -> String {
         let mut chunk = [0; CHUNK_BYTES];
         for _ in 0..DRAIN_CHUNKS {
             let Ok(count @ 1..) = nix::unistd::read(&self.pipe, &mut chunk) else { break };
             self.append(&chunk[..count]);
         }
         let is_cut = self.tail.len() > TAIL_BYTES;
-        let text = String::from_utf8_lossy(&self.tail[usize::from(is_cut)..])
-            .replace(char::is_control, " ");
+        let masked = mask(&self.tail[usize::from(is_cut)..], is_cut, secrets);
+        let text = String::from_utf8_lossy(&masked).replace(char::is_control, " ");
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         if is_cut { format!("...{line}") } else { line }
     }

@@ -17,6 +17,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::connect::Target;
+use super::masking::secrets_in;
 use super::output::OutputTail;
 use super::pauses::is_excused;
 use super::{Attempt, INTERVAL_MIN, described, http, timed_out};
@@ -89,7 +90,10 @@ async fn run_command(
         Some(None) => (CheckResult::Nothing, "command was killed".to_owned()),
         None => (CheckResult::Nothing, timed_out("command", limit)),
     };
-    let output = output.finish();
+    if result.is_healthy() {
+        return described(result, description);
+    }
+    let output = output.finish(&secrets_in(&context.directory));
     described(
         result,
         if output.is_empty() { description } else { format!("{description}: {output}") },

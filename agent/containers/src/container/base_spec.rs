@@ -59,6 +59,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         }),
         environment: environment::merge(environment, &container.command)?,
         has_secrets: super::secrets::has_variables(&container.command),
+        secret_variables: super::secrets::variable_names(&container.command).cloned().collect(),
         image_environment: runtime.into_iter().flat_map(Runtime::environment).collect(),
         image_check: runtime.and_then(|it| it.healthcheck.clone()),
         directory: PathBuf::from(&container.sandbox),

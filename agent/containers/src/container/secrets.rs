@@ -57,7 +57,13 @@ fn value(data: Vec<u8>) -> v1::Secret {
 
 /// Returns whether any variable of a command is a secret.
 pub(crate) fn has_variables(command: &v1::CommandInfo) -> bool {
-    command.environment.iter().flat_map(|it| &it.variables).any(|it| it.secret.is_some())
+    variable_names(command).next().is_some()
+}
+
+/// Iterates over the names of a command's secret variables.
+pub(crate) fn variable_names(command: &v1::CommandInfo) -> impl Iterator<Item = &String> {
+    let all = command.environment.iter().flat_map(|it| &it.variables);
+    all.filter(|it| it.secret.is_some()).map(|it| &it.name)
 }
 
 /// Replaces the secret references in a command's environment with their values.

@@ -39,6 +39,9 @@ pub struct Spec {
     /// Whether `environment` has secrets, and is therefore stored in memory instead of with the other fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_secrets: bool,
+    /// The names of the variables whose values are masked in the output of checks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secret_variables: Vec<String>,
     /// The variables that came from the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_environment: Vec<(String, String)>,
