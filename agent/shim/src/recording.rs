@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use agent_model::sandbox_layout::executor_of;
 use agent_sys::file;
@@ -18,6 +18,17 @@ use crate::container::spec::Spec;
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum size of one copy. More output is a job's result rather than its log.
 const COPY_BYTES_MAX: u64 = 16 << 20;
+/// The number of copied bytes that are compared to detect a rewritten file.
+const COMPARED_BYTES: usize = 256;
+
+/// How far a sandbox file was copied.
+#[derive(Default)]
+pub(crate) struct Progress {
+    offset: u64,
+    /// The bytes before the offset.
+    last: Vec<u8>,
+    modified: Option<SystemTime>,
+}
 
 /// Returns the recorder of a stream, if the container's output is stored.
 pub(crate) fn recorder(spec: &Spec, stream: Stream) -> Option<Recorder> {
@@ -32,15 +43,17 @@ fn running_index(spec: &Spec) -> Option<&str> {
     executor_of(&spec.directory).filter(|_| spec.is_slot).map(|(_, task)| task)
 }
 
-/// Records what a sandbox file has after `offset`, and advances that. The task may have replaced the file.
+/// Records what a sandbox file has gained since the last copy. The task may have replaced the file.
 pub(crate) fn copy(
     spec: &Spec,
     stream: Stream,
-    offset: &mut u64,
+    Progress { offset, last, modified }: &mut Progress,
     recorder: &mut Recorder,
 ) -> io::Result<()> {
     let path = spec.directory.join(stream.name());
-    if path.symlink_metadata()?.len() == *offset {
+    let listed = path.symlink_metadata()?;
+    let previous = std::mem::replace(modified, listed.modified().ok());
+    if listed.len() == *offset && (*offset == 0 || previous == *modified) {
         return Ok(());
     }
     let found = file::open(&path).map_err(io::Error::other)?;
@@ -53,8 +66,12 @@ pub(crate) fn copy(
     if let Some(task) = running_index(spec) {
         task.clone_into(&mut recorder.task);
     }
-    if size < *offset {
-        *offset = 0;
+    // `echo > /dev/stderr` truncates the file, which may have grown past the offset again.
+    let mut present = vec![0; last.len()];
+    if file.read_exact_at(&mut present, *offset - last.len() as u64).is_err() || present != *last {
+        recorder.flush();
+        recorder.write(b"mesolith: the task truncated this stream's file, so lines may be missing; append with >>\n");
+        (*offset, *last) = (0, Vec::new());
     }
     if let skipped @ 1.. = (size - *offset).saturating_sub(COPY_BYTES_MAX) {
         recorder.flush();
@@ -67,20 +84,20 @@ pub(crate) fn copy(
     {
         recorder.write(&chunk[..count]);
         *offset += count as u64;
+        chunk[count.saturating_sub(COMPARED_BYTES)..count].clone_into(last);
     }
     Ok(())
 }
 
 /// Follows the files of a job whose output is not relayed.
 pub(crate) struct Copier {
-    /// Each with the bytes that were copied.
-    streams: [(Stream, u64, Recorder); 2],
+    streams: [(Stream, Progress, Recorder); 2],
     copied_at: Instant,
 }
 
 impl Copier {
     pub(crate) fn of(spec: &Spec) -> Option<Self> {
-        let of = |stream| Some((stream, 0, recorder(spec, stream)?));
+        let of = |stream| Some((stream, Progress::default(), recorder(spec, stream)?));
         let streams = [of(Stream::Stdout)?, of(Stream::Stderr)?];
         spec.streams.is_none().then(|| Self { streams, copied_at: Instant::now() })
     }
@@ -94,12 +111,12 @@ impl Copier {
         if !has_exited && self.copied_at.elapsed() < COPY_INTERVAL / 2 {
             return;
         }
-        for (stream, offset, recorder) in &mut self.streams {
+        for (stream, progress, recorder) in &mut self.streams {
             // A task that removes its file has no output.
-            let _ = copy(spec, *stream, offset, recorder);
+            let _ = copy(spec, *stream, progress, recorder);
             if has_exited {
                 recorder.flush();
-                *offset = 0;
+                *progress = Progress::default();
             }
         }
         self.copied_at = Instant::now();

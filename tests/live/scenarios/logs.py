@@ -69,7 +69,7 @@ def run(mesolith: str, rng: random.Random) -> None:
     settings = {"MESOLITH_MAX_COMPLETED_TASKS_PER_FRAMEWORK": "2", "MESOLITH_WORKLOAD_LOG_SIZE": "8MB"}
     with mock.patch.dict(os.environ, settings), Cluster(mesolith, masters=1, agents=2) as cluster:
         operator = Operator(cluster)
-        for check in check_instances, check_history, check_bad_input, check_requests, check_syslog, check_otlp:
+        for check in check_instances, check_history, check_truncation, check_bad_input, check_requests, check_syslog, check_otlp:
             check(operator)
         cluster.kill("agent-2")
         assert "cannot read the logs on" in operator.run("logs", "shop", status=INCOMPLETE).stderr
@@ -116,6 +116,18 @@ def check_history(operator: Operator) -> None:
     assert 6000 < len(numbers) < 8500 and numbers == list(range(numbers[0], 20001)), len(numbers)
     assert list(map(int, operator.texts("loud", "-n3000"))) == numbers[-3000:]
     assert operator.run("service", "logs", "flaky", "--failed").stdout == "crashed\n"
+
+
+def check_truncation(operator: Operator) -> None:
+    """A job that rewrites its file gets whole lines, whether they are longer, as long or shorter."""
+    lines = ["first", "second-is-longer", "third-is-as-long", "last"]
+    script = f"for it in {' '.join(lines)}; do echo $it > /dev/stderr; until test -e {operator.directory}/$it; do sleep 0.1; done; done"
+    operator.run("job", "run", "rewrite", "--detach", "--", script)
+    for line in lines:
+        wait(line, lambda line=line: line in operator.texts("rewrite"))
+        (operator.directory / line).touch()
+    texts = operator.texts("rewrite")
+    assert texts[::2] == lines and all("truncated" in it for it in texts[1::2]), texts
 
 
 def check_bad_input(operator: Operator) -> None:

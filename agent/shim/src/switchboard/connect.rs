@@ -35,7 +35,7 @@ pub(crate) fn connect(
         let mut recorder = recording::recorder(spec, stream);
         if let Some(recorder) = &mut recorder {
             // The agent may have written messages about the launch.
-            let _ = recording::copy(spec, stream, &mut 0, recorder);
+            let _ = recording::copy(spec, stream, &mut recording::Progress::default(), recorder);
         }
         log.map(|it| it.forwarded(forwarder).recorded(recorder)).map_err(io::Error::other)
     };
