@@ -26,6 +26,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENT_DELIVERIES: usize = 64;
 /// The action that occurs once per TCP connection, and is therefore aggregated.
 pub(crate) const PORT_FORWARD: &str = "port-forward";
+/// The action that a viewer can repeat, and is therefore aggregated.
+pub(crate) const DOWNLOAD: &str = "download";
 
 /// Returns whether all masters know the audit events.
 pub(crate) fn is_enabled(master: &Master) -> bool {
@@ -48,7 +50,8 @@ pub(crate) async fn granted(master: &Master, caller: Caller, access: Access) {
     if !is_enabled(master) {
         return;
     }
-    let first = if action == PORT_FORWARD { master.audit.backlog().count(new) } else { Some(new) };
+    let is_aggregated = action == PORT_FORWARD || action == DOWNLOAD;
+    let first = if is_aggregated { master.audit.backlog().count(new) } else { Some(new) };
     if let Some(first) = first
         && !deliver(master, &first, 1).await
     {

@@ -12,6 +12,8 @@ use statemachine::Principal;
 /// a proven principal count as one.
 const DETAILED_PER_PRINCIPAL_MAX: usize = 10;
 const DETAILED_MAX: usize = 100;
+/// The number of one principal's different accesses per period that keep their details.
+const GRANTED_PER_PRINCIPAL_MAX: usize = 100;
 /// The number of different events that wait for a leader. Further ones are only counted.
 const WAITING_MAX: usize = 1000;
 
@@ -27,6 +29,12 @@ pub(crate) struct Occurrence {
 }
 
 impl Occurrence {
+    /// Removes the texts that a client can vary at will.
+    fn with_workload_only(self) -> Self {
+        let access = Access { task: String::new(), detail: String::new(), ..self.access };
+        Self { principal: self.principal, access, ..Self::default() }
+    }
+
     fn without_details(&self, principal: Option<Principal>) -> Self {
         let access = Access { action: "other requests".into(), ..Access::default() };
         Self { is_refused: self.is_refused, principal, access, ..Self::default() }
@@ -64,12 +72,12 @@ impl Backlog {
             let alike = || self.period.keys().filter(|it| it.is_refused == new.is_refused);
             let own = alike().filter(|it| it.principal == new.principal).count();
             match (new.is_refused, alike().count() >= DETAILED_MAX) {
-                (false, true) => return Some(new),
+                (false, _) if own >= GRANTED_PER_PRINCIPAL_MAX => new = new.with_workload_only(),
                 (true, true) => new = new.without_details(None),
                 (true, false) if own >= DETAILED_PER_PRINCIPAL_MAX => {
                     new = new.without_details(new.principal.clone())
                 }
-                (_, false) => {}
+                _ => {}
             }
         }
         let repetitions = self.period.entry(new.clone()).and_modify(|it| *it += 1).or_default();
@@ -129,6 +137,15 @@ mod tests {
         assert_eq!(recorded(|_| refusal(0, 0)), (2, 5000));
         assert_eq!(recorded(|it| refusal(0, it)), (DETAILED_PER_PRINCIPAL_MAX + 2, 5000));
         assert_eq!(recorded(|it| refusal(it, it)), (DETAILED_MAX + 2, 5000));
+    }
+
+    #[test]
+    fn every_download_is_counted_in_few_events() {
+        let download = |path: u64| {
+            let access = Access { detail: path.to_string(), ..Access::default() };
+            Occurrence { access, ..Occurrence::default() }
+        };
+        assert_eq!(recorded(download), (GRANTED_PER_PRINCIPAL_MAX + 2, 5000));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{audit, caller};
 use crate::frontends::tasks::agent::{Link, pair};
 use crate::frontends::tasks::authorize::Named;
+use crate::service::audit::DOWNLOAD;
 use crate::service::master::Master;
 
 /// The limit on an agent's list of containers.
@@ -42,7 +43,7 @@ pub(super) async fn handle(
         audit::granted(
             master,
             parts,
-            Access { action: "download".into(), task, detail, ..Access::default() },
+            Access { action: DOWNLOAD.into(), task, detail, ..Access::default() },
         )
         .await;
     }
