@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use task_logs::api::Stream;
+use replay::Unknown;
+use task_logs::api::{Query, Stream};
 
 use super::flags::LineFlags;
 use super::printer::Layout;
 use super::reader::{POLL_INTERVAL, Reader};
-use crate::client::Leader;
+use crate::client::{Leader, ServiceError};
 use crate::verbs::connection::{Masters, block_on};
 
 /// Following outlasts an outage of the masters of this length.
@@ -66,6 +67,19 @@ impl Logs {
         }
     }
 
+    /// Returns the error for a query that selects no listed workload.
+    async fn unknown(&self, leader: &Leader, query: &Query) -> anyhow::Result<Option<Unknown>> {
+        let services = leader.call(routes::SERVICES).await?.services.into_iter().map(|it| it.id);
+        let jobs = leader.call(routes::JOBS).await?.jobs.into_iter().map(|it| it.name);
+        let names: Vec<String> = services.chain(jobs).collect();
+        if names.iter().any(|name| query.has_workload(name)) {
+            return Ok(None);
+        }
+        let near = replay::near(&self.name, names.iter().map(|it| it.trim_start_matches('/')));
+        let (name, place) = (self.name.clone(), "in this cluster".into());
+        Ok(Some(Unknown { what: "service or job", name, place, near }))
+    }
+
     async fn print(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let mut reader = Reader::new(&self.lines, Layout::Prefixes, self.tail, self.follow);
         let path = self.name.trim_matches('/');
@@ -80,19 +94,23 @@ impl Logs {
             .query
             .streams
             .extend((self.requests || self.failed_requests).then_some(Stream::Error));
-        let code = reader.print_all(leader).await?;
-        if !reader.is_known && code == ExitCode::SUCCESS {
-            let services =
-                leader.call(routes::SERVICES).await?.services.into_iter().map(|it| it.id);
-            let jobs = leader.call(routes::JOBS).await?.jobs.into_iter().map(|it| it.name);
-            let names: Vec<String> = services.chain(jobs).collect();
-            if !names.iter().any(|name| reader.query.has_workload(name)) {
-                let near =
-                    replay::near(&self.name, names.iter().map(|it| it.trim_start_matches('/')));
-                let (name, place) = (self.name.clone(), "in this cluster".into());
-                return Err(replay::Unknown { what: "service or job", name, place, near }.into());
+        let printed = reader.print_all(leader).await;
+        match &printed {
+            Ok(code) if !reader.is_known && *code == ExitCode::SUCCESS => {
+                if let Some(unknown) = self.unknown(leader, &reader.query).await? {
+                    return Err(unknown.into());
+                }
             }
+            // A member may have left out its namespace.
+            Err(error) if ServiceError::is_denied(error) && !path.contains('/') => {
+                if let Ok(Some(unknown)) = self.unknown(leader, &reader.query).await {
+                    let place = "among those that you may view".into();
+                    return Err(Unknown { place, ..unknown }.into());
+                }
+            }
+            _ => {}
         }
+        let code = printed?;
         if !self.follow {
             return Ok(code);
         }

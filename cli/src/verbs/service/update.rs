@@ -85,11 +85,12 @@ struct Changes {
     #[arg(long, value_name = "COMMAND")]
     health_command: Option<String>,
 
-    /// The new command, as for `service run`
+    /// The new command, as for `service run`; it also replaces the entrypoint
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
+const ENTRYPOINT: &str = "entrypoint";
 const NO_IMAGE: &str = "it has no image to replace; define it again with one";
 
 impl Update {
@@ -147,6 +148,10 @@ impl Changes {
         own.labels.extend(self.label.iter().cloned());
         if !self.command.is_empty() {
             own.command = given.command;
+            // That program would receive the command in place of a shell.
+            if let Some(image) = &mut own.image {
+                image.parameters.retain(|it| it.key != ENTRYPOINT);
+            }
         }
         self.set_probe(own);
         Ok(())
@@ -202,6 +207,11 @@ impl Changes {
         }
         if let Command::Shell(text) = container(&self.command, None, &[]).command {
             app.remove("args");
+            let flags =
+                app.get_mut("container").and_then(|it| it.pointer_mut("/docker/parameters"));
+            if let Some(Value::Array(flags)) = flags {
+                flags.retain(|it| it["key"] != ENTRYPOINT);
+            }
             app.insert("cmd".into(), text.into());
         }
         Ok(())
