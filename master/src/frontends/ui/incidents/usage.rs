@@ -93,7 +93,8 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
                 Some("its container or its host ran out of memory".into()),
                 kills.iter().map(|it| it.oom_kills).sum(),
             );
-            found.push(Incident { kind, summary, cause, count, ..during(&kills) });
+            let host = report.host.clone();
+            found.push(Incident { kind, summary, cause, count, host, ..during(&kills) });
         }
     }
     if usage.truncated || found.len() > LIMIT_DEFAULT {
@@ -114,6 +115,33 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
             first.hostname, first.cause
         ));
     }
+}
+
+/// Finds the instance of a process's OOM kill, and its time, which a step of the whole period gives only roughly.
+pub(super) async fn locate_kills(
+    master: &Arc<Master>,
+    parts: &Parts,
+    incident: &mut Incident,
+) -> Option<()> {
+    let (name, host) = (incident.name.clone(), incident.host.clone().unwrap_or_default());
+    let (since, until) = (incident.first, incident.last);
+    let query = Query { name, host, since, until, points: 1000, by: Grouping::Instance };
+    let usage = read(master, parts, &query).await.filter(|it| !it.truncated)?;
+    let mut kills = Vec::new();
+    for series in usage.series.iter().filter(|it| it.workload == incident.name) {
+        kills.extend(series.samples.iter().filter(|it| it.oom_kills > 0).map(|it| (it, series)));
+    }
+    kills.sort_by_key(|(sample, _)| sample.time);
+    let ((first, _), (last, series)) = (kills.first()?, kills.last()?);
+    (incident.first, incident.last) = (first.time.max(since), until.min(last.time + usage.step_ms));
+    incident.host = Some(series.hostname.clone());
+    let limit = Some(last.memory_limit_bytes).filter(|it| *it > 0);
+    let limit = limit.map_or_else(|| "none".into(), megabytes);
+    incident.add(
+        "instance",
+        [format!("{} on {}, memory limit: {limit}", series.instance, series.hostname)],
+    );
+    Some(())
 }
 
 /// Adds the course of a killed task's memory.

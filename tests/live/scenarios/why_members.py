@@ -1,0 +1,63 @@
+"""A team's history has no secret, cannot be filled by a viewer, and locates the OOM kill of a child process."""
+
+import json
+import random
+import urllib.parse
+
+from daemons import wait
+from tenants.site import Site, site_of
+
+COMPOSE = """
+name: zebra
+services:
+  web: {image: plain, entrypoint: [sleep], command: ["1000"], mem_limit: 32m, stop_grace_period: 0s}
+"""
+DOWNLOADS, SAMPLE_MS = 20, 10_000
+
+
+def check_secrets(site: Site) -> None:
+    for name in "variable", "file":
+        site.ann.run("secret", "set", f"zebra/{name}", input=f"horse-{name}")
+    probe = "--health-command=[ ! -e /broken ] || { echo rejected $KEY and $(cat /key); exit 1; }"
+    secrets = ["--secret=KEY=zebra/variable", "--secret=/key=zebra/file"]
+    site.ann.run("service", "run", "zebra/sick", "--image=plain", *secrets, probe, "--", "exec sleep 1000")
+    site.ann.run("service", "exec", "zebra/sick", "touch", "/broken")
+    report = wait("the probe's output", lambda: "rejected" in (text := site.vic.run("why", "sick").stdout) and text)
+    assert "rejected *** and ***" in report, report
+    assert "horse" not in site.admin.run("events").stdout
+
+
+def check_command(site: Site) -> None:
+    """A new command replaces the entrypoint too."""
+    file = site.directory / "compose.yaml"
+    file.write_text(COMPOSE)
+    site.ann.run("compose", "-f", file, "up", "-d")
+    site.ann.run("service", "update", "zebra/web", "--", "dd if=/dev/zero of=/dev/null bs=200M; echo survived; exec sleep 1000")
+    wait("the new command", lambda: "survived" in site.vic.run("logs", "zebra/web").stdout)
+    assert "did you mean zebra/web" in site.vic.run("logs", "web", status=1).stderr
+
+
+def check_kill(site: Site) -> None:
+    """The time of a kill does not depend on the period that is searched."""
+
+    def kills(period: str) -> list[dict]:
+        report = json.loads(site.vic.run("why", "web", "--json", f"--since={period}").stdout)
+        return [it for it in report["incidents"] if it["kind"] == "out-of-memory"]
+
+    (kill,) = wait("the kill", lambda: kills("10m"))
+    (same,) = kills("1d")
+    assert (same["host"], same["first"]) == (site.host.name, kill["first"]) and same["last"] - same["first"] <= SAMPLE_MS, (kill, same)
+
+
+def check_downloads(site: Site) -> None:
+    service = site.healthy("zebra/web")
+    ids = {"framework_id": service["frameworkId"], "task_id": service["instances"][0]["tasks"][0]["id"], "path": "stdout"}
+    for _ in range(DOWNLOADS):
+        assert site.vic.send("GET", f"/ui/api/files/download?{urllib.parse.urlencode(ids)}")[0] == 200
+    assert 0 < site.ann.run("events").stdout.count("action=download") < DOWNLOADS / 2
+
+
+def run(mesolith: str, rng: random.Random) -> None:
+    with site_of(mesolith, 1) as site:
+        for check in check_command, check_secrets, check_kill, check_downloads:
+            check(site)
