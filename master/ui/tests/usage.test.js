@@ -59,6 +59,7 @@ test("charts show what happened before the page was opened, also for a deleted s
   const asked = user.page.waitForRequest((it) => it.url().includes(`until=${Date.parse(at)}`));
   await open(`/services/shop/web?at=${at}`);
   await asked;
+  await user.see("Requests were failing in this period");
   await user.see(/3\d of 3\d failed/);
   await user.checkLayout("usage-past");
 });

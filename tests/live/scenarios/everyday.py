@@ -47,6 +47,8 @@ def check_names(cluster: Cluster) -> None:
     for words in (["service", "show", "shop/web"], ["task", "list", "--service=shop/web"], ["task", "show", name]):
         assert name in cluster.cli(*words).stdout, words
     assert cluster.cli("task", "log", name).stdout == "ab\n"
+    for words in (["events", "--task", name], ["replay", "why", name]):
+        assert name[-6:] in cluster.cli(*words).stdout, words
     cluster.cli("job", "run", "sweep", "--count=12", "--parallelism=1", "--", "echo $MESOLITH_JOB_INDEX")
     assert [cluster.cli("task", "log", f"sweep-1.{it}").stdout for it in (1, 11)] == ["1\n", "11\n"]
     assert show(cluster, "agent", "show", "S0")["release"] in cluster.cli("version").stdout

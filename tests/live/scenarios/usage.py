@@ -49,7 +49,7 @@ def check_instance(site: Site) -> str:
     [row] = wait("a complete sample", lambda: [it for it in top(site.vic, name) if it["diskBytes"] and it["errors"] == REQUESTS])
     assert (row["workload"], row["hostname"], row["requests"], row["oomKills"]) == ("/zebra/web", "host1", REQUESTS, 0), row
     assert 8 * MB <= row["memoryPeakBytes"] < row["memoryLimitBytes"] and 5 * MB <= row["diskBytes"] < 6 * MB, row
-    print(site.admin.run("top", "--since=1h").stdout)
+    assert site.vic.run("top", "--since=1h").stdout.splitlines()[1].split()[:3] == [name, "/zebra/web", "host1"]
     return name
 
 
@@ -80,12 +80,13 @@ def run(mesolith: str, rng: random.Random) -> None:
         site.ann.run("service", "run", "zebra/web", *small, "--port=http:8080", "--host=zebra.test", "--allow-http", "--", BROKEN)
         # The kernel kills a child process of the service, and the job ends before any sample.
         site.bob.run("service", "run", "blog/leak", *small, "--", f"trap exit TERM; {EXHAUST}; sleep 1000 & wait")
-        site.bob.run("job", "run", "blog.spike", *small, "--retries=0", "--", EXHAUST, status=1)
+        site.bob.run("job", "run", "blog.spike", *small, "--retries=0", "--", EXHAUST, status=137)
         check_failing_requests(site)
         name = check_instance(site)
         check_metrics(site, name)
         expected = wait("both kills", lambda: (it := kills(site.bob)).get("/blog/leak") and it)
         assert set(expected) == {"/blog/leak", "blog.spike"} and all(expected.values()), expected
+        assert all(it["memoryPeakBytes"] >= 32 * MB for it in top(site.bob))
         assert kills(site.vic) == {"/zebra/web": 0} and top(site.bob, "zebra") == top(site.bob, name) == []
         assert top(site.bob, "--by=host")[0]["requests"] == 0
         assert top(site.admin, "--until=30m") == []

@@ -10,6 +10,7 @@ use agent_core::state::State;
 use agent_model::sandbox_layout;
 use agent_model::volume::Volume;
 use agent_sys::du;
+use rustix::time::{ClockId, clock_gettime};
 
 use super::recorder::Recorder;
 use crate::runtime::event_loop::SharedData;
@@ -18,8 +19,9 @@ use crate::runtime::event_loop::SharedData;
 const PAUSE: Duration = Duration::from_secs(5);
 const INTERVAL_MIN: Duration = Duration::from_secs(60);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// The scans of a container are spaced by this multiple of their duration.
-const SCAN_SPACING: u32 = 2000;
+/// The scans of a container are spaced by this multiple of their CPU time, times the number of containers. So all scans
+/// together take 0.2 % of a core, and a container with many files delays only its own.
+const SCAN_SPACING: u32 = 500;
 
 pub(super) struct DiskSampler {
     recorder: Arc<Recorder>,
@@ -35,6 +37,11 @@ struct Scan {
     directories: Vec<PathBuf>,
 }
 
+fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 impl DiskSampler {
     pub(super) fn new(recorder: Arc<Recorder>, data: SharedData) -> Self {
         Self { recorder, data, known: BTreeMap::new() }
@@ -45,9 +52,11 @@ impl DiskSampler {
         let data = self.data.clone();
         let scans = self.plan(&data.read().state);
         for Scan { id, containers, directories } in scans {
-            let began = Instant::now();
+            let began = cpu_time();
             let Some(bytes) = self.scan(&containers, directories) else { continue };
-            let interval = (began.elapsed() * SCAN_SPACING).clamp(INTERVAL_MIN, INTERVAL_MAX);
+            let spacing = SCAN_SPACING * self.known.len() as u32;
+            let interval =
+                (cpu_time().saturating_sub(began) * spacing).clamp(INTERVAL_MIN, INTERVAL_MAX);
             self.known.insert(id, (Instant::now() + interval, Some(bytes)));
         }
         let sizes = self.known.iter().filter_map(|(id, (_, bytes))| Some((id.clone(), (*bytes)?)));

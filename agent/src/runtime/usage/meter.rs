@@ -29,6 +29,8 @@ pub(super) struct Reading {
     pub(super) memory_bytes: u64,
     pub(super) limit_bytes: u64,
     pub(super) oom_kills: u64,
+    /// The kernel's high-water mark, which includes caches. It is read only once there are OOM kills.
+    pub(super) peak_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -58,7 +60,15 @@ impl Meter {
                 (cpu_ms.unwrap_or(total_ms), memory.unwrap_or((bytes, 0)))
             }
         };
-        Some(Reading { cpu_ms, memory_bytes, limit_bytes, oom_kills: self.oom_kills(id) })
+        let oom_kills = self.oom_kills(id);
+        let peak_bytes = if oom_kills > 0 { self.peak_bytes(id).unwrap_or(0) } else { 0 };
+        Some(Reading { cpu_ms, memory_bytes, limit_bytes, oom_kills, peak_bytes })
+    }
+
+    fn peak_bytes(&self, id: &str) -> Option<u64> {
+        let cgroups = self.cgroups.as_ref()?;
+        let file = if cgroups.is_unified() { "memory.peak" } else { "memory.max_usage_in_bytes" };
+        files::number(&cgroups.directory(Subsystem::Memory, id), file)
     }
 
     fn cpu_ms(&self, id: &str) -> Option<u64> {

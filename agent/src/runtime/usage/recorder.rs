@@ -68,16 +68,19 @@ impl Latest {
     fn add_reading(&mut self, id: &str, key: &Key, reading: &Reading) {
         let seconds = (self.frame.end - self.frame.start).div_ceil(1000);
         let earlier_ms = self.readings.get(id).map_or(0, |(_, earlier)| earlier.cpu_ms);
+        let oom_kills = reading.oom_kills.saturating_sub(self.counted_kills(id));
+        // The victim has freed its memory before the sample.
+        let spike = if oom_kills > 0 { reading.peak_bytes } else { 0 };
         let disk_bytes = self.disk_bytes.get(id);
         let totals = Totals {
             seconds,
             cpu_ms: reading.cpu_ms.saturating_sub(earlier_ms),
             memory_kb_seconds: (reading.memory_bytes >> 10) * seconds,
-            memory_peak_kb: reading.memory_bytes >> 10,
+            memory_peak_kb: reading.memory_bytes.max(spike) >> 10,
             memory_limit_mb: reading.limit_bytes >> 20,
             disk_seconds: disk_bytes.map_or(0, |_| seconds),
             disk_kb_seconds: disk_bytes.map_or(0, |bytes| (bytes >> 10) * seconds),
-            oom_kills: reading.oom_kills.saturating_sub(self.counted_kills(id)),
+            oom_kills,
             ..Totals::default()
         };
         self.count(key, &totals);

@@ -46,7 +46,7 @@ export function Chart({ times, series, format, max, height }: Props): VNode {
         },
         {
           ...axis,
-          size: 58,
+          size: 66,
           splits: (_plot, _axis, _low, high) => [0, high / 2, high],
           grid: { stroke: color("line"), width: 1 },
           values: (_plot, all) => all.map(format),

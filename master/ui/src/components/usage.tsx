@@ -13,14 +13,17 @@ const MINUTES = new Map([
   ["15m", 15],
   ["1h", 60],
   ["12h", 720],
-  ["1d", 1440],
+  ["24h", 1440],
   ["7d", 10_080],
 ]);
 const DEFAULT_PERIOD = "1h";
-const POINTS = 360;
+const POINTS = 400;
 /** Agents take a sample this often, and summarize older ones over five minutes. */
 const INTERVAL_MS = 10_000;
 const SUMMARY_MS = 300_000;
+/** The leader's threshold for failing requests. */
+const FAILING_ERRORS_MIN = 5;
+const FAILING_SHARE = 0.05;
 const MISSING_MAX = 3;
 
 interface Props {
@@ -53,6 +56,7 @@ function Charts({ history, samples }: { history: UsageHistory; samples: UsageSam
   const sum = (key: "oomKills" | "requests" | "errors"): number => samples.reduce((total, it) => total + it[key], 0);
   const limit = samples.findLast((it) => it.memoryPeakBytes)?.memoryLimitBytes;
   const killed = samples.findLast((it) => it.oomKills);
+  const failed = samples.findLast((it) => it.errors >= FAILING_ERRORS_MIN && it.errors >= FAILING_SHARE * it.requests);
   const charts = [
     { name: "CPU usage", aside: "Cores", format: number, max: 0.1, series: [line("cpus", "CPU", (it) => it.cpus)] },
     {
@@ -60,11 +64,11 @@ function Charts({ history, samples }: { history: UsageHistory; samples: UsageSam
       aside: limit ? `Limit ${bytes(limit)} per instance` : "",
       format: bytes,
       max: limit || 2 ** 20,
-      series: [line("mem", "Memory", (it) => it.memoryBytes), line("gpus", "Largest instance", (it) => it.memoryPeakBytes || null)],
+      series: [line("mem", "Memory", (it) => it.memoryBytes), line("gpus", "Peak of one instance", (it) => it.memoryPeakBytes || null)],
     },
     {
       name: "Disk usage",
-      aside: "Sandboxes, layers and volumes",
+      aside: "With volumes",
       format: bytes,
       max: 2 ** 20,
       series: [line("disk", "Disk", (it) => it.diskBytes)],
@@ -82,6 +86,11 @@ function Charts({ history, samples }: { history: UsageHistory; samples: UsageSam
       {killed && (
         <p class="notice warn">
           {plural(sum("oomKills"), "OOM kill")} in this period, the last after <Time value={killed.time} />.
+        </p>
+      )}
+      {failed && (
+        <p class="notice warn">
+          Requests were failing in this period, most recently after <Time value={failed.time} />.
         </p>
       )}
       <div class="tiles usage">

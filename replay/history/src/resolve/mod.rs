@@ -71,8 +71,11 @@ pub fn ids_named(state: &State, field: Field, name: &str) -> BTreeSet<String> {
             named.map(|(id, _)| state.agent_text(*id)).collect()
         }
         Field::Task => {
-            let has_name =
-                |payload: &[u8]| TaskInfo::decode(payload).is_ok_and(|it| it.name == name);
+            let has_name = |payload: &[u8]| {
+                TaskInfo::decode(payload).is_ok_and(|it| {
+                    it.name == name || task_usage::names::short_name(&it.task_id.value) == name
+                })
+            };
             let named = tasks(state).filter(|it| has_name(&it.payload));
             named.map(|it| it.key.task.to_string()).collect()
         }
