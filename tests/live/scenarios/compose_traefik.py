@@ -48,6 +48,9 @@ def save_traefik(registry: Path, binary: str) -> None:
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w") as tar:
         add(tar, "traefik", Path(binary).read_bytes())
+        # A position-independent build needs the loader, but no library.
+        for loader in Path("/").glob("lib*/ld-linux*"):
+            add(tar, str(loader.relative_to("/")), loader.read_bytes())
     save(registry, "traefik", {"Entrypoint": ["/traefik"]}, output.getvalue())
 
 
