@@ -1,4 +1,4 @@
-"""A team's history has no secret, cannot be filled by a viewer, and locates the OOM kill of a child process."""
+"""A team's history has no secret, cannot be filled by a viewer, and explains a child's OOM kill and a waiting job."""
 
 import json
 import random
@@ -57,7 +57,13 @@ def check_downloads(site: Site) -> None:
     assert 0 < site.ann.run("events").stdout.count("action=download") < DOWNLOADS / 2
 
 
+def check_waiting(site: Site) -> None:
+    site.ann.run("job", "run", "zebra.large", "--image=plain", "--cpus=2", "--detach", "--", "true")
+    assert "the quota of role 'zebra'" in site.vic.run("why", "large").stdout
+    assert "zebra" not in site.bob.run("why").stdout
+
+
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 1) as site:
-        for check in check_command, check_secrets, check_kill, check_downloads:
+        for check in check_command, check_secrets, check_kill, check_downloads, check_waiting:
             check(site)

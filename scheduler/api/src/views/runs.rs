@@ -128,7 +128,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run) -> RunDetail {
 }
 
 /// Returns why the next task of a job is not launched.
-pub(super) fn wait_reason(context: Context<'_>, job: &Job) -> Option<(ReasonCode, String)> {
+pub fn wait_reason(context: Context<'_>, job: &Job) -> Option<(ReasonCode, String)> {
     let Context { state, view, .. } = context;
     if let Some(task) = blocking_stray(state, view.cluster, job) {
         let text = format!(

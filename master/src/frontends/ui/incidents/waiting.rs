@@ -1,13 +1,37 @@
-//! Adds the services that lack instances now. Waiting causes no event.
+//! Adds the services that lack instances now, and the jobs that cannot start. Waiting causes no event.
 
 use std::sync::Arc;
 
 use query::incidents::{Incident, LIMIT_DEFAULT, Report};
+use scheduler_api::{Context, wait_reason};
 use scheduler_core::services::status;
 
 use crate::auth::Permissions;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
+
+/// Adds the jobs that have work and no running task. An array that makes progress is no incident.
+fn add_jobs(context: Context<'_>, report: &mut Report) {
+    let stalled = context.state.jobs.values().filter(|job| {
+        !job.active.is_empty()
+            && job.active.values().all(|run| run.running.is_empty())
+            && report.covers(&job.name)
+            && context.may_view_job(job)
+    });
+    let incidents = stalled.filter_map(|job| {
+        Some(Incident {
+            kind: "waiting".into(),
+            summary: "has a waiting run now".into(),
+            cause: Some(wait_reason(context, job)?.1),
+            ..Incident::of_workload(&job.name, context.view.now.0)
+        })
+    });
+    let found: Vec<_> = incidents.take(LIMIT_DEFAULT + 1).collect();
+    if found.len() > LIMIT_DEFAULT {
+        report.warnings.push("more jobs wait; give a name".into());
+    }
+    report.incidents.extend(found.into_iter().take(LIMIT_DEFAULT));
+}
 
 /// Returns `None` if the master is shutting down.
 pub(super) async fn add(
@@ -39,6 +63,7 @@ pub(super) async fn add(
         report
             .warnings
             .extend((omitted > 0).then(|| format!("{omitted} more services lack instances")));
+        add_jobs(context, &mut report);
         report
     };
     builtin::read(master, render).await
