@@ -81,13 +81,10 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
                 });
             }
         }
-        let kills: Vec<_> = series.samples.iter().filter(|it| it.oom_kills > 0).collect();
-        if !kills.is_empty()
-            && !report
-                .incidents
-                .iter()
-                .any(|it| it.kind == "out-of-memory" && it.name == series.workload)
-        {
+        let is_new = |it: &&Sample| !has_oom_kill(report, &series.workload, it.time, usage.step_ms);
+        let kills: Vec<_> =
+            series.samples.iter().filter(|it| it.oom_kills > 0).filter(is_new).collect();
+        if !kills.is_empty() {
             let (kind, summary) = ("out-of-memory".into(), "had a process OOM-killed".into());
             let (cause, count) = (
                 Some("its container or its host ran out of memory".into()),
@@ -104,6 +101,18 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
     }
     found.sort_by_key(|it| std::cmp::Reverse(it.last));
     report.incidents.extend(found.into_iter().take(LIMIT_DEFAULT));
+    warn_of_missing_hosts(&usage, report);
+}
+
+/// Returns whether the journal has an OOM kill of a workload during the step that begins at `time`, or next to it.
+fn has_oom_kill(report: &Report, workload: &str, time: u64, step_ms: u64) -> bool {
+    let margin = 2 * step_ms + INTERVAL_MS;
+    let mut own =
+        report.incidents.iter().filter(|it| it.kind == "out-of-memory" && it.name == workload);
+    own.any(|it| (it.first.saturating_sub(margin)..=it.last + margin).contains(&time))
+}
+
+fn warn_of_missing_hosts(usage: &Usage, report: &mut Report) {
     if let [first, others @ ..] = &usage.missing[..] {
         let more = if others.is_empty() {
             String::new()
