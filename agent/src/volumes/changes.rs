@@ -44,7 +44,7 @@ pub(super) fn is_sparse(bytes: u64, blocks: u64) -> bool {
 pub(super) fn has_sparse_file(root: &Path) -> io::Result<bool> {
     let mut found = false;
     walk(root, |_, _, it| {
-        found |= is_sparse(it.st_size.unsigned_abs(), it.st_blocks.unsigned_abs())
+        found |= is_sparse(it.st_size.unsigned_abs(), it.st_blocks.unsigned_abs());
     })?;
     Ok(found)
 }

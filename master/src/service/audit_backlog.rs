@@ -75,7 +75,7 @@ impl Backlog {
                 (false, _) if own >= GRANTED_PER_PRINCIPAL_MAX => new = new.with_workload_only(),
                 (true, true) => new = new.without_details(None),
                 (true, false) if own >= DETAILED_PER_PRINCIPAL_MAX => {
-                    new = new.without_details(new.principal.clone())
+                    new = new.without_details(new.principal.clone());
                 }
                 _ => {}
             }

@@ -83,9 +83,10 @@ impl Requests {
                         format!("mesolith: {omitted} further requests are not logged\n"),
                     ));
                 }
-                let entries = Vec::from_iter(
-                    kept.iter().map(|(time, task, text)| (*time, task.as_str(), text.as_bytes())),
-                );
+                let entries: Vec<_> = kept
+                    .iter()
+                    .map(|(time, task, text)| (*time, task.as_str(), text.as_bytes()))
+                    .collect();
                 let directory = Log::of(root, "", &service, stream).directory;
                 if let Err(error) =
                     Writer::new(Target { directory, bytes_max }).append(stream, &entries)

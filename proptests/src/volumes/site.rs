@@ -175,7 +175,7 @@ impl Site {
                 after_rejection(command, &cause).map_or(Ok(()), |it| self.commit(&it))?;
             }
             (Ok(()), Command::AdvanceTransfer { number, phase: Phase::Installing(_) }) => {
-                self.hand_over(*number)?
+                self.hand_over(*number)?;
             }
             (Ok(()), Command::AdvanceTransfer { phase: Phase::Done(_), .. }) => self.completed += 1,
             (Ok(()), _) => {}

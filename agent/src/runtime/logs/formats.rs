@@ -46,10 +46,10 @@ pub(super) fn otlp(lines: &[Line<'_>], hostname: &str) -> String {
         ];
         let known = all.into_iter().filter(|(_, value)| !value.is_empty());
         let attributes: Value = known.map(|(key, value)| attribute(key, value)).collect();
-        let records = Vec::from_iter(lines.iter().map(|line| record(line).to_string())).join(",");
+        let records = lines.iter().map(|line| record(line).to_string()).collect::<Vec<_>>().join(",");
         format!(r#"{{"resource":{{"attributes":{attributes}}},"scopeLogs":[{{"logRecords":[{records}]}}]}}"#)
     });
-    format!(r#"{{"resourceLogs":[{}]}}"#, Vec::from_iter(resources).join(","))
+    format!(r#"{{"resourceLogs":[{}]}}"#, resources.collect::<Vec<_>>().join(","))
 }
 
 /// Encodes a message whose `APP-NAME` is the workload, `PROCID` the instance and `MSGID` the stream.

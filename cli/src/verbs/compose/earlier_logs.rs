@@ -66,11 +66,13 @@ impl EarlierTasks {
                     && it.task_id.value.starts_with(&prefix)
                     && started_at(it) >= since
             });
-            let mut new = Vec::from_iter(own.map(|it| Listed {
-                id: it.task_id.value.clone(),
-                has_ended: true,
-                agent: Some(it.agent_id.value.clone()),
-            }));
+            let mut new: Vec<_> = own
+                .map(|it| Listed {
+                    id: it.task_id.value.clone(),
+                    has_ended: true,
+                    agent: Some(it.agent_id.value.clone()),
+                })
+                .collect();
             // Other workloads may have displaced it from the master's list.
             if new.is_empty()
                 && summary.last_failure.as_ref().is_some_and(|it| it.version == summary.version)

@@ -105,6 +105,12 @@ impl Timeout {
     }
 }
 
+fn warn_of_missing_instances(deployed: &Deployed) {
+    for it in deployed.services.iter().filter(|it| it.serving + it.completed < it.desired) {
+        say(&format!("warning: {} is {}; see `mesolith service show {0}`", it.id, it.state));
+    }
+}
+
 impl Up {
     pub(super) async fn run(
         self,
@@ -151,12 +157,7 @@ impl Up {
             }
         } else if !changes_jobs && old_jobs.is_empty() {
             say("no changes");
-            for it in deployed.services.iter().filter(|it| it.serving + it.completed < it.desired) {
-                say(&format!(
-                    "warning: {} is {}; see `mesolith service show {0}`",
-                    it.id, it.state
-                ));
-            }
+            warn_of_missing_instances(&deployed);
         }
         // A release that is rolled back must not replace the scheduled jobs.
         if changes_jobs {

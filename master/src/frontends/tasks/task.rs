@@ -204,7 +204,7 @@ impl<'a> Target<'a> {
             Effect::Reads => calls::resolve(&mut call, &link.sandbox(&self.sandbox()?).await),
             Effect::Runs(_) => self.audit("exec", calls::command_line(&call)).await,
             Effect::Attaches if call.wait_container.is_none() => {
-                self.audit("attach", String::new()).await
+                self.audit("attach", String::new()).await;
             }
             Effect::Attaches => {}
         }

@@ -69,12 +69,8 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
     let has_seed =
         !is_pasted && Path::new(source).exists() && setting(context, mount, "seed") != "false";
     if has_seed && is_file == Path::new(source).is_dir() {
-        return context.error(
-            mount,
-            format!(
-                "the name of a volume ends with {FILE_SUFFIX} if it is a single file, and only then"
-            ),
-        );
+        let rule = format!("ends with {FILE_SUFFIX} if it is a single file, and only then");
+        return context.error(mount, format!("the name of a volume {rule}"));
     } else if is_file && !has_seed && !context.has_volume(&name) {
         return context
             .error(mount, format!("the volume of {shown} cannot start without that file"));

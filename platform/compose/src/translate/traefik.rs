@@ -59,7 +59,7 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, mount:
                 (Ok(()), _) => {}
                 (Err(cause), Some((_, first))) => context.error(first, cause),
                 (Err(cause), None) => {
-                    context.warn(service, format!("Traefik has no route to it: {cause}"))
+                    context.warn(service, format!("Traefik has no route to it: {cause}"));
                 }
             }
         }

@@ -60,7 +60,7 @@ impl Draft {
         match note.event {
             Recorded::Cluster(event) => draft.read_cluster(event),
             Recorded::Scheduler(event, _) if category == Category::Failure => {
-                draft.read_failure(search, event)?
+                draft.read_failure(search, event)?;
             }
             Recorded::Scheduler(event, record) => draft.read_action(event, record),
         }
@@ -110,14 +110,14 @@ impl Draft {
         const SILENT: &str = "its agent stopped responding; whether the host, the network or the agent failed is unknown";
         match event {
             Event::LeaderElected(it) => {
-                self.set("failover", &format!("master {} took over as the leader", it.leader))
+                self.set("failover", &format!("master {} took over as the leader", it.leader));
             }
             Event::AgentDisconnected(_) => {
-                self.because("disconnected", "lost its connection", SILENT)
+                self.because("disconnected", "lost its connection", SILENT);
             }
             Event::AgentUnreachable(_) => self.because("unreachable", "became unreachable", SILENT),
             Event::AgentUnregistered(it) if it.replaced => {
-                self.set("removed", "registered as a new agent")
+                self.set("removed", "registered as a new agent");
             }
             Event::AgentUnregistered(_) => self.set("removed", "left the cluster"),
             Event::AgentGone(_) => self.set("removed", "was marked gone"),
@@ -264,17 +264,17 @@ impl Draft {
                     (Some((_, true)), ..) => self.set("rolled-back", "was rolled back"),
                     (Some((ActionKind::Start, _)), ..) => self.set("created", "was created"),
                     (Some((ActionKind::Restart, _)), None, _) => {
-                        self.set("restarted", "was restarted")
+                        self.set("restarted", "was restarted");
                     }
                     (_, None, Scale::Count(count)) => {
-                        self.set("scaled", &format!("was scaled to {count}"))
+                        self.set("scaled", &format!("was scaled to {count}"));
                     }
                     _ => self.set("updated", "was updated"),
                 }
             }
             (Scheduled::JobDefined { .. }, _) => self.set("updated", "was defined"),
             (Scheduled::ServiceDeleted { .. } | Scheduled::JobDeleted { .. }, _) => {
-                self.set("deleted", "was deleted")
+                self.set("deleted", "was deleted");
             }
             (
                 Scheduled::Platform(Platform::People(people::Event::TokenCreated {

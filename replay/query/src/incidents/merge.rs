@@ -65,7 +65,7 @@ impl Merger {
         if let Some(known) = self.drafts.get_mut(position) {
             let (first, count) =
                 (known.incident.first, known.incident.count.saturating_add(new.incident.count));
-            (known.incident, known.agent) = (Incident { first, count, ..new.incident }, new.agent);
+            (known.incident, known.agent) = (Incident { count, first, ..new.incident }, new.agent);
         } else {
             new.is_recurrence = !alike.is_empty();
             alike.push(position);

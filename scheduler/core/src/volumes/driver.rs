@@ -104,7 +104,7 @@ impl Driver {
                 }
                 Step::Wait(progress) => outcome.progress.push((number, progress)),
                 Step::Enter(phase) => {
-                    outcome.commands.push(Command::AdvanceTransfer { number, phase })
+                    outcome.commands.push(Command::AdvanceTransfer { number, phase });
                 }
             }
         }

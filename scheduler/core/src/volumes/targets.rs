@@ -15,6 +15,11 @@ use crate::host::View;
 use crate::model::{self, Amounts, DiskType, Field, Needs, Operator, Path, State, Workload};
 use crate::placement::{self, available, available_quantities, is_eligible, size};
 
+const NONE_SUITABLE: &str =
+    "no other active, upgraded agent satisfies the constraints of its users";
+const NO_CAPACITY: &str =
+    "no suitable agent has the CPUs, memory, disk and ports for it and its users";
+
 fn unit_of<'a>(units: &'a [Unit], transfer: &Transfer) -> Option<&'a Unit> {
     let is_own = |part: &Part| {
         !part.owner.is_empty() && transfer.volumes.iter().any(|(it, _)| it.labels() == part.labels)
@@ -160,16 +165,8 @@ pub(crate) fn choose_target(
         let neighbors = peers(agent) + members.iter().filter(|it| **it == agent.id).count();
         (neighbors, arriving(agent).len(), -available_quantities(agent).get(&Name::Mem).0)
     };
-    match suitable.iter().copied().filter(has_room).min_by_key(rank) {
-        Some(agent) => Ok(agent.id),
-        None if suitable.is_empty() => {
-            Err("no other active, upgraded agent satisfies the constraints of its users".into())
-        }
-        None => {
-            Err("no suitable agent has the CPUs, memory, disk and ports for it and its users"
-                .into())
-        }
-    }
+    let best = suitable.iter().copied().filter(has_room).min_by_key(rank);
+    Ok(best.ok_or(if suitable.is_empty() { NONE_SUITABLE } else { NO_CAPACITY })?.id)
 }
 
 pub(crate) fn has_volume(agent: &Agent, volume: &Resource) -> bool {
