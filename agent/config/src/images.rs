@@ -40,7 +40,7 @@ pub struct ImageFlags {
 
     /// Remove unused images when the free fraction of the disk falls below the headroom. A file path or JSON:
     /// `{"image_disk_headroom":0.1,"image_disk_watch_interval":{"nanoseconds":3600000000000},"excluded_images":[]}`.
-    /// Default: images are kept
+    /// Default: images are removed only when the disk is nearly full
     #[arg(
         long,
         env = "MESOLITH_IMAGE_GC_CONFIG",

@@ -50,7 +50,7 @@ enum Verb {
 
         /// Report only this; repeatable [default: all but run-succeeded]
         #[arg(long, value_name = "KIND", value_delimiter = ',',
-              value_parser = ["run-failed", "run-missed", "run-skipped", "deployment-failed", "run-succeeded"])]
+              value_parser = ["run-failed", "run-missed", "run-skipped", "deployment-failed", "backup-failed", "run-succeeded"])]
         on: Vec<String>,
 
         /// Report only this job, or those that start like `nightly*`; repeatable

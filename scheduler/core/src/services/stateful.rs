@@ -97,8 +97,9 @@ impl DataHold {
             }
             Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(
-                "an instance on {} may still write to the volume; once it cannot, mark the agent \
-                 gone or run `mesolith service wipe SERVICE {id}`",
+                "an instance on {} may still write to the volume; once it cannot, run `mesolith service \
+                 restore SERVICE --lost`, or, to give up the data, mark the agent gone or run \
+                 `mesolith service wipe SERVICE {id}`",
                 name(agent)
             ),
             Self::Writer { instance: None, agent } => {
