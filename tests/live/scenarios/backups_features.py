@@ -223,7 +223,7 @@ def spread(site: Site) -> None:
     site.admin("namespace", "create", "ring", "--quota", "cpus:3;mem:768;disk:100")
     site.admin("service", "run", "ring/db", "--image=plain", "--instances=3", "--volume=data:/data=16", *SLEEP)
     await_serving(site, "/ring/db")
-    site.up("ring", {it: IDLE | {"volumes": [f"{it}:/data"]} for it in "abc"}, list("abc"))
+    site.up("ring", {it: IDLE | {"volumes": [f"data-{it}:/data"]} for it in "abc"}, [f"data-{it}" for it in "abc"])
     for pattern in ("ring_db*", "team_ring*"):
         assert set(directories(site, pattern).values()) == set(site.members), pattern
     site.admin("service", "remove", "ring/db", "--destroy-volumes")
