@@ -17,6 +17,7 @@ use crate::invariants::{Violation, require};
 use crate::rng::Rng;
 
 const TICK_MS: u64 = 4_000;
+const SNAPSHOT_TICKS: u64 = 20;
 
 pub(super) struct Site {
     pub(super) harness: Harness,
@@ -104,6 +105,7 @@ impl Site {
 
     pub(super) fn tick(&mut self) -> Result<(), Violation> {
         self.ticks += 1;
+        self.harness.checks_snapshots = self.ticks.is_multiple_of(SNAPSHOT_TICKS);
         self.harness.pass_ms(TICK_MS);
         let mut feed = Feed { hosts: &self.hosts, orders: BTreeMap::new() };
         let all = self.units();

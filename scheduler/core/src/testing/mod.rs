@@ -96,6 +96,8 @@ impl Host for TestHost {
 pub struct Harness {
     pub host: TestHost,
     pub scheduler: Scheduler,
+    /// Whether each entry also checks a snapshot, which is slow for a large state.
+    pub checks_snapshots: bool,
     replica: State,
 }
 
@@ -117,7 +119,12 @@ impl Harness {
             writer: EntryWriter::default(),
             counter: 0,
         };
-        let mut harness = Self { host, scheduler: Scheduler::default(), replica: State::default() };
+        let mut harness = Self {
+            host,
+            scheduler: Scheduler::default(),
+            checks_snapshots: true,
+            replica: State::default(),
+        };
         for resources in agents {
             harness.add_agent(resources, &[]);
         }
@@ -190,11 +197,13 @@ impl Harness {
         self.replica
             .apply_records(now, &Entry::decode(&bytes).expect("the entry decodes").scheduler);
         assert_eq!(&self.replica, self.state(), "a replica differs");
-        assert_eq!(
-            State::decode(&self.replica.encode()).as_ref(),
-            Ok(self.state()),
-            "a snapshot differs"
-        );
+        if self.checks_snapshots {
+            assert_eq!(
+                State::decode(&self.replica.encode()).as_ref(),
+                Ok(self.state()),
+                "a snapshot differs"
+            );
+        }
         self.host.world.effects.clear();
         result
     }
