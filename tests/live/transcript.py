@@ -5,6 +5,7 @@ A comment on the line before a block changes how its commands run:
     <!-- test: poll -->          each is repeated until its output matches
     <!-- test: fails -->         each must exit with 1
     <!-- test: background -->    each keeps running
+    <!-- test: power-off -->     the host with the volume loses power, and is `host3` from then on; otherwise like `poll`
 
 In the output, `…` stands for any text, and a line of only `…` for any number of lines.
 """
@@ -13,7 +14,7 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-BLOCK = re.compile(r"^(?:<!-- test: (poll|fails|background) -->\n)?```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^(?:<!-- test: (poll|fails|background|power-off) -->\n)?```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
 PROMPT = re.compile(r"(\w*)\$ (.*)")
 # What differs between two runs. The numbers in any other text must be equal.
 VARIABLE = {

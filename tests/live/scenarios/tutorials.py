@@ -1,9 +1,11 @@
 """Runs the commands of the tutorials and of "Your first cluster" as printed, and compares their output with that on the page.
 
 It prints the real transcript, from which a page can be updated. docs/internals/testing.md lists the substitutions.
+`TUTORIALS` selects pages, such as `application,lost-host`; all others need `application`.
 """
 
 import contextlib
+import json
 import os
 import random
 import re
@@ -16,19 +18,22 @@ from pathlib import Path
 from unittest import SkipTest
 
 import transcript
+from cluster import descendants, kill
 from daemons import TIMEOUT, wait
-from managed import GATEWAY, Host, Hosts
+from managed import GATEWAY, Host, Hosts, ip
 from shop.images import DATA, IMAGES, POSTGRES, PYTHON, save_all
 from transcript import Step
 from web.pebble import Pebble
 
 ROOT = Path(__file__).resolve().parents[3]
-TUTORIALS = ["application", "bad-release", "killed-leader", "batch-pipeline"]
+TUTORIALS = ["application", "bad-release", "killed-leader", "batch-pipeline", "lost-host"]
 TOOLS = {"busybox": "busybox-static", "curl": "curl", "nft": "nftables", "openssl": "openssl", "pebble": "pebble"}
+TOOLS |= {"restic": "restic", "rsync": "rsync"}
 CERTIFICATE_SECONDS = 90 * 24 * 3600
+UNREACHABLE_SECONDS = 75
 START_POSTGRES = f"""
 [ -e {DATA}/PG_VERSION ] || {{
-    initdb -A scram-sha-256 --pwfile "$POSTGRES_PASSWORD_FILE" --no-sync && echo 'host all all all scram-sha-256' >>{DATA}/pg_hba.conf
+    initdb -A trust --pwfile "$POSTGRES_PASSWORD_FILE" --no-sync && echo 'host all all all scram-sha-256' >>{DATA}/pg_hba.conf
 }}
 exec postgres -h '*' -k /tmp -c jit=off
 """
@@ -47,6 +52,8 @@ class Reader:
         self.outputs: list[tuple[str, str]] = []
         self.mismatches: list[str] = []
         self.background: list[subprocess.Popen] = []
+        # The hosts, by their names on the pages.
+        self.names = {it.name: it for it in hosts}
         self.cwd = hosts.directory / "cwd"
         self.cwd.write_text(str(hosts.directory))
         programs = hosts.directory / "bin"
@@ -62,11 +69,13 @@ class Reader:
         print(f"  {page}")
         for step in transcript.read(ROOT / page):
             print(f"{step.host}$ {step.command}", flush=True)
-            deadline = time.monotonic() + TIMEOUT
+            deadline = time.monotonic() + UNREACHABLE_SECONDS + TIMEOUT
+            if step.mode == "power-off":
+                self.power_off()
             while True:
                 status, output = self.execute(step)
                 is_expected = status == int(step.mode == "fails") and step.matches(output)
-                if is_expected or step.mode != "poll" or time.monotonic() > deadline:
+                if is_expected or step.mode not in ("poll", "power-off") or time.monotonic() > deadline:
                     break
                 time.sleep(0.5)
             print(output, end="", flush=True)
@@ -76,7 +85,7 @@ class Reader:
                 self.mismatches.append(f"{page}: {step.command}")
 
     def execute(self, step: Step) -> tuple[int, str]:
-        host = next(it for it in self.hosts if it.name == (step.host or "host1"))
+        host = self.names[step.host or "host1"]
         match step.command.split():
             case ["sudo", "mesolith", "init", *flags]:
                 return 0, self.set_up(host, lambda: host.init(*flags))
@@ -87,6 +96,7 @@ class Reader:
                 host.kill_master()
                 return 0, ""
         command = step.command + "".join(suffix for start, suffix in self.suffixes.items() if step.command.startswith(start))
+        command = command.replace("host3", self.names.get("host3", host).name).replace("/mnt/backups", f"{self.hosts.directory}/backups")
         options = {"cwd": self.cwd.read_text().strip(), "env": host.environment(), "stdin": subprocess.DEVNULL, "stderr": subprocess.STDOUT}
         if step.mode == "background":
             path = self.hosts.directory / f"background-{len(self.background)}.log"
@@ -98,6 +108,23 @@ class Reader:
         script = f"trap 'pwd >{self.cwd}' EXIT; {command}"
         result = host.run("bash", "-c", script, check=False, capture_output=False, stdout=subprocess.PIPE, **options)
         return result.returncode, result.stdout
+
+    def power_off(self) -> None:
+        """Disconnects the host that has the only volume, and kills its processes. Placement varies, so this renames the hosts."""
+        [volume] = json.loads(self.hosts.cli("service", "volumes", "--json"))
+        lost = self.names[volume["host"]]
+        self.names[lost.name], self.names["host3"] = self.names["host3"], lost
+        settings = self.hosts.directory / ".curlrc"
+        settings.write_text(settings.read_text().replace(lost.ip, self.names["host1"].ip))
+        ip(f"link set {lost.name} down")
+        lost.stop(signal.SIGKILL)
+        namespace, pids = os.readlink(lost.netns), []
+        for pid in descendants():
+            with contextlib.suppress(OSError):
+                if os.readlink(f"/proc/{pid}/ns/net") == namespace:
+                    pids += [pid, *descendants(pid)]
+        for pid in pids:
+            kill(pid)
 
     def add(self, host: Host) -> str:
         """Runs `join` on a host, and returns its output as `node add` prints it."""
@@ -130,7 +157,7 @@ def one_host(mesolith: str) -> list[str]:
         return reader.mismatches
 
 
-def three_hosts(mesolith: str) -> list[str]:
+def three_hosts(mesolith: str, pages: list[str]) -> list[str]:
     example = ROOT / "docs/examples/shop"
     assert (example / "compose.yaml").read_text() in (ROOT / "docs/tutorials/application.md").read_text()
     with Hosts(mesolith, 3) as hosts, contextlib.ExitStack() as stack:
@@ -142,14 +169,16 @@ def three_hosts(mesolith: str) -> list[str]:
         (hosts.directory / "root.pem").write_text(pebble.root())
         with open(hosts.directory / ".curlrc", "a") as settings:
             settings.write(f"cacert {hosts.directory}/root.pem\nresolve shop.example.org:443:{hosts.all[0].ip}\n")
-        for name in TUTORIALS:
+        for name in pages:
             reader.follow(f"docs/tutorials/{name}.md")
-        reader.check_excerpt("README.md")
+        if pages == TUTORIALS:
+            reader.check_excerpt("README.md")
         return reader.mismatches
 
 
 def run(mesolith: str, _: random.Random) -> None:
     if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)] + ([] if POSTGRES.exists() else ["postgresql"]):
         raise SkipTest(f"needs {', '.join(missing)}")
-    mismatches = one_host(mesolith) + three_hosts(mesolith)
+    selected = os.environ.get("TUTORIALS")
+    mismatches = three_hosts(mesolith, selected.split(",")) if selected else one_host(mesolith) + three_hosts(mesolith, TUTORIALS)
     assert not mismatches, "the output or exit status differs from the page:\n" + "\n".join(mismatches)
