@@ -23,7 +23,7 @@ from managed import Hosts
 LINE_BYTES = 100
 # The large log stands for a day.
 RECENT_SHARE = 5 / (24 * 60)
-PATIENCE = 600
+WRITE_TIMEOUT = 600
 
 
 def writer(count: int, write_bytes: int) -> str:
@@ -44,7 +44,7 @@ def rate(lines: Iterable[str], count: int) -> float:
 def serve(hosts: Hosts, name: str, script: str, pause: float) -> None:
     """Runs a script as a service, until its last line is stored."""
     hosts.cli("service", "run", name, "--image=plain", "--mem=512", "--", f"trap exit TERM; {script}; sleep 1000 & wait")
-    wait("the last line", lambda: time.sleep(pause) or "| end" in hosts.cli("logs", name, "-n1"), PATIENCE)
+    wait("the last line", lambda: time.sleep(pause) or "| end" in hosts.cli("logs", name, "-n1"), WRITE_TIMEOUT)
     hosts.cli("service", "remove", name)
 
 
@@ -54,7 +54,10 @@ def start_docker(hosts: Hosts) -> list[str]:
     daemon = ["dockerd", host, f"--data-root={root}/docker", f"--exec-root={root}/exec", f"--pidfile={root}/docker.pid"]
     daemon += ["--bridge=none", "--iptables=false", f"--cgroup-parent=/{root.name}", "--exec-opt=native.cgroupdriver=cgroupfs"]
     with open(root / "dockerd.log", "wb") as log:
-        subprocess.Popen(daemon, stdout=log, stderr=log)
+        process = subprocess.Popen(daemon, stdout=log, stderr=log)
+    # Only an orderly exit removes its mounts.
+    hosts.stack.callback(process.wait)
+    hosts.stack.callback(process.terminate)
     wait("dockerd", (root / "docker.sock").exists)
     cli("docker", host, "load", "--input", hosts.registry / "plain.tar")
     return ["docker", host]

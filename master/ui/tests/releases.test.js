@@ -104,6 +104,18 @@ test("an application's page merges and searches the logs, and opens a shell", as
   await see("The shell has exited");
 });
 
+test("the search covers the whole log, and markup stays text", async () => {
+  await define("/talker", `echo 'ERROR (<b>1</b>)' >&2; sleep 1; seq -f %099g 2000; echo last; ${idle()}`);
+  await open("/services/talker?tab=logs");
+  await see("last", "pre");
+  await page.getByRole("searchbox").fill("error (");
+  await see("ERROR (<b>1</b>)", "pre");
+  await checkLayout("log-search");
+  await follow("Failed requests");
+  await see("No line matches");
+  await send("DELETE", "services/talker?force=true");
+});
+
 test("an edit does not revert a change that was made meanwhile", async () => {
   await open("/services/shop/web?edit=1");
   const text = await page.locator("[name=definition]").inputValue();

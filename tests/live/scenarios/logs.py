@@ -220,7 +220,7 @@ def run_teams(mesolith: str, rng: random.Random) -> None:
         site.admin.run("namespace", "remove", "blog")
         site.admin.run("namespace", "create", "blog", "--operator=bob", "--quota=disk:20")
         assert not site.bob.call("POST", "/api/logs", {"workloads": ["/blog/"]})["entries"]
-        loud = template(f"yes $(printf %999s x) | head -n 12000; echo end; {IDLE}")
+        loud = template(f"yes $(printf %0999d 1) | head -n 12000; echo end; {IDLE}")
         site.bob.workloads("PUT", "services", {"services": [{"id": "blog/loud", "template": loud}]})
         wait("the last line", lambda: site.bob.run("logs", "blog/loud", "-n1").stdout.endswith("end\n"))
         wait("the quota", lambda: re.search("deleted the oldest lines.*quota.*/blog/loud", site.host.log()))
