@@ -30,7 +30,7 @@ before(async () => {
   await define("shop/api", api, { MODE: "fast" });
   await define("shop/flaky", "exit 7");
   await define("shop/old", "exec sleep 1000");
-  await service("remove", "shop/old", "--force", `--reason=${REASON}`);
+  await service("remove", "shop/old", "--detach", `--reason=${REASON}`);
   await until(async () => (await cluster.api("incidents")).incidents.filter((it) => it.kind === "exited").length === 2);
 });
 

@@ -1,6 +1,6 @@
 """The next morning, one command explains each of twelve incidents, despite 1,000 unrelated job runs and a failover.
 
-`zebra` has the incidents, `blog` preempts one of its services, and neither team sees the other's history.
+`zebra` has the incidents, `blog` preempts one of its jobs, and neither team sees the other's history.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ IDLE = "exec sleep 10000"
 PASSWORD = "correct-horse"
 UNRELATED_RUNS, REFUSALS = 1000, 300
 FLAGS = ["--agent-flag=--resources=cpus:4;mem:4096;disk:64"]
-MASTER_FLAGS = [*FLAGS, "--master-flag=--agent-ping-timeout=3secs", "--master-flag=--max-agent-ping-timeouts=5"]
+MASTER_FLAGS = [*FLAGS, "--master-flag=--agent-ping-timeout=8secs", "--master-flag=--raft-election-timeout=10secs"]
 # For each name: the kind of an incident or action, and the texts that each of its fields must contain.
 EXPECTED = [
     ("zebra/spike", "out-of-memory", {"cause": ["Memory limit exceeded", "spiked"], "log": ["loading everything"]}),
@@ -29,7 +29,7 @@ EXPECTED = [
     ("zebra/sick", "unhealthy", {"cause": ["database is down"]}),
     ("zebra/typo", "deployment-failed", {"cause": ["404", "by ann"]}),
     ("zebra/api", "exited", {"cause": ["secret zebra/password by ann"], "reason": ["rotation"], "log": ["login failed"]}),
-    ("zebra/batch", "preempted", {"cause": ["Preempted by"]}),
+    ("zebra.batch", "preempted", {"cause": ["Preempted by"]}),
     ("zebra/moved", "evacuated", {"cause": ["host4 was drained by admin"], "reason": ["new kernel"]}),
     ("zebra/old", "scaled", {"principal": ["ann"], "summary": ["to 0"], "reason": ["too expensive"]}),
     ("zebra/old", "deleted", {"principal": ["ann"], "reason": ["replaced"]}),
@@ -43,7 +43,7 @@ EXPECTED = [
     ("zebra.report", "exited", {"summary": ["status 9"], "log": ["no rows"]}),
 ]
 FOR_ADMINISTRATORS = [
-    ("zebra/batch", "preempted", {"cause": ["/blog/urgent was created by admin"]}),
+    ("zebra.batch", "preempted", {"cause": ["/blog/urgent was created by admin"]}),
     ("host5", "unreachable", {"cause": ["stopped responding"], "agent": ["has not returned"]}),
     ("host6", "disk-full", {"cause": ["/zebra/hog"]}),
     ("", "access", {"principal": ["admin"], "summary": ["backup"]}),
@@ -78,9 +78,9 @@ class Night:
         assert status < 300, (path, text)
         return json.loads(text or "null")
 
-    def start(self, name: str, host: int, command: str, *flags: str, principal: str = "ann") -> None:
+    def start(self, name: str, host: int, command: str, *flags: str, principal: str = "ann", mem: int = 64) -> None:
         place = f"--constraint=hostname:IS:host{host}"
-        self.cli(principal, "service", "run", name, "--image=plain", "--mem=64", place, "--detach", *flags, "--", command)
+        self.cli(principal, "service", "run", name, "--image=plain", f"--mem={mem}", place, "--detach", *flags, "--", command)
 
     def healthy(self, *names: str) -> None:
         for name in names:
@@ -106,23 +106,23 @@ def deploy(night: Night) -> None:
     night.cli("ann", "secret", "set", "zebra/password", input=PASSWORD)
     once = f"[ -e /data/ran ] && {IDLE}; touch /data/ran"
     volume, serve = "--volume=data:/data=4", "exec busybox httpd -f -p 80"
-    night.start("zebra/hog", 6, f"dd if=/dev/zero of=/big bs=1M count=150; {IDLE}")
+    night.start("zebra/hog", 6, f"dd if=/dev/zero of=/big bs=1M count=150; {IDLE}", mem=256)
     leak = "mkfifo /p; (while sleep 1; do head -c 1400000 /dev/zero; done > /p) & exec dd if=/p of=/dev/null bs=200M iflag=fullblock"
     night.start("zebra/leak", 2, f"{once}; {leak}", volume)
-    night.start("zebra/spike", 2, f"{once}; sleep 25; echo loading everything; exec dd if=/dev/zero of=/dev/null bs=200M", volume)
+    night.start("zebra/spike", 2, f"{once}; sleep 35; echo loading everything; exec dd if=/dev/zero of=/dev/null bs=200M", volume)
     night.start("zebra/sick", 2, IDLE, "--health-command=if [ -e /broken ]; then echo database is down; exit 1; fi")
     night.start("zebra/typo", 2, serve, "--port=http:80", "--health-http=/helth", "--deadline=30s")
     login = f'case $PASSWORD in correct*) {IDLE};; esac; echo "login failed" >&2; exit 1'
-    night.start("zebra/api", 2, login, "--secret=PASSWORD=zebra/password", "--deadline=20s")
+    night.start("zebra/api", 2, login, "--secret=PASSWORD=zebra/password", "--deadline=60s")
     night.start("zebra/front", 2, "exec busybox nc -ll -p 80 -e true", "--port=http:80", "--host=zebra.test", "--allow-http")
     night.start("zebra/db", 2, serve, volume)
     night.start("zebra/old", 2, IDLE)
-    night.start("zebra/batch", 3, IDLE, "--cpus=3")
+    night.cli("ann", "job", "run", "zebra.batch", "--image=plain", "--constraint=hostname:IS:host3", "--cpus=3", "-d", "--", IDLE)
     night.start("zebra/moved", 4, IDLE)
     night.start("zebra/lost", 5, IDLE)
     night.cli("ann", "job", "run", "zebra.report", "--image=plain", "--constraint=hostname:IS:host2", "-d", "--", "echo no rows; exit 9")
     wait("the probe's result", lambda: "404" in night.cli("ann", "service", "show", "zebra/typo"))
-    night.healthy(*(f"zebra/{it}" for it in ("sick", "api", "front", "db", "old", "batch", "moved", "lost")))
+    night.healthy(*(f"zebra/{it}" for it in ("sick", "api", "front", "db", "old", "moved", "lost")))
 
 
 def request_cart(hosts: Hosts) -> bool:
@@ -235,7 +235,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         deploy(night)
         scaled = stage(night)
         access(night)
-        for name, kind, _ in EXPECTED + FOR_ADMINISTRATORS[:-1]:
+        for name, kind in (("zebra/leak", "out-of-memory"), ("zebra/sick", "unhealthy"), ("host5", "unreachable"), ("host6", "disk-full")):
             night.occurred(name, kind)
         bury(night)
         check_causes(night)
