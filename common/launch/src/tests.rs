@@ -66,7 +66,7 @@ prop_compose! {
         let plan = commands.map(|all| plan_of(all.iter().map(|line| json!({"shell": line}))));
         let checks = plan.filter(|_| !is_job).map(|text| serde_json::from_str::<Plan>(&text).expect("a plan"));
         LaunchMessage {
-            value: None, starts_in_sandbox: false, is_gated: false, login_owner: None,
+            is_typed: false, value: None, starts_in_sandbox: false, is_gated: false, login_owner: None,
             principal, is_confined, workload, is_job, may_be_slot: is_job && is_array, checks,
             post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None,
             default_variables, secret_variables, pull_secret, mounts,

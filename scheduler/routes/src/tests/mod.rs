@@ -57,7 +57,8 @@ fn members_reach_only_the_routes_that_are_declared_for_them() {
         ("POST", "/api/v1/scheduler", false),
         ("PUT", "/api/ingress/settings", false),
         ("GET", "/nodes/tokens", false),
-        ("GET", "/ui/api/state", false),
+        ("GET", "/ui/api/state", true),
+        ("GET", "/ui/api/why-not", false),
     ] {
         assert_eq!(members::is_open(method, path), expected, "{method} {path}");
     }
