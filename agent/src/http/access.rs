@@ -214,6 +214,13 @@ impl Caller {
         foreign.map_or(Ok(()), |foreign| Err(Box::new(forbidden(message(&foreign.name)))))
     }
 
+    /// Authorizes the usage of all containers, since its history does not have their users.
+    pub(super) fn check_usage(&self) -> Result<(), Box<Reply>> {
+        self.check(Action::GetEndpoints, Some("/containers"))?;
+        let checked = self.rights()?.check_all(Action::ViewContainers);
+        checked.map_err(|denial| Box::new(reply::text(StatusCode::FORBIDDEN, denial)))
+    }
+
     /// Authorizes an operation by the container's user and, for a launch, also by its parent's user.
     pub(super) fn check_use(
         &self,

@@ -43,7 +43,7 @@ pub(super) fn all(api: &Api) -> Metrics {
 /// Also collects the metrics of each instance, if the caller may view all containers.
 pub(super) fn with_tasks(api: &Api, caller: &Caller) -> Metrics {
     let mut metrics = all(api);
-    if let (Some(recorder), Ok(())) = (&api.usage, super::usage::authorize(caller)) {
+    if let (Some(recorder), Ok(())) = (&api.usage, caller.check_usage()) {
         recorder.add_metrics(&mut metrics);
     }
     metrics

@@ -450,7 +450,10 @@ async fn read(
             reply::metrics(metrics::with_tasks(api, caller).exposition())
         }
         () if is("/metrics") => metrics::prometheus(api, caller),
-        () if is("/usage") => usage::history(api, caller, query)?,
+        () if is("/usage") => {
+            caller.check_usage()?;
+            usage::history(api.usage.as_deref(), query)?
+        }
         () if is("/system/stats.json") => {
             reply::view(&serde_json::json!(host::statistics()), query)
         }
