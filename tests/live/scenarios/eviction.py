@@ -118,7 +118,8 @@ def check_killed_child(site: Site) -> None:
     script = "cd $MESOS_SANDBOX; touch ready; until [ -e go ]; do sleep 0.1; done; /bin/dd if=/dev/zero bs=700M count=1 | wc -c; touch done"
     site.ann.workloads("PUT", "jobs", {"jobs": [{"name": "zebra.pipe", "template": template(script, limits={"mem": {"atMost": 1024}})}]})
     site.ann.run("job", "start", "zebra.pipe", "--detach")
-    [ready] = wait("its start", lambda: list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.pipe*/runs/latest/ready")))
+    pattern = "agent/slaves/*/frameworks/*/executors/*zebra.pipe*/runs/latest/ready"
+    [ready] = wait("its start", lambda: list(site.host.work_dir.glob(pattern)))
     agent = site.host.daemon("agent")
     os.kill(agent, signal.SIGSTOP)
     try:
