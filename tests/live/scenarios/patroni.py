@@ -20,6 +20,8 @@ def deploy(site: Site) -> None:
     directory = shutil.copytree(EXAMPLE, site.hosts.directory / "bank")
     assert f" {IMAGES['patroni'][0]}\n" in (directory / "Dockerfile").read_text()
     (directory / "compose.yaml").write_text((EXAMPLE / "compose.yaml").read_text().replace("  build: .\n", ""))
+    # That image leaves out LLVM, which the queries of pg_rewind would load.
+    (directory / "patroni.yaml").write_text((EXAMPLE / "patroni.yaml").read_text().replace("parameters: {", "parameters: {jit: false, "))
     (directory / "password.txt").write_text("secret\n")
     shutil.copytree(Path(data_loss.__file__).with_name("code"), directory / "code")
     web = WEB | {"volumes": [CODE], "tmpfs": ["/data"], "restart": "always", "deploy": {"mode": "global"}}
