@@ -1,6 +1,6 @@
 //! The logs of services and jobs. On each host, all tasks of a workload append to one log, which outlasts them.
 //!
-//! Shims [`write`] it, agents [`read`] it, and masters [`merge`] the agents' excerpts into the pages of the [`api`].
+//! Shims [`mod@write`] it, agents [`read`] it, and masters [`merge`] the agents' excerpts into the pages of the [`api`].
 #![forbid(unsafe_code)]
 
 pub mod api;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum of [`Query::points`].
 pub const POINTS_MAX: u64 = 1000;
-/// Requests count as failing from this many errors, and from one in [`FAILING_DIVISOR`].
+/// Requests count as failing from this many errors, and from one in `FAILING_DIVISOR`.
 pub const FAILING_ERRORS_MIN: u64 = 5;
 const FAILING_DIVISOR: u64 = 20;
 

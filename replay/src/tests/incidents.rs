@@ -67,13 +67,12 @@ fn crash(minute: u64, id: &str, version: u64) -> Step {
 }
 
 fn ask(steps: Vec<Step>, name: &str, member: Option<&Rights>) -> Result<Report, WhyError> {
-    let fills_segments = steps.len() > 1000;
-    let dir = written_with(steps, |config| {
-        config.subjects = crate::SUBJECTS;
-        if fills_segments {
-            config.segment_bytes = 32 << 10;
-        }
-    });
+    // Only a long history fills a segment.
+    let dir = if steps.len() > 1000 {
+        written_with(steps, |it| (it.subjects, it.segment_bytes) = (crate::SUBJECTS, 32 << 10))
+    } else {
+        written_with(steps, |it| it.subjects = crate::SUBJECTS)
+    };
     let journal = Journal::open(dir.path()).expect("a journal");
     let mut newest = States::at(&journal, Moment::Now).expect("a state");
     newest.cluster.cluster.feature_level = FeatureLevel::LATEST;
