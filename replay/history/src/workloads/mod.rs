@@ -13,5 +13,5 @@ pub use change::{ItemChange, ItemKind, changes};
 pub use definition::{DEFINITION, LogDefinitions, definition_of, redefinition};
 pub use items::{SchedulerKind, rows};
 pub(crate) use selection::Scope;
-pub use selection::Selection;
+pub use selection::{Selection, within};
 pub(crate) use summary::{resources, trigger};

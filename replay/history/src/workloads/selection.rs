@@ -19,6 +19,11 @@ pub struct Selection {
     tenancy: Option<Tenancy>,
 }
 
+/// Also limits a log to the namespaces of a member. As a method, it would add the scheduler's state to the released API.
+pub fn within(selection: Selection, tenancy: Option<Tenancy>) -> Selection {
+    Selection { tenancy, ..selection }
+}
+
 impl Selection {
     /// Selects services or groups by id, with or without the leading slash, and jobs by name.
     pub fn new<'a>(
@@ -30,12 +35,6 @@ impl Selection {
             jobs: jobs.into_iter().map(str::to_owned).collect(),
             tenancy: None,
         }
-    }
-
-    /// Also limits a log to the namespaces of a member.
-    #[must_use]
-    pub fn within(self, tenancy: Option<Tenancy>) -> Self {
-        Self { tenancy, ..self }
     }
 
     pub(crate) fn limits_log(&self) -> bool {
