@@ -70,7 +70,7 @@ test("a service without a serving instance is down, whether or not it is deployi
   await open("/services?state=down");
   await see("1–3 of 3");
   assert.deepEqual(await page.locator(".serving.bad").allTextContents(), Array(3).fill("0 of 1 serving"));
-  for (const reason of [/exited with status 1/, /short of cpus/, /health check fails/]) await see(reason);
+  for (const reason of [/exited with status 1/, /short of cpus/, /Health check failed: .*\b1\b/]) await see(reason);
   await open("/");
   await see("1 of 4 services healthy");
   await checkLayout("problems");
@@ -83,7 +83,7 @@ test("the first page lists an update whose instances fail their health check, wh
   await settled("/sick/web");
   await send("PUT", "services", { services: [{ id: "/sick/web", template: template(idle(), { healthChecks: [check] }) }] });
   await open("/");
-  await see("1 of 1 serving. The health check fails for 1 instance", ".problems");
+  await see("1 of 1 serving. Health check failed: ", ".problems");
   await send("DELETE", "groups/sick?force=true");
 });
 
