@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod cache;
+pub mod masking;
 pub mod rpc;
 mod store;
 

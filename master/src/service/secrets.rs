@@ -23,9 +23,6 @@ const SHARE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the leader completes an interrupted rotation, and collects unused values and files.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// A shorter value occurs by chance, and the masked words would reveal it.
-const MASKED_BYTES_MIN: usize = 4;
-
 /// Converts the raw body of an upload. A secret's plaintext goes no further than this function.
 pub(crate) async fn attachment(
     (master, term): (&Master, u64),
@@ -72,24 +69,16 @@ fn version_with(master: &Master, name: &str, plaintext: &[u8]) -> Option<Time> {
 /// confirm its guesses.
 pub(crate) fn masked(master: &Master, permissions: &Rights, text: &str) -> String {
     let machines = master.committed.machines();
-    let mut found = Vec::new();
+    let mut values = Vec::new();
     for (name, secret) in &machines.scheduler.platform.secrets.secrets {
-        if Upload::check_secret(permissions, name, 1).is_err() {
-            continue;
-        }
-        for value in
-            secret.values.values().filter_map(|it| master.keyring.open(&context(name), it).ok())
-        {
-            let value = std::str::from_utf8(&value).unwrap_or_default().trim();
-            if value.len() >= MASKED_BYTES_MIN && text.contains(value) {
-                found.push(value.to_owned());
-            }
+        if Upload::check_secret(permissions, name, 1).is_ok() {
+            let sealed = secret.values.values();
+            let opened = sealed.filter_map(|it| master.keyring.open(&context(name), it).ok());
+            values.extend(opened.filter(|it| it.trim_ascii().len() <= text.len()));
         }
     }
-    // One value can contain another.
-    found.sort_by_key(|it| std::cmp::Reverse(it.len()));
-    let text = found.iter().fold(text.to_owned(), |text, value| text.replace(value, "***"));
-    protocol::redact::uri_passwords(&text).into_owned()
+    let masked = task_secrets::masking::mask(text.as_bytes(), None, &values);
+    protocol::redact::uri_passwords(&String::from_utf8_lossy(&masked)).into_owned()
 }
 
 /// Shares keys, and maintains the store whenever this master leads. Dropping the handle stops it.

@@ -18,13 +18,26 @@ DOWNLOADS, SAMPLE_MS = 20, 10_000
 def check_secrets(site: Site) -> None:
     for name in "variable", "file":
         site.ann.run("secret", "set", f"zebra/{name}", input=f"horse-{name}")
-    probe = "--health-command=[ ! -e /broken ] || { echo rejected $KEY and $(cat /key); exit 1; }"
+    probe = "--health-command=[ ! -e /broken ] || { echo rejected $KEY and $(cat /key) as $(busybox base64 /key); exit 1; }"
     secrets = ["--secret=KEY=zebra/variable", "--secret=/key=zebra/file"]
     site.ann.run("service", "run", "zebra/sick", "--image=plain", *secrets, probe, "--", "exec sleep 1000")
     site.ann.run("service", "exec", "zebra/sick", "touch", "/broken")
     report = wait("the probe's output", lambda: "rejected" in (text := site.vic.run("why", "sick").stdout) and text)
-    assert "rejected *** and ***" in report, report
+    assert "rejected *** and *** as ***" in report, report
     assert "horse" not in site.admin.run("events").stdout
+
+
+def check_readiness_response(site: Site) -> None:
+    """Marathon's clients read the body of a failed readiness check from the deployment."""
+    serve = "mkdir /www; echo rejected $KEY >/www/index.html; exec busybox httpd -f -p 80 -h /www"
+    flags = ["--image=plain", "--secret=KEY=zebra/variable", "--port=http:80"]
+    site.ann.run("service", "run", "zebra/unready", *flags, "--", serve)
+    template = site.healthy("zebra/unready")["template"]
+    check = {"name": "r", "port": "http", "path": "/", "interval": 1, "timeout": 0.9, "statuses": [204], "preservesResponse": True}
+    template["containers"][0]["readinessChecks"] = [check]
+    site.ann.workloads("PUT", "services", {"services": [{"id": "zebra/unready", "template": template}]})
+    text = wait("the response", lambda: "rejected" in (it := json.dumps(site.admin.call("GET", "/v2/deployments"))) and it)
+    assert "rejected ***" in text, text
 
 
 def check_command(site: Site) -> None:
@@ -65,5 +78,5 @@ def check_waiting(site: Site) -> None:
 
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 1) as site:
-        for check in check_command, check_secrets, check_kill, check_downloads, check_waiting:
+        for check in check_command, check_secrets, check_kill, check_downloads, check_readiness_response, check_waiting:
             check(site)

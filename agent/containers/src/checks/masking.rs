@@ -6,9 +6,9 @@ use std::path::Path;
 
 use agent_shim::memory_directory;
 use agent_shim::runtime_directory::RuntimeDirectory;
+use task_checks::{BODY_BYTES_MAX, Response};
+use task_secrets::masking::{Truncation, mask};
 
-/// A shorter value occurs by chance, and the masked words would reveal it.
-const MASKED_BYTES_MIN: usize = 4;
 /// No secret is larger.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -28,37 +28,9 @@ pub(super) fn secrets_in(runtime: &Path) -> Vec<Vec<u8>> {
     variables.map(|(_, value)| value.clone().into_bytes()).chain(files).collect()
 }
 
-/// Replaces the secrets in an output with `***`. If its start `is_cut` off, it may begin with the end of one.
-pub(super) fn mask(output: &[u8], is_cut: bool, secrets: &[Vec<u8>]) -> Vec<u8> {
-    let mut bytes: Vec<_> = output.iter().map(Some).collect();
-    for secret in secrets.iter().map(|it| it.trim_ascii()).filter(|it| it.len() >= MASKED_BYTES_MIN)
-    {
-        for end in 1..=output.len() {
-            let head = &output[..end];
-            if head.ends_with(secret) || is_cut && secret.ends_with(head) {
-                bytes[end.saturating_sub(secret.len())..end].fill(None);
-            }
-        }
-    }
-    bytes.dedup_by(|one, other| one.is_none() && other.is_none());
-    bytes.into_iter().flat_map(|it| it.map_or(&b"***"[..], std::slice::from_ref)).copied().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whole_overlapping_and_cut_secrets_are_masked() {
-        let secrets = ["horse\n", "seven", "two\nlines", "no"].map(Vec::from);
-        for (output, is_cut, expected) in [
-            ("no horse, horse", false, "no ***, ***"),
-            ("a horseven", false, "a ***"),
-            ("two\nlines!", false, "***!"),
-            ("orse failed", true, "*** failed"),
-            ("orse failed", false, "orse failed"),
-        ] {
-            assert_eq!(mask(output.as_bytes(), is_cut, &secrets), expected.as_bytes(), "{output}");
-        }
-    }
+/// Masks the secrets in the body of a preserved response.
+pub(super) fn mask_response(response: &mut Response, runtime: &Path) {
+    let truncation = (response.body.len() >= BODY_BYTES_MAX).then_some(Truncation::End);
+    let masked = mask(response.body.as_bytes(), truncation, &secrets_in(runtime));
+    response.body = String::from_utf8_lossy(&masked).into_owned();
 }

@@ -3,10 +3,9 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
+use task_secrets::masking::{Truncation, mask};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
-
-use super::masking::mask;
 
 const TAIL_BYTES: usize = 200;
 const CHUNK_BYTES: usize = 4096;
@@ -46,7 +45,8 @@ impl OutputTail {
             self.append(&chunk[..count]);
         }
         let is_cut = self.tail.len() > TAIL_BYTES;
-        let masked = mask(&self.tail[usize::from(is_cut)..], is_cut, secrets);
+        let masked =
+            mask(&self.tail[usize::from(is_cut)..], is_cut.then_some(Truncation::Start), secrets);
         let text = String::from_utf8_lossy(&masked).replace(char::is_control, " ");
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         if is_cut { format!("...{line}") } else { line }

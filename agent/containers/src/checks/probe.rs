@@ -17,7 +17,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::connect::Target;
-use super::masking::secrets_in;
+use super::masking::{mask_response, secrets_in};
 use super::output::OutputTail;
 use super::pauses::is_excused;
 use super::{Attempt, INTERVAL_MIN, described, http, timed_out};
@@ -150,7 +150,12 @@ async fn attempt_once(check: &Check, context: &CheckContext) -> Attempt {
         }
         Probe::Http(request) => {
             let target = target(&request.address, request.port);
-            http::attempt(request, target, check.reads_body, limit).await
+            let (result, mut details) =
+                http::attempt(request, target, check.reads_body, limit).await;
+            if let Some(response) = &mut details.response {
+                mask_response(response, &context.directory);
+            }
+            (result, details)
         }
         Probe::Tcp { address, port } => run_connect(target(address, *port), limit).await,
     }
