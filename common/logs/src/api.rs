@@ -82,6 +82,10 @@ pub struct Page {
     pub is_cut: bool,
     /// The bytes that retention has deleted between the previous page and this one.
     pub missed_bytes: u64,
+    /// The hosts on which retention has deleted lines of the selected period, each with the time of the last one.
+    pub deleted_until: BTreeMap<String, u64>,
+    /// The hosts that may have had lines of the period, each with the time at which it was removed from the cluster.
+    pub removed_hosts: BTreeMap<String, u64>,
     /// Whether one of the workloads has a task or a log.
     pub is_known: bool,
     /// The hosts whose lines are missing, each with the cause.

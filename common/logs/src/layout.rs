@@ -11,6 +11,8 @@ use crate::api::Stream;
 
 /// Stands for the framework in the paths of the ingress's logs.
 const INGRESS: &str = "ingress";
+/// An empty file in a log, with the modification time of the newest segment that retention has deleted.
+pub(crate) const DELETION_MARK: &str = "deleted";
 /// A segment of this size receives no further block.
 pub(crate) const SEGMENT_BYTES: u64 = 1 << 20;
 

@@ -1,7 +1,7 @@
 //! Serves a query from the logs of one host, within a size and a time. Readers take no lock, so they block no task.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Entry, Query};
 use crate::block::{Block, blocks, microseconds, time_of};
 use crate::filter::{Pattern, Tail};
-use crate::layout::{Log, kind_of, namespace_of, segment, segments};
+use crate::layout::{DELETION_MARK, Log, kind_of, namespace_of, segment, segments};
 
 /// The agents' path for a [`Request`].
 pub const PATH: &str = "/logs";
@@ -62,6 +62,8 @@ pub struct Excerpt {
     pub paused_at: Option<u64>,
     pub is_cut: bool,
     pub missed_bytes: u64,
+    /// The time up to which retention had deleted selected lines before the first read.
+    pub deleted_until: Option<u64>,
 }
 
 impl Request {
@@ -153,7 +155,17 @@ impl Scan<'_> {
             end = next.copied().unwrap_or(end);
         }
         self.excerpt.end = end;
+        if position.is_none() {
+            self.note_deletion();
+        }
         Ok(())
+    }
+
+    /// Notes whether the selected period starts before the oldest retained line.
+    fn note_deletion(&mut self) {
+        let time =
+            fs::metadata(self.log.directory.join(DELETION_MARK)).and_then(|it| it.modified());
+        self.excerpt.deleted_until = time.ok().map(microseconds).filter(|it| *it >= self.since);
     }
 
     fn backward(&mut self, starts: &[u64], mut tail: Tail) -> io::Result<()> {
@@ -176,6 +188,9 @@ impl Scan<'_> {
             }
         }
         self.excerpt.entries.reverse();
+        if !tail.is_complete() {
+            self.note_deletion();
+        }
         Ok(())
     }
 

@@ -166,6 +166,28 @@ fn a_talkative_workload_loses_only_its_own_lines() {
 }
 
 #[test]
+fn readers_learn_of_every_deletion_in_their_period() {
+    let (host, mut cursor) = (Host::new(), Cursor::default());
+    let is_incomplete = |since, tail| {
+        let mut request = everything();
+        (request.query.since, request.query.tail) = (since, tail);
+        request.read(host.0.path()).expect("read")[0].deleted_until.is_some()
+    };
+    host.append("/web", 1, "a", "first\n");
+    assert!(!is_incomplete(None, None));
+    host.recorder("/web", "a").write(&megabytes(8));
+    assert!(is_incomplete(None, None) && is_incomplete(Some(1), Some(10_000)));
+    assert!(!is_incomplete(None, Some(1)) && !is_incomplete(Some(crate::now()), None));
+    host.follow(everything(), &mut cursor);
+    host.append("/web", 2, "a", "unread\n");
+    shrink(&[host.log("/web")], u64::MAX, 0);
+    assert!(is_incomplete(None, Some(1)));
+    assert!((1..100).contains(&host.follow(everything(), &mut cursor).1));
+    host.append("/web", 3, "a", "next\n");
+    assert_eq!(host.follow(everything(), &mut cursor), (vec!["next".into()], 0));
+}
+
+#[test]
 fn a_writer_continues_after_expiry_and_reports_lost_lines() {
     let host = Host::new();
     let (mut recorder, log) = (host.recorder("/web", "a"), host.log("/web"));

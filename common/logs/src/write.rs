@@ -1,6 +1,6 @@
 //! Appends to a log. Its writers lock its directory, and enforce its size themselves, also while the agent is down.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::PathBuf;
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::Stream;
 use crate::block::{Block, now};
 use crate::layout::{SEGMENT_BYTES, segment, segments};
+use crate::retention;
 
 /// A longer line is split.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
@@ -90,7 +91,7 @@ impl Writer {
             let end = start.saturating_add(size + SEGMENT_BYTES);
             for old in older.into_iter().take_while(|old| end - old > *bytes_max) {
                 // The agent may have deleted it.
-                let _ = fs::remove_file(segment(path, old));
+                let _ = retention::delete(path, old);
             }
             file = open(end - SEGMENT_BYTES)?;
         }

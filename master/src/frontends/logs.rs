@@ -9,6 +9,7 @@ use http::Response;
 use http::request::Parts;
 use platform_state::logs::Command;
 use protocol::access::{Action, Rights};
+use statemachine::State;
 use statemachine::agent::Agent;
 use statemachine::task::Task;
 use task_logs::api::{Page, Query};
@@ -16,6 +17,7 @@ use task_logs::filter::Tail;
 use task_logs::layout::namespace_of;
 use task_logs::merge::Cursor;
 use task_logs::read::{self, Request};
+use task_logs::retention::AGE_MAX;
 use task_usage::names::workload_of;
 
 use crate::auth::Permissions;
@@ -68,6 +70,7 @@ pub(crate) async fn read(
     let agents = select_agents(&machines, &request.query, &tasks, (!is_first).then_some(&cursor));
     if is_first {
         cursor.agents.extend(agents.iter().map(|agent| (agent.id.0, None)));
+        page.removed_hosts = removed_hosts(&machines.cluster.state, &tasks, &request.query);
     }
     cursor.agents.retain(|number, _| agents.binary_search_by_key(number, |it| it.id.0).is_ok());
     request.bytes_max = PAGE_BYTES / agents.len().max(1);
@@ -87,6 +90,8 @@ pub(crate) async fn read(
                 for (_, entry) in response.excerpts.iter_mut().flat_map(|it| &mut it.entries) {
                     host.clone_into(&mut entry.host);
                 }
+                let deleted = response.excerpts.iter().filter_map(|it| it.deleted_until).max();
+                page.deleted_until.extend(deleted.map(|time| (host.to_owned(), time)));
                 page.unstored_tasks.extend(response.unstored_tasks);
                 excerpts.insert(number, response.excerpts);
             }
@@ -179,6 +184,23 @@ fn select_agents(
             && (used.contains(&agent.id) || may_have_log && !agent.description.is_apache_mesos())
     });
     agents.cloned().collect()
+}
+
+/// Lists the hosts that have left with their logs since the start of a query's period. An agent that unregisters leaves no
+/// record, so its tasks stand for it.
+fn removed_hosts(state: &State, tasks: &[Arc<Task>], query: &Query) -> BTreeMap<String, u64> {
+    let expired = task_logs::now().saturating_sub(AGE_MAX.as_micros() as u64);
+    let present: BTreeSet<_> = state.agents.values().map(|it| &it.description.hostname).collect();
+    let gone = state.gone_agents.values().filter(|it| !present.contains(&it.hostname));
+    let unregistered = tasks
+        .iter()
+        .filter(|it| {
+            !state.agents.contains_key(&it.agent) && !state.gone_agents.contains_key(&it.agent)
+        })
+        .filter_map(|it| Some((format!("agent {}", state.agent_text(it.agent)), it.completed_at?)));
+    let all = gone.map(|it| (it.hostname.to_string(), it.at)).chain(unregistered);
+    let all = all.map(|(host, at)| (host, at.0 * 1000));
+    all.filter(|(_, time)| *time >= expired.max(query.since.unwrap_or(0))).collect()
 }
 
 /// Encodes the request for one agent. The tail applies only until its first response.

@@ -430,6 +430,7 @@ export type Lock = { id: string; };
 export type LogEntry = { host: string; stream: LogStream; task: string; text: string; time: number; workload: string; };
 export type LogPage = {
   cursor: string;
+  deletedUntil: Record<string, number>;
   entries: Array<LogEntry>;
   failures: Record<string, string>;
   frameworkId: string;
@@ -437,6 +438,7 @@ export type LogPage = {
   isCut: boolean;
   isKnown: boolean;
   missedBytes: number;
+  removedHosts: Record<string, number>;
   time: number;
   unstoredTasks: Array<string>;
 };

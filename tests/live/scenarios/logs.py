@@ -69,7 +69,8 @@ def run(mesolith: str, rng: random.Random) -> None:
     settings = {"MESOLITH_MAX_COMPLETED_TASKS_PER_FRAMEWORK": "2", "MESOLITH_WORKLOAD_LOG_SIZE": "8MB"}
     with mock.patch.dict(os.environ, settings), Cluster(mesolith, masters=1, agents=2) as cluster:
         operator = Operator(cluster)
-        for check in check_instances, check_history, check_truncation, check_bad_input, check_requests, check_syslog, check_otlp:
+        shipping = check_syslog, check_broken_connection, check_otlp
+        for check in check_instances, check_history, check_truncation, check_bad_input, check_requests, *shipping:
             check(operator)
         cluster.kill("agent-2")
         assert "cannot read the logs on" in operator.run("logs", "shop", status=INCOMPLETE).stderr
@@ -177,6 +178,18 @@ def check_syslog(operator: Operator) -> None:
     wait("a datagram", lambda: operator.run("job", "start", "early") and "imudp early" in file.read_text())
 
 
+def check_broken_connection(operator: Operator) -> None:
+    """A syslog receiver that exits with unread lines has lost them."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(90)
+        operator.run("log-shipping", f"syslog+tcp://127.0.0.1:{server.getsockname()[1]}")
+        operator.serve("ticker", "while sleep 0.3; do echo tick; done")
+        with server.accept()[0] as connection:
+            connection.recv(1)
+        wait("the loss", lambda: "in transit" in operator.problems())
+    operator.run("service", "remove", "ticker")
+
+
 def check_otlp(operator: Operator) -> None:
     """A rejected batch is sent again, and an agent continues after a restart where it has stopped."""
     received, statuses = [], [503]
@@ -224,6 +237,8 @@ def run_teams(mesolith: str, rng: random.Random) -> None:
         site.bob.workloads("PUT", "services", {"services": [{"id": "blog/loud", "template": loud}]})
         wait("the last line", lambda: site.bob.run("logs", "blog/loud", "-n1").stdout.endswith("end\n"))
         wait("the quota", lambda: re.search("deleted the oldest lines.*quota.*/blog/loud", site.host.log()))
+        assert "retention has deleted" in site.bob.run("logs", "blog/loud", "--since=1h", "--grep=end", status=INCOMPLETE).stderr
+        assert "retention has deleted" in site.bob.run("logs", "blog/loud", "--grep=end").stderr
         assert not site.healthy("blog/loud").get("lastFailure") and "of zebra" in site.vic.run("logs", "zebra").stdout
 
 

@@ -13,7 +13,6 @@ use task_logs::layout::Log;
 use task_logs::retention;
 use tokio_util::task::AbortOnDropHandle;
 
-const AGE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Starts the work, which continues until the result is dropped.
@@ -34,7 +33,7 @@ pub(crate) fn start(config: &Flags, hostname: &str, feed: Feed) -> [AbortOnDropH
 fn sweep(store: &LogStore) {
     let logs = Log::all(&store.root).unwrap_or_default();
     for log in &logs {
-        if let Err(error) = retention::expire(log, SystemTime::now() - AGE_MAX) {
+        if let Err(error) = retention::expire(log, SystemTime::now() - retention::AGE_MAX) {
             tracing::debug!(log = log.name, %error, "cannot delete old lines");
         }
     }

@@ -98,8 +98,8 @@ impl Shipper<'_> {
 
     async fn send_all(&mut self, excerpts: &[Excerpt]) {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        for Excerpt { log, entries, missed_bytes, .. } in excerpts {
-            if *missed_bytes > 0 {
+        for Excerpt { log, entries, missed_bytes, deleted_until, .. } in excerpts {
+            if *missed_bytes > 0 || deleted_until.is_some() {
                 let cause = format!("{log} was written faster than it was received");
                 self.loss = Some((Instant::now(), cause));
             }
@@ -123,7 +123,12 @@ impl Shipper<'_> {
     async fn send(&mut self, batch: &[Line<'_>]) {
         let mut delay = POLL_INTERVAL;
         loop {
-            match self.transport.send(batch).await {
+            let result = self.transport.send(batch).await;
+            if std::mem::take(&mut self.transport.has_broken) {
+                let cause = "any that were in transit when the connection to the receiver broke";
+                self.loss = Some((Instant::now(), cause.into()));
+            }
+            match result {
                 Ok(Delivery::Accepted) => return,
                 Ok(Delivery::Rejected(cause)) => {
                     self.loss = Some((Instant::now(), cause));

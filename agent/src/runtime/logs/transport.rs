@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fmt::Write;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,11 +38,19 @@ pub(super) struct Transport {
     hostname: String,
     client: Option<reqwest::Client>,
     connection: Option<Box<dyn Stream>>,
+    /// Whether a connection has failed that had carried earlier batches. Syslog does not show which have arrived.
+    pub(super) has_broken: bool,
 }
 
 impl Transport {
     pub(super) fn new(url: &str, hostname: &str) -> Self {
-        Self { url: url.to_owned(), hostname: hostname.to_owned(), client: None, connection: None }
+        Self {
+            url: url.to_owned(),
+            hostname: hostname.to_owned(),
+            client: None,
+            connection: None,
+            has_broken: false,
+        }
     }
 
     /// Sends a batch. After an error, the receiver may have a part of it.
@@ -99,7 +108,12 @@ impl Transport {
         lines: &[Line<'_>],
     ) -> Result<Delivery, Failure> {
         // A receiver sends nothing, and a write would succeed once more after it has closed the connection.
-        self.connection.take_if(|it| it.read(&mut [0]).now_or_never().is_some());
+        let ending = self.connection.as_mut().and_then(|it| it.read(&mut [0]).now_or_never());
+        self.connection.take_if(|_| ending.is_some());
+        // A receiver that leaves data unread resets the connection.
+        let was_reset = matches!(ending, Some(Err(it)) if it.kind() != ErrorKind::UnexpectedEof);
+        // Set beforehand, because the timeout cancels this function.
+        self.has_broken = was_reset || self.connection.is_some();
         let mut connection = if let Some(open) = self.connection.take() {
             open
         } else {
@@ -113,7 +127,7 @@ impl Transport {
         }
         connection.write_all(frames.as_bytes()).await?;
         connection.flush().await?;
-        self.connection = Some(connection);
+        (self.connection, self.has_broken) = (Some(connection), was_reset);
         Ok(Delivery::Accepted)
     }
 }

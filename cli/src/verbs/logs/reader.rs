@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use task_logs::api::{Entry, Page, Query};
+use task_logs::api::{Entry, Page, Query, TIME_MAX};
 use task_logs::filter::Tail;
 use task_usage::names::short_name;
 
@@ -122,6 +122,7 @@ impl Reader {
                     page.missed_bytes
                 ));
             }
+            self.report_deletions(&page);
             entries.append(&mut page.entries);
             let is_last =
                 !page.has_more || self.follows && entries.last().is_some_and(|it| it.time > end);
@@ -168,6 +169,30 @@ impl Reader {
         let ids: Vec<&str> = tasks.iter().map(|task| task.id.as_str()).collect();
         let code = self.sandboxes.print(leader, framework, &ids).await?;
         Ok(if self.gaps.is_empty() { code } else { exit::NOT_RUN.into() })
+    }
+
+    /// Names the lines that no host has any more. They are missing only from a period that the flags select, since every
+    /// log loses its start in the end.
+    fn report_deletions(&mut self, page: &Page) {
+        let time = |microseconds: u64| {
+            humantime::format_rfc3339_seconds(
+                UNIX_EPOCH + Duration::from_micros(microseconds.min(TIME_MAX)),
+            )
+        };
+        let deleted = page.deleted_until.iter().map(|(host, until)| {
+            format!("retention has deleted the lines on {host} up to {}", time(*until))
+        });
+        let removed = page.removed_hosts.iter().map(|(host, at)| {
+            format!("{host} was removed at {}, with any lines that it had", time(*at))
+        });
+        let Query { since, until, .. } = self.flags.query();
+        for gap in deleted.chain(removed) {
+            if since.or(until).is_some() {
+                self.report(gap);
+            } else if self.query.tasks.is_none() && self.query.tail.is_none() {
+                say(&gap);
+            }
+        }
     }
 
     fn report_failures(&mut self, page: &Page) {

@@ -30,6 +30,8 @@ interface Followed {
   page?: LogPage;
   /** Whether the search ended before the oldest line. */
   isCut?: boolean;
+  /** Describes the older lines that no host has any more. */
+  gaps?: string[];
   error?: ApiError;
 }
 
@@ -39,6 +41,16 @@ function linesOf({ entries }: LogPage): Line[] {
     const texts = text.split(/\r?\n/).slice(-LINES_MAX - 1, -1);
     return texts.map((text) => ({ ...line, task, stream, text }));
   });
+}
+
+function gapsOf(page: LogPage): string[] {
+  const lines = linesOf(page);
+  const start = lines.length < TAIL_LINES ? 0 : (lines[0]?.time ?? 0) * 1000;
+  const hosts = (times: Record<string, number>): string[] => Object.entries(times).flatMap(([host, time]) => (time > start ? [host] : []));
+  return [
+    ...hosts(page.deletedUntil).map((it) => `Retention has deleted older lines on ${it}.`),
+    ...hosts(page.removedHosts).map((it) => `${it} was removed, with any lines that it had.`),
+  ];
 }
 
 /** Reads the last lines of a query, and then follows it unless it has an end. */
@@ -52,8 +64,8 @@ function useLines(query: { workloads: string[]; streams?: LogStream[]; grep?: st
       const page: LogPage = await response.json();
       // Starts again from the end rather than fall behind.
       if (cursor && (page.hasMore || page.missedBytes)) return read();
-      const { lines = [], isCut = page.isCut } = cursor ? known : {};
-      return { lines: [...lines, ...linesOf(page)].slice(-LINES_MAX), page, isCut };
+      const { lines = [], isCut = page.isCut, gaps = gapsOf(page) } = cursor ? known : {};
+      return { lines: [...lines, ...linesOf(page)].slice(-LINES_MAX), page, isCut, gaps };
     };
     const round = async (): Promise<void> => {
       if (!document.hidden) known = await read(known.page?.cursor).catch((error: ApiError) => ({ ...known, error }));
@@ -74,7 +86,7 @@ function useLines(query: { workloads: string[]; streams?: LogStream[]; grep?: st
 
 function Lines({ time, ...scope }: Scope): VNode {
   const { search, source, at } = route().query;
-  const { lines, page, isCut, error } = useLines({
+  const { lines, page, isCut, gaps = [], error } = useLines({
     workloads: scope.services,
     streams: SOURCES.find(([id]) => id === source)?.[2],
     grep: search ? `(?i)${search.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&")}` : undefined,
@@ -93,7 +105,7 @@ function Lines({ time, ...scope }: Scope): VNode {
   const empty = search ? `No line matches “${search}”.` : source ? "No such requests." : "No stored output.";
   return (
     <>
-      <LogView lines={linked} notices={notices} empty={empty} />
+      <LogView lines={linked} notices={[...notices, ...gaps]} empty={empty} />
       <footer>
         The last {TAIL_LINES.toLocaleString("en")} {search && "matching "}lines{at && " before that moment"}, also of replaced instances. A
         red edge marks {source ? "failures" : "stderr"}.
