@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
-use scheduler_api::{Api, Error, Request, Upload};
+use scheduler_api::{Api, Context, Error, Request, Upload};
 
 use super::{compose, marathon};
 use crate::frontends::http::body::{self, ApiError, Body};
@@ -14,6 +14,7 @@ use crate::frontends::http::{caller, change, leader, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Changed, PendingChange, Snapshot};
+use crate::service::ingress::overview::failing_requests;
 use crate::service::master::Master;
 use crate::service::secrets;
 
@@ -125,7 +126,13 @@ async fn serve(
     if parts.method == Method::GET || parts.method == Method::HEAD {
         leader::confirm(master).await?;
         let read = move |master: &Master, snapshot: &Snapshot| {
-            scheduler_api::read(snapshot.context(master, &permissions), api, request)
+            let (failing, context) =
+                (failing_requests(master), snapshot.context(master, &permissions));
+            scheduler_api::read(
+                Context { failing_requests: Some(&failing), ..context },
+                api,
+                request,
+            )
         };
         return builtin::read(master, read).await.map(respond).ok_or_else(no_leader);
     }

@@ -82,7 +82,7 @@ impl Snapshot {
         permissions: &'a Permissions,
     ) -> Context<'a> {
         let (state, options) = (&self.machines.scheduler, &master.builtin.options);
-        Context { state, view: self.view(), permissions, options }
+        Context { state, view: self.view(), permissions, options, failing_requests: None }
     }
 
     pub(crate) fn view(&self) -> View<'_> {

@@ -154,8 +154,13 @@ impl LeaderLoop {
         let (machines, options) = (self.committed.machines(), &scheduler_api::Options::default());
         let (cluster, settings) = (&machines.cluster.state, &*self.settings);
         let view = View { cluster, settings, now: cluster.cluster.now, wire: &BuiltinWire };
-        let context =
-            Context { state: &machines.scheduler, view, permissions: &Rights::ALL, options };
+        let context = Context {
+            state: &machines.scheduler,
+            view,
+            permissions: &Rights::ALL,
+            options,
+            failing_requests: None,
+        };
         handle(context)
     }
 }

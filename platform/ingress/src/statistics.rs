@@ -96,6 +96,11 @@ impl Statistics {
         Some(counts.total.since(&failure.before))
     }
 
+    /// Iterates over the [failing](Self::failing) services.
+    pub fn all_failing(&self, now: Instant) -> impl Iterator<Item = (&str, Traffic)> {
+        self.services.keys().filter_map(move |it| Some((it.as_str(), self.failing(it, now)?)))
+    }
+
     /// Returns a service's traffic of the last minute.
     pub fn recent(&self, service: &str, now: Instant) -> Traffic {
         let (slots, mut sum) = (self.services.get(service).map(|it| &it.slots), Traffic::default());

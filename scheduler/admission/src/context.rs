@@ -1,5 +1,6 @@
 //! The states that a request sees, and what its principal may view.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::namespaces::{prefix_of, prefix_of_job, prefix_of_task};
@@ -54,6 +55,8 @@ pub struct Context<'a> {
     pub view: View<'a>,
     pub permissions: &'a Rights,
     pub options: &'a Options,
+    /// Describes the failing requests of each service that the ingress has flagged. Only the leader knows them.
+    pub failing_requests: Option<&'a BTreeMap<String, String>>,
 }
 
 /// The numbers of instances that are not withdrawn.

@@ -16,7 +16,6 @@ use super::list::{ListFlags, print_names};
 use super::project::{Deployed, ProjectFlags};
 use crate::client::{Leader, ServiceError};
 use crate::table::{Row, or_dash};
-use crate::verbs::ingress::report::flag_failing_requests;
 use crate::verbs::logs::{Layout, LineFlags, Listed, POLL_INTERVAL, Reader};
 use crate::verbs::{definitions, job};
 
@@ -116,7 +115,7 @@ impl Ps {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let deployed = flags.deployed(leader).await?.select(&self.services)?;
-        let (mut services, jobs) = details(leader, &deployed).await?;
+        let (services, jobs) = details(leader, &deployed).await?;
         if self.quiet {
             let tasks = services.iter().flat_map(|it| &it.instances).flat_map(|it| &it.tasks);
             let attempts = jobs
@@ -131,8 +130,6 @@ impl Ps {
                     .map(|(id, _)| id.as_str()),
             );
         }
-        flag_failing_requests(leader, services.iter_mut().map(|it| &mut it.summary).collect())
-            .await;
         let ids: Vec<&str> = services.iter().map(|it| it.summary.id.as_str()).collect();
         warn_of_unused_data(leader, &ids).await?;
         let services =

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ingress::api::{self, Overview};
-use scheduler_api::types::{ServiceState, ServiceSummary};
 use serde::Serialize;
 
 use crate::client::Leader;
@@ -185,24 +184,4 @@ pub(in crate::verbs) async fn announce(leader: &Leader, service: &str) {
 pub(in crate::verbs) async fn failing_requests(leader: &Leader) -> BTreeMap<String, String> {
     let services = leader.call(routes::INGRESS).await.unwrap_or_default().services;
     services.into_iter().filter_map(|it| Some((it.id, it.failing?))).collect()
-}
-
-/// Applies [`degrade`] to each service.
-pub(in crate::verbs) async fn flag_failing_requests(
-    leader: &Leader,
-    services: Vec<&mut ServiceSummary>,
-) {
-    let failing = failing_requests(leader).await;
-    for service in services {
-        let cause = failing.get(&service.id);
-        degrade(service, cause);
-    }
-}
-
-/// Keeps a service whose requests fail from looking healthy. The scheduler does not know its traffic.
-pub(in crate::verbs) fn degrade(service: &mut ServiceSummary, failing: Option<&String>) {
-    if failing.is_some() && service.state == ServiceState::Healthy {
-        service.state = ServiceState::Degraded;
-        service.reason = service.reason.take().or_else(|| failing.cloned());
-    }
 }

@@ -18,7 +18,7 @@ use crate::say::say;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
 use crate::verbs::details::{fields, section};
-use crate::verbs::ingress::report::{Summary, degrade, flag_failing_requests};
+use crate::verbs::ingress::report::Summary;
 
 /// List services with their health
 #[derive(Debug, Args)]
@@ -193,8 +193,7 @@ impl List {
         if listed.as_ref().is_err_and(has_no_leader) && !self.json.is_set {
             print_last_known(leader).await?;
         }
-        let mut services = listed?.services;
-        flag_failing_requests(leader, services.iter_mut().collect()).await;
+        let services = listed?.services;
         table::print(&services, self.json.is_set)?;
         if !self.json.is_set {
             let UndefinedWorkloads { workloads } = leader.call(routes::UNDEFINED).await?;
@@ -209,23 +208,20 @@ impl List {
 impl Inspect {
     pub(super) async fn show(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         match self.id.resolve(leader).await? {
-            Target::Service(mut service) => {
+            Target::Service(service) => {
                 let mut ingress: Option<Overview> = None;
                 if !service.template.routes.is_empty() {
                     ingress = Some(
                         leader.call(routes::INGRESS.query("service", &service.summary.id)).await?,
                     );
                 }
-                let routed = ingress.as_ref().and_then(|it| it.services.first());
-                degrade(&mut service.summary, routed.and_then(|it| it.failing.as_ref()));
                 let report = Report { service: *service, ingress };
                 table::print_report(&report, self.json.is_set)?;
                 if !self.json.is_set {
                     super::logs::print_failure(leader, &report.service).await;
                 }
             }
-            Target::Group(mut members) => {
-                flag_failing_requests(leader, members.iter_mut().collect()).await;
+            Target::Group(members) => {
                 table::print(&members, self.json.is_set)?;
             }
         }

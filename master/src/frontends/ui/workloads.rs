@@ -76,8 +76,13 @@ fn render(
 ) -> Result<Response<Body>, query::Error> {
     let states = engine.states(request)?;
     let view = View { cluster: &states.cluster, settings, now: states.time, wire: &BuiltinWire };
-    let context =
-        Context { state: &states.scheduler, view, permissions, options: &Options::default() };
+    let context = Context {
+        state: &states.scheduler,
+        view,
+        permissions,
+        options: &Options::default(),
+        failing_requests: None,
+    };
     let response = scheduler_api::read(context, Api::Workloads, typed(request));
     let mut document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     // The typed API has just decided that the principal may view the deployment.

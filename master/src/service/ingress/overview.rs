@@ -1,9 +1,10 @@
 //! Renders the routes, certificates, traffic and proxies that a principal may view.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use ingress::api::{self, Overview};
+use ingress::report::Traffic;
 use network::model::{STATUS_TOPIC, Status};
 use platform_state::ingress::{Issuer, State};
 use scheduler_api::{Context, permissions};
@@ -99,10 +100,23 @@ fn service(master: &Master, snapshot: &Snapshot, service: &Service) -> api::Serv
         p99_ms: recent.quantile_ms(0.99),
     };
     let failing = master.ingress.lock().statistics.failing(service.id.as_str(), Instant::now());
-    let failing = failing.map(|it| {
-        format!("{} of the last {} requests failed with a 5xx status", it.errors(), it.requests())
-    });
+    let failing = failing.as_ref().map(describe_failures);
     api::Service { id: service.id.to_string(), routes: routes.collect(), traffic, failing }
+}
+
+fn describe_failures(traffic: &Traffic) -> String {
+    format!(
+        "{} of the last {} requests failed with a 5xx status",
+        traffic.errors(),
+        traffic.requests()
+    )
+}
+
+/// Describes the failing requests of each flagged service.
+pub(crate) fn failing_requests(master: &Master) -> BTreeMap<String, String> {
+    let proxies = master.ingress.lock();
+    let all = proxies.statistics.all_failing(Instant::now());
+    all.map(|(service, traffic)| (service.to_owned(), describe_failures(&traffic))).collect()
 }
 
 /// Lists the ingress hosts.

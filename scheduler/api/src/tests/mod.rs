@@ -86,7 +86,13 @@ impl Client {
 
     fn context(&self) -> Context<'_> {
         let (state, view) = (self.harness.state(), self.harness.host.view());
-        Context { state, view, permissions: &self.permissions, options: &self.options }
+        Context {
+            state,
+            view,
+            permissions: &self.permissions,
+            options: &self.options,
+            failing_requests: None,
+        }
     }
 
     fn prepare(&self, line: &str, body: &Value) -> Result<Box<Prepared>, Response> {

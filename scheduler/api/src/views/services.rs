@@ -32,6 +32,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
     // A step also counts as done if its deployment has not reached it, or has ended without it.
     let has_run = service.stable == Some(version.at) || service.active_rollout().is_some();
     let completed = if has_run || !version.spec.lifecycle.step { status.completed } else { 0 };
+    let failing = context.failing_requests.and_then(|it| it.get(service.id.as_str()));
     let state = match status.hold {
         _ if service.is_removed => ServiceState::Removing,
         Some(Hold::Promotion) => ServiceState::Canary,
@@ -39,7 +40,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         _ if status.is_failed => ServiceState::Failed,
         _ if status.desired == 0 && completed > 0 => ServiceState::Completed,
         _ if status.desired == 0 => ServiceState::Suspended,
-        _ if serving >= status.desired => ServiceState::Healthy,
+        _ if serving >= status.desired && failing.is_none() => ServiceState::Healthy,
         _ if serving == 0 => ServiceState::Down,
         _ => ServiceState::Degraded,
     };
@@ -78,7 +79,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         stopping: service.instances.values().filter(is_stopping).count(),
         waiting: status.waiting,
         evacuating: status.evacuating,
-        reason,
+        reason: reason.or_else(|| failing.filter(|_| state == ServiceState::Degraded).cloned()),
         reason_code: wait.map(reason_code),
         update_failure: status.failed_update.as_ref().map(|it| it.cause.to_string()),
         deployment: service.rollout.map(|it| it.deployment.to_string()),
