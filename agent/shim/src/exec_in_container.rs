@@ -121,13 +121,14 @@ fn apply_hook_settings(spec: &mut Spec, first: Process) -> Result<(), String> {
         spec.working_directory = directory.map(PathBuf::from);
     }
     let Some(name) = name else { return Ok(()) };
-    if !spec.docker.as_ref().is_some_and(|it| it.has_root_authority) {
+    let Some(docker) = spec.docker.as_ref().filter(|it| it.has_root_authority) else {
         return Err("a hook's user requires the task user root, or --docker-user=image".to_owned());
-    }
+    };
     // An image need not have `/etc/passwd`.
     let name = if name == "root" { "0" } else { name.as_str() };
     let root = Root::open(Path::new(&format!("/proc/{}/root", first.pid)));
-    let user = passwd::look_up(name, &root.map_err(context("cannot open the container's root"))?)?;
+    let root = root.map_err(context("cannot open the container's root"))?;
+    let user = passwd::add_groups(passwd::look_up(name, &root)?, &docker.added_groups, &root)?;
     if let Some(capabilities) = &mut spec.capabilities {
         capabilities.effective = if user.user == 0 { capabilities.bounding } else { 0 };
     }

@@ -236,7 +236,9 @@ impl Caller {
         let parent_user = parent.map(|parent| user_of_container(&data, parent));
         let user = match requested {
             ContainerAction::Launch(command) | ContainerAction::Session(command) => {
-                runs_as(command, parent_user.as_deref().unwrap_or_default()).to_owned()
+                let user = runs_as(command, parent_user.as_deref().unwrap_or_default());
+                // Root has its privileges with any group.
+                if user.starts_with("root:") { "root" } else { user }.to_owned()
             }
             _ => user_of_container(&data, id),
         };

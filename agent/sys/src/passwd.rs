@@ -53,6 +53,21 @@ pub fn look_up(requested: &str, root: &Root) -> Result<Credentials, String> {
     Ok(Credentials { user: id, group: own, groups })
 }
 
+/// Gives a user further groups, each a name or a number.
+pub fn add_groups(
+    mut user: Credentials,
+    groups: &[String],
+    root: &Root,
+) -> Result<Credentials, String> {
+    for group in groups {
+        let added = look_up(&format!(":{group}"), root)?.group;
+        if !user.groups.contains(&added) {
+            user.groups.push(added);
+        }
+    }
+    Ok(user)
+}
+
 /// Returns the home directory of a user id, or `/` if the image has none, as Docker does.
 pub fn home(user: u32, root: &Root) -> String {
     let (users, user) = (read("/etc/passwd", root).unwrap_or_default(), user.to_string());

@@ -134,8 +134,12 @@ impl ExecFlags {
 
     fn command(&self, words: &[String], env: &[Variable]) -> CommandInfo {
         // ACLs know root by its name.
-        let is_root = |user: &str| user.split(':').all(|it| it == "0" || it == "root");
-        let user = self.user.clone().map(|it| if is_root(&it) { "root".to_owned() } else { it });
+        let user =
+            self.user.as_deref().map(|user| match user.split_once(':').unwrap_or((user, "0")) {
+                ("0" | "root", "0" | "root") => "root".to_owned(),
+                ("0", group) => format!("root:{group}"),
+                _ => user.to_owned(),
+            });
         let mut info = command_info(words, env, user.as_ref());
         let is_plain = info.value().chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it));
         if self.avoids_shell && is_plain {

@@ -93,7 +93,7 @@ def check_streams(project: Project, data: bytes) -> None:
 def check_flags(project: Project) -> None:
     script = "echo $(id -u) $(id -G) $HOME $(pwd) $KEY $LOCAL"
     for verb, user, ids in (("run", "root", "0 0 /root"), ("exec", "0", "0 0 /root"), ("exec", "app", "1234 1234 50 /home/app"),
-                            ("exec", "33:audio", "33 29 /")):
+                            ("exec", "33:audio", "33 29 /"), ("exec", "0:50", "0 50 /root")):
         output = project.run(verb, "-u", user, "-w", "/etc", "-e", "LOCAL", "db", "sh", "-c", script)
         assert output.decode() == f"{ids} /etc value inherited\n", (user, output)
     project.run("exec", "-u", "daemon", "db", "id", status=1, error="the image has no user 'daemon'")

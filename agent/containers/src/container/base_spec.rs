@@ -53,6 +53,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         sandbox_inside: runtime.map(|_| container.sandbox_inside().to_owned()),
         docker: is_docker.then(|| DockerSpec {
             has_root_authority: container.docker.has_root_authority,
+            added_groups: container.docker.process.groups.clone(),
             is_privileged: container.docker.security.is_privileged,
             has_init: options.has_init,
             ..DockerSpec::default()

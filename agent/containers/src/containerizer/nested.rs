@@ -98,10 +98,13 @@ fn with_image_user(mut spec: Spec, first: Process, name: &str) -> Result<Spec, S
     let root = Root::open(Path::new(&format!("/proc/{}/root", first.pid)));
     let root = root.map_err(|error| format!("cannot open the container's filesystem: {error}"))?;
     // An image need not have `/etc/passwd`.
-    let user = passwd::look_up(if name == "root" { "0" } else { name }, &root)?;
+    let group = name.strip_prefix("root").filter(|it| it.is_empty() || it.starts_with(':'));
+    let user = passwd::look_up(&group.map_or(name.to_owned(), |it| format!("0{it}")), &root)?;
+    let added = spec.docker.as_ref().map_or(&[][..], |it| &it.added_groups);
+    let user = passwd::add_groups(user, added, &root)?;
     let is_root = user.user == 0;
     // ACLs and `--root-submissions` know root by its name.
-    if is_root && name != "root" && !spec.is_root() {
+    if is_root && group.is_none() && !spec.is_root() {
         return Err(format!("the user '{name}' is root in the container; use that name"));
     }
     if spec.user.as_ref().is_none_or(|it| it.user != user.user) {

@@ -28,6 +28,9 @@ pub struct DockerSpec {
     /// Namespaced files in `/proc/sys`, with their values.
     pub sysctls: Vec<(PathBuf, String)>,
     pub devices: Vec<DeviceNode>,
+    /// The groups of `group-add`, which the user of a session or hook gets too.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub added_groups: Vec<String>,
     /// Directories that exist and are writable even if the image lacks them or is read-only.
     pub anonymous_volumes: Vec<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -53,6 +53,8 @@ impl Named<'_> {
         permissions: &Permissions,
         (task, as_user): (&Task, Option<&str>),
     ) -> Result<(), ApiError> {
+        // Root has its privileges with any group.
+        let as_user = as_user.map(|it| if it.starts_with("root:") { "root" } else { it });
         if as_user.is_some_and(|it| it != self.user && matches!(it, "root" | "0"))
             && !master.config.root_submissions
         {

@@ -63,17 +63,10 @@ impl Components {
         }
         let look_up = |root: &Root| {
             let invalid = |key, why| parameter_error(key, format!("is invalid: {why}"));
-            let mut user = fallback
+            let user = fallback
                 .map_or_else(|| passwd::look_up(name, root), Ok)
                 .map_err(|why| if options.user.is_some() { invalid("user", why) } else { why })?;
-            for group in &options.groups {
-                let found = passwd::look_up(&format!(":{group}"), root);
-                let added = found.map_err(|why| invalid("group-add", why))?.group;
-                if !user.groups.contains(&added) {
-                    user.groups.push(added);
-                }
-            }
-            Ok(user)
+            passwd::add_groups(user, &options.groups, root).map_err(|why| invalid("group-add", why))
         };
         self.images.inspect(image, look_up).and_then(|user| user).map_err(rejected)
     }
