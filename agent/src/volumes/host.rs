@@ -91,7 +91,7 @@ impl Host {
         }
         let cause = format!(
             "too little space for a copy: it needs {}MB more, and {}MB are free",
-            bytes >> 20,
+            (bytes >> 20) + 1,
             free >> 20
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, cause))

@@ -161,7 +161,9 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
         // Only the volumes without a connected agent wait for a target.
         transfers.retain(|it| !selection.only_lost || it.phase == Phase::Waiting);
         if had_backups && transfers.is_empty() {
-            return Err(ApiError::Unknown(format!("{path} has no lost volume with a backup")));
+            return Err(ApiError::Unknown(format!(
+                "{path} has no lost volume with a backup; if its host has just failed, retry when `mesolith status` shows that"
+            )));
         }
         if let Some(name) = &selection.volume {
             // On another host, volumes that are used together must arrive together.

@@ -53,7 +53,7 @@ fn elect(harness: &mut Harness, outage_ms: u64) {
     harness.restart_scheduler();
 }
 
-fn report_silence(harness: &mut Harness, agents: &[AgentId]) {
+pub(super) fn report_silence(harness: &mut Harness, agents: &[AgentId]) {
     let session = |id: &AgentId| (*id, harness.cluster().agents[id].session().expect("connected"));
     let silent: BTreeMap<_, _> = agents.iter().map(session).collect();
     harness.commit(|scheduler, host| scheduler.report_silence(&host.world.state, silent));

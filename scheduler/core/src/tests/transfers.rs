@@ -167,3 +167,22 @@ fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
         );
     }
 }
+
+#[test]
+fn a_restore_leaves_a_silent_agent_before_its_connection_times_out() {
+    for spec in both_kinds() {
+        let mut harness = running(spec);
+        let source = unit(&harness).agent().expect("an owner");
+        let content = Content::Volumes(unit(&harness).protected(source));
+        let backup = Arc::new(Backup { at: Time(1), snapshot: "ab".into(), bytes: 1, content });
+        request(&mut harness, Command::RecordBackup { backup }).expect("recorded");
+        super::contact::report_silence(&mut harness, &[source]);
+        harness.pass_ms(1000);
+        let all = [unit(&harness)];
+        let (transfers, _) =
+            plan_restore(harness.state(), harness.cluster(), &all, ("/a", Time(0)..=Time(1)));
+        assert_eq!(transfers[0].phase, Phase::Waiting);
+        let target = choose_target(harness.state(), harness.host.view(), &all, &transfers[0]);
+        assert_ne!(target.expect("a target"), source);
+    }
+}

@@ -1,5 +1,6 @@
 //! Chooses the agent and the disks that the volumes of a move or a restore go to.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platform_state::backups::{Source, Transfer, Volume};
@@ -19,6 +20,12 @@ const NONE_SUITABLE: &str =
     "no other active, upgraded agent satisfies the constraints of its users";
 const NO_CAPACITY: &str =
     "no suitable agent has the CPUs, memory, disk and ports for it and its users";
+
+/// Lists the agents whose instances are out of contact. After a power failure, that precedes the timeout of the connection.
+pub(super) fn silent_agents(state: &State) -> BTreeSet<AgentId> {
+    let instances = state.services.values().flat_map(|it| it.instances.values());
+    instances.filter(|it| it.silence.is_some() && !it.is_stopped()).map(|it| it.agent).collect()
+}
 
 fn unit_of<'a>(units: &'a [Unit], transfer: &Transfer) -> Option<&'a Unit> {
     let is_own = |part: &Part| {
@@ -99,7 +106,10 @@ pub(crate) fn choose_target(
     units: &[Unit],
     transfer: &Transfer,
 ) -> Result<AgentId, String> {
-    if let Some(agent) = keeper(view, unit_of(units, transfer), transfer) {
+    let silent = silent_agents(state);
+    if let Some(agent) = keeper(view, unit_of(units, transfer), transfer)
+        && !silent.contains(&agent)
+    {
         return Ok(agent);
     }
     let users = |transfer: &Transfer| unit_of(units, transfer).into_iter().flat_map(|it| &it.users);
@@ -139,6 +149,7 @@ pub(crate) fn choose_target(
         agent.is_active()
             && agent.description.capabilities.has(CAPABILITY)
             && !state.faults.contains_key(&agent.id)
+            && !silent.contains(&agent.id)
             && !has_copy(agent)
             && users(transfer).all(|(_, it)| {
                 is_eligible(view, &it.needs.constraints, agent)

@@ -12,7 +12,7 @@ use task_preparation::replica::is_anonymous;
 
 use super::group::writers;
 use super::holding::locate;
-use super::targets::choose_target;
+use super::targets::{choose_target, silent_agents};
 use super::units::{Part, Unit, owners};
 use super::users::reservations;
 use crate::host::View;
@@ -84,7 +84,7 @@ fn restore_of(backup: &Backup, volumes: Vec<(Volume, Arc<str>)>, phase: Phase) -
     Transfer { at: Time(0), source, volumes, phase }
 }
 
-/// Plans the restore of the volumes under `path` from their newest backups in a period. A unit whose agent is not connected
+/// Plans the restore of the volumes under `path` from their newest backups in a period. A unit whose agent is out of contact
 /// is restored as a whole on another. The second result names the volumes that are left as they are, with the cause.
 pub fn plan_restore(
     state: &State,
@@ -97,8 +97,9 @@ pub fn plan_restore(
     let (mut transfers, mut skipped) = (Vec::new(), Vec::new());
     let selected: Vec<_> =
         units.iter().filter(|unit| unit.parts.iter().any(|it| it.is_under(path))).collect();
+    let silent = silent_agents(state);
     for unit in &selected {
-        let home = unit.agent().filter(|it| is_connected(cluster, *it));
+        let home = unit.agent().filter(|it| is_connected(cluster, *it) && !silent.contains(it));
         let parts: Vec<&Part> =
             unit.parts.iter().filter(|it| home.is_none() || it.is_under(path)).collect();
         let found = catalog().map(|it| (it, pair(&parts, it))).find(|(_, pairs)| !pairs.is_empty());
