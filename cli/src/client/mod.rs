@@ -55,7 +55,7 @@ pub(crate) use scheduler::Subscription;
 pub(crate) use source::MasterSource;
 pub(crate) use takeover::TakeoverStatus;
 pub(crate) use trust::{
-    ClientSecurity, OtherCluster, principal, rpc_credential, set_credential, trust,
+    ClientSecurity, OtherCluster, REASON, principal, rpc_credential, set_credential, trust,
 };
 pub(crate) use typed::{ServiceError, TooOld};
 pub(crate) use volumes::AgentVolume;

@@ -24,7 +24,7 @@ static TRUST: OnceLock<Trust> = OnceLock::new();
 static CREDENTIAL: OnceLock<Credential> = OnceLock::new();
 static TOKEN: OnceLock<Bearer> = OnceLock::new();
 /// The percent-encoded `--reason`, which every request carries.
-pub(super) static REASON: OnceLock<String> = OnceLock::new();
+pub(crate) static REASON: OnceLock<String> = OnceLock::new();
 
 tokio::task_local! {
     static OTHER_CLUSTER: &'static OtherCluster;

@@ -124,7 +124,8 @@ impl Quorum for QuorumService {
             return keys::receive(&self.keyring, incarnation, body).await.map(Response::new);
         }
         if request.metadata().contains_key(audit::HEADER) {
-            return self.audit.receive(request.into_inner().body).await.map(Response::new);
+            let event = audit::Report::Event(request.into_inner().body);
+            return self.audit.receive(event).await.map(Response::new);
         }
         let request = request.into_inner().body;
         self.accept_invitation(&request);
@@ -172,6 +173,7 @@ impl Quorum for QuorumService {
                 .accept(&journal, &self.connect_options, request.into_inner().address)
                 .await?;
         } else {
+            self.audit.record_change(&request).await;
             change(
                 &journal,
                 (&self.connect_options, &self.keyring),

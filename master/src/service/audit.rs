@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use platform_state::audit::{Access, Command, Event, TEXT_CHARS_MAX};
+use http::HeaderMap;
+use platform_state::audit::{Access, Command, Event, REASON_HEADER, TEXT_CHARS_MAX};
 use statemachine::cluster::FeatureLevel;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,21 +14,29 @@ use tokio_util::task::AbortOnDropHandle;
 use super::audit_backlog::Occurrence;
 use super::builtin::decide_platform;
 use super::master::Master;
+use super::secrets;
 use crate::leader::{Caller, REASON};
-use crate::quorum::audit::{Delivery, send};
+use crate::quorum::audit::{Delivery, Report, send};
 use crate::quorum::leadership::LeaderStatus;
 
 /// The repetitions of an event are recorded together at this interval.
 const PERIOD: Duration = Duration::from_secs(60);
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// An access waits this long for its event. It then proceeds, because an outage is when operators need it most.
+/// An access waits this long for its event.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The number of followers' events that are committed at a time.
 const CONCURRENT_DELIVERIES: usize = 64;
 /// The action that occurs once per TCP connection, and is therefore aggregated.
 pub(crate) const PORT_FORWARD: &str = "port-forward";
 /// The action that a viewer can repeat, and is therefore aggregated.
 pub(crate) const DOWNLOAD: &str = "download";
+/// The action that proceeds without its event, because a cluster that cannot commit needs it most.
+pub(crate) const BACKUP: &str = "backup";
+
+/// An access must not begin, because its event is not known to be committed.
+#[derive(Debug)]
+pub(crate) struct CommitFailure;
 
 /// Returns whether all masters know the audit events.
 pub(crate) fn is_enabled(master: &Master) -> bool {
@@ -35,7 +44,11 @@ pub(crate) fn is_enabled(master: &Master) -> bool {
 }
 
 /// Records an authorized access before it begins.
-pub(crate) async fn granted(master: &Master, caller: Caller, access: Access) {
+pub(crate) async fn granted(
+    master: &Master,
+    caller: Caller,
+    access: Access,
+) -> Result<(), CommitFailure> {
     let reason = REASON.try_with(String::clone).ok();
     let new = Occurrence { reason, ..occurrence(caller, access) };
     let Access { action, workload, task, .. } = &new.access;
@@ -48,15 +61,26 @@ pub(crate) async fn granted(master: &Master, caller: Caller, access: Access) {
         "granting access"
     );
     if !is_enabled(master) {
-        return;
+        return Ok(());
     }
     let is_aggregated = action == PORT_FORWARD || action == DOWNLOAD;
-    let first = if is_aggregated { master.audit.backlog().count(new) } else { Some(new) };
-    if let Some(first) = first
-        && !deliver(master, &first, 1).await
-    {
-        master.audit.backlog().push(first, 1);
+    let first =
+        if is_aggregated { master.audit.backlog().count_repetition(new) } else { Some(new) };
+    let Some(first) = first else { return Ok(()) };
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    while !deliver(master, &first, 1).await {
+        if first.access.action == BACKUP {
+            master.audit.backlog().push(first, 1);
+            return Ok(());
+        } else if Instant::now() >= deadline {
+            return Err(CommitFailure);
+        }
+        sleep(RETRY_DELAY).await;
     }
+    if is_aggregated {
+        master.audit.backlog().begin(first);
+    }
+    Ok(())
 }
 
 /// Queues a refusal.
@@ -119,8 +143,29 @@ async fn flush(master: &Master) {
     }
 }
 
-async fn accept(master: &Master, (body, confirm): Delivery) {
-    if let Ok((occurrence, count)) = serde_json::from_slice(&body)
+/// Describes a request to change the quorum, which the quorum service has authorized.
+fn quorum_change(master: &Master, headers: &HeaderMap, detail: String) -> Occurrence {
+    let principal = master.access.principal_of(headers);
+    let reason = headers.get(REASON_HEADER).map(|header| {
+        let text = percent_encoding::percent_decode(header.as_bytes()).decode_utf8_lossy();
+        let masked = secrets::masked(master, &master.access.permissions(principal.as_ref()), &text);
+        masked.chars().take(TEXT_CHARS_MAX).collect()
+    });
+    let access = Access { action: "quorum change".into(), detail, ..Access::default() };
+    Occurrence {
+        reason,
+        ..occurrence(Caller { principal, origin: None, is_proven: false }, access)
+    }
+}
+
+async fn accept(master: &Master, (report, confirm): Delivery) {
+    let decoded = match report {
+        Report::Event(body) => serde_json::from_slice(&body).ok(),
+        Report::QuorumChange(headers, change) => {
+            is_enabled(master).then(|| (quorum_change(master, &headers, change), 1))
+        }
+    };
+    if let Some((occurrence, count)) = decoded
         && commit(master, occurrence, count).await
     {
         let _ = confirm.send(());

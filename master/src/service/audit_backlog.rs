@@ -67,7 +67,17 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// Counts an occurrence. Returns what to record now, unless it repeats one of this period.
-    pub(super) fn count(&mut self, mut new: Occurrence) -> Option<Occurrence> {
+    pub(super) fn count(&mut self, new: Occurrence) -> Option<Occurrence> {
+        self.count_repetition(new).inspect(|first| self.begin(first.clone()))
+    }
+
+    /// Makes the further occurrences of a recorded event its repetitions.
+    pub(super) fn begin(&mut self, first: Occurrence) {
+        self.period.entry(first).or_default();
+    }
+
+    /// Counts an occurrence if it repeats one of this period. Otherwise it returns what to record.
+    pub(super) fn count_repetition(&mut self, mut new: Occurrence) -> Option<Occurrence> {
         if !self.period.contains_key(&new) {
             let alike = || self.period.keys().filter(|it| it.is_refused == new.is_refused);
             let own = alike().filter(|it| it.principal == new.principal).count();
@@ -80,8 +90,9 @@ impl Backlog {
                 _ => {}
             }
         }
-        let repetitions = self.period.entry(new.clone()).and_modify(|it| *it += 1).or_default();
-        (*repetitions == 0).then_some(new)
+        let Some(repetitions) = self.period.get_mut(&new) else { return Some(new) };
+        *repetitions += 1;
+        None
     }
 
     /// Queues the repetitions, and starts the next period.
@@ -146,6 +157,16 @@ mod tests {
             Occurrence { access, ..Occurrence::default() }
         };
         assert_eq!(recorded(download), (GRANTED_PER_PRINCIPAL_MAX + 2, 5000));
+    }
+
+    #[test]
+    fn an_access_repeats_only_a_recorded_one() {
+        let (mut backlog, access) = (Backlog::default(), Occurrence::default());
+        for _ in 0..2 {
+            assert_eq!(backlog.count_repetition(access.clone()), Some(access.clone()));
+        }
+        backlog.begin(access.clone());
+        assert_eq!(backlog.count_repetition(access), None);
     }
 
     #[test]

@@ -47,6 +47,7 @@ FOR_ADMINISTRATORS = [
     ("host5", "unreachable", {"cause": ["stopped responding"], "agent": ["has not returned"]}),
     ("host6", "disk-full", {"cause": ["/zebra/hog"]}),
     ("", "access", {"principal": ["admin"], "summary": ["backup"]}),
+    ("", "access", {"principal": ["admin"], "summary": ["quorum change"], "detail": ["remove node 9"], "reason": ["a mistake"]}),
     ("", "sign-in", {"principal": ["ann"]}),
     ("", "failover", {}),
 ]
@@ -145,6 +146,7 @@ def stage(night: Night) -> str:
     ann("service", "remove", "zebra/old", "--reason=replaced\x1b[2J")
     for _ in range(30):
         wait("a 502", lambda: request_cart(hosts))
+    wait("the API's verdict", lambda: night.call("ann", "GET", "services/zebra/front")["state"] == "degraded")
     return task
 
 
@@ -156,6 +158,7 @@ def access(night: Night) -> None:
     night.cli("ann", "service", "exec", "--reason=ticket 7", "zebra/db", "echo", PASSWORD, master=follower)
     night.cli("ann", "service", "export-volume", "zebra/db", "-", "--live")
     night.cli("admin", "backup", "create", hosts.directory / "backup")
+    assert night.cli("admin", "quorum", "remove", "9", "--reason=a mistake", check=False).returncode == 1
     service = night.call("ann", "GET", "services/zebra/db")
     forward = f"/api/tasks/{service['frameworkId']}/{service['instances'][0]['tasks'][0]['id']}/port-forward?port=80"
     assert request("POST", forward, b"GET / HTTP/1.0\r\n\r\n", token=tokens["ann"])[0] == 200
@@ -217,6 +220,25 @@ def check_history(night: Night, scaled: str) -> None:
     assert "secret zebra/password by ann" in offline, offline
 
 
+def check_unrecorded_access(night: Night) -> None:
+    """A follower that still knows its leader, but cannot reach it, opens no connection."""
+    hosts, leader = night.hosts, night.hosts.leader()
+    follower, service = next(it for it in hosts.masters() if it is not leader), night.call("ann", "GET", "services/zebra/db")
+    forward = f"/api/tasks/{service['frameworkId']}/{service['instances'][0]['tasks'][0]['id']}/port-forward?port=81"
+    rule = f"ip daddr {leader.ip} tcp dport 5050 tcp flags == syn reject with tcp reset"
+    follower.run("nft", f"table ip cut {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}")
+    for _ in range(2):
+        status, text = hosts.request("POST", forward, b"", address=follower.address, token=night.tokens["ann"])
+        assert status == 503 and "Cannot record the access" in text, (status, text)
+    follower.run("nft", "delete table ip cut")
+
+
+def check_removed_host(night: Night) -> None:
+    night.cli("admin", "node", "remove", "host5", "--force")
+    result = night.cli("ann", "logs", "zebra/lost", "--since=1h", check=False, master=night.hosts.leader().address)
+    assert result.returncode == 125 and "host5 was removed" in result.stderr, result
+
+
 @contextlib.contextmanager
 def small_disk(hosts: Hosts) -> Iterator[None]:
     directory = hosts.all[5].work_dir
@@ -240,3 +262,5 @@ def run(mesolith: str, rng: random.Random) -> None:
         bury(night)
         check_causes(night)
         check_history(night, scaled)
+        check_unrecorded_access(night)
+        check_removed_host(night)

@@ -36,9 +36,13 @@ pub(super) async fn request(
         say(&format!("node {} is already the leader", change.node_id));
         return show::print(&status, json);
     }
+    let mut request = tonic::Request::new(change);
+    if let Some(reason) = crate::client::REASON.get() {
+        request.metadata_mut().insert(platform_state::audit::REASON_HEADER, reason.parse()?);
+    }
     let reply = connect(&leader)
         .await?
-        .change(change)
+        .change(request)
         .await
         .map_err(|status| super::to_error(&status))?
         .into_inner();

@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::frontends::http::body::{ApiError, Body, boxed};
 use crate::frontends::http::route::parameter;
 use crate::frontends::http::{audit, read};
+use crate::service::audit::BACKUP;
 use crate::service::master::Master;
 
 /// Each backup holds a thread and a copy of the journal's tail in memory.
@@ -42,7 +43,7 @@ pub(crate) async fn handle(master: &Master, parts: &Parts) -> Result<Response<Bo
     let source = master.journal.backup(scope).await;
     let source = source
         .map_err(|error| ApiError::Unavailable(format!("Cannot read the journal: {error}")))?;
-    audit::granted(master, parts, Access { action: "backup".into(), ..Access::default() }).await;
+    audit::granted(master, parts, Access { action: BACKUP.into(), ..Access::default() }).await?;
     let (sender, mut chunks) = mpsc::channel(4);
     let sent = tokio::task::spawn_blocking(move || {
         let _permit = permit;

@@ -53,8 +53,12 @@ fn proven(master: &Master, parts: &Parts) -> Option<Principal> {
     caller::authenticated(parts).cloned().or_else(|| master.access.principal_of(&parts.headers))
 }
 
-/// Records an authorized access. The workload defaults to that of the task.
-pub(crate) async fn granted(master: &Master, parts: &Parts, mut access: Access) {
+/// Records an authorized access, which must not begin if that fails. The workload defaults to that of the task.
+pub(crate) async fn granted(
+    master: &Master,
+    parts: &Parts,
+    mut access: Access,
+) -> Result<(), ApiError> {
     let (client, principal) = (caller::operator(parts), proven(master, parts));
     if access.workload.is_empty() {
         access.workload = workload_of(&access.task).unwrap_or_default();
@@ -63,8 +67,10 @@ pub(crate) async fn granted(master: &Master, parts: &Parts, mut access: Access) 
         access.detail =
             secrets::masked(master, &master.access.permissions(principal.as_ref()), &access.detail);
     }
-    audit::granted(master, Caller { principal: principal.or(client.principal), ..client }, access)
-        .await;
+    let caller = Caller { principal: principal.or(client.principal), ..client };
+    audit::granted(master, caller, access).await.map_err(|audit::CommitFailure| {
+        ApiError::Unavailable("Cannot record the access in the journal; retry later".into())
+    })
 }
 
 /// Notes the first workload that the body of a forbidden request defines.

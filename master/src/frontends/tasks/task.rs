@@ -154,10 +154,10 @@ impl<'a> Target<'a> {
         Ok(link.confined((self.framework, self.executor()), has_volumes))
     }
 
-    async fn audit(&self, action: &str, detail: String) {
+    async fn audit(&self, action: &str, detail: String) -> Result<(), ApiError> {
         let access =
             Access { action: action.into(), task: self.id.into(), detail, ..Access::default() };
-        audit::granted(self.master, self.parts, access).await;
+        audit::granted(self.master, self.parts, access).await
     }
 
     /// Reports whether the client may have the `access`, and whether the agent accepts the master's requests.
@@ -202,9 +202,9 @@ impl<'a> Target<'a> {
         let (link, relay) = (self.link(&effect)?, Relay::open(self.master, self.parts)?);
         match effect {
             Effect::Reads => calls::resolve(&mut call, &link.sandbox(&self.sandbox()?).await),
-            Effect::Runs(_) => self.audit("exec", calls::command_line(&call)).await,
+            Effect::Runs(_) => self.audit("exec", calls::command_line(&call)).await?,
             Effect::Attaches if call.wait_container.is_none() => {
-                self.audit("attach", String::new()).await;
+                self.audit("attach", String::new()).await?;
             }
             Effect::Attaches => {}
         }
@@ -234,7 +234,7 @@ impl<'a> Target<'a> {
         calls::check_input(&call, self.container.as_ref()).map_err(ApiError::BadRequest)?;
         // The input of an exec belongs to the event of its launch.
         if call.attach_container_input.is_some_and(|it| it.container_id == self.container) {
-            self.audit("attach", "input".into()).await;
+            self.audit("attach", "input".into()).await?;
         }
         let request = Request::post("/api/v1")
             .header(CONTENT_TYPE, RECORDIO)
@@ -255,7 +255,7 @@ impl<'a> Target<'a> {
         let ids = std::iter::successors(container, |it| it.parent.as_deref());
         let id = ids.map(|it| it.value.clone()).reduce(|child, parent| format!("{parent}.{child}"));
         let id = id.ok_or_else(|| ApiError::Conflict(NOT_RUNNING.into()))?;
-        self.audit(crate::service::audit::PORT_FORWARD, format!("port {port}")).await;
+        self.audit(crate::service::audit::PORT_FORWARD, format!("port {port}")).await?;
         let request =
             Request::post(format!("/port-forward?{}&port={port}", pair("container", &id)));
         let response =

@@ -60,7 +60,7 @@ pub(super) async fn handle(
             parts,
             Access { action: (*action).into(), workload, detail, ..Access::default() },
         )
-        .await;
+        .await?;
     }
     let response = match (&parts.method, verb, payload) {
         (&Method::GET, [], _) => return link.confirm().await,

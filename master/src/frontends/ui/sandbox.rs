@@ -45,7 +45,7 @@ pub(super) async fn handle(
             parts,
             Access { action: DOWNLOAD.into(), task, detail, ..Access::default() },
         )
-        .await;
+        .await?;
     }
     let path = match target {
         Target::Container { framework, executor } => {
