@@ -81,10 +81,10 @@ fn check_single_threaded() -> io::Result<()> {
     }
 }
 
-/// Restores the default action of every signal that the Rust runtime or the shim changed, before an `exec`.
+/// Restores the default action of every standard signal, before an `exec`. A program would inherit the ignored ones, such
+/// as SIGQUIT of an agent that a shell has started in the background, and a script cannot trap those.
 pub fn reset_signal_actions() -> io::Result<()> {
-    for name in [Signal::SIGPIPE, Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD]
-    {
+    for name in Signal::iterator().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it)) {
         // SAFETY: the default action runs no code in this process.
         unsafe { signal(name, SigHandler::SigDfl) }?;
     }

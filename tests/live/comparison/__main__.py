@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import signal
 import sys
 import traceback
 from collections import Counter
@@ -54,6 +55,8 @@ def run_seed(seed: int, reference: Reference, side: Side | None, results: Path) 
 
 def main(mesolith: str, directory: Path, seeds: list[int]) -> None:
     intended.check_manual()
+    # Daemons that a shell starts in the background ignore it. Their containers must not.
+    signal.signal(signal.SIGQUIT, signal.SIG_IGN)
     cache = Path(os.environ.get("COMPARISON_CACHE", directory))
     with private_hosts(mesolith, directory, 2) as hosts, ThreadPoolExecutor(CONCURRENT_SEQUENCES) as pool:
         image.save_all(hosts.registry)
