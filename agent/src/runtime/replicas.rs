@@ -9,10 +9,12 @@ use agent_core::decide::Input;
 use agent_model::exit::Exit;
 use agent_model::keys::ExecutorKey;
 use agent_shim::runtime_directory::RuntimeDirectory;
+use agent_sys::directory_watch::DirectoryWatch;
 use futures::future::BoxFuture;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 /// The pause between scans doubles from the first to the last.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
@@ -20,6 +22,8 @@ const LAST_PAUSE: Duration = Duration::from_secs(4);
 /// Large volumes pause for this many times as long as their scan takes, up to the maximum.
 const PAUSE_FACTOR: u32 = 200;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The factor for a program that keeps changing its volumes without leaving data.
+const CHANGE_PAUSE_FACTOR: u32 = 50;
 
 /// Reports the data of deleted replicas until all are deleted, and the scheduler has created their volumes.
 pub(super) async fn report_unclaimed(
@@ -84,7 +88,7 @@ impl ReplicaReporter {
 
     /// Scans the volumes until they have data, or the container is removed.
     async fn watch(self) {
-        let mut pause = FIRST_PAUSE;
+        let (mut pause, mut changes) = (FIRST_PAUSE, self.watch_changes().await);
         loop {
             let started = Instant::now();
             let Some(status) = self.scan().await else { return };
@@ -95,9 +99,24 @@ impl ReplicaReporter {
             if pause == FIRST_PAUSE {
                 self.report(status, true).await;
             }
-            tokio::time::sleep((started.elapsed() * PAUSE_FACTOR).clamp(pause, PAUSE_MAX)).await;
+            let took = started.elapsed();
+            // An update that follows the first write must know of it, or it starts an empty successor.
+            if timeout((took * PAUSE_FACTOR).clamp(pause, PAUSE_MAX), changes.changed())
+                .await
+                .is_ok()
+            {
+                // The first changes are scanned at once.
+                let minimum = if pause == LAST_PAUSE { took * CHANGE_PAUSE_FACTOR } else { took };
+                tokio::time::sleep(minimum.min(PAUSE_MAX).saturating_sub(started.elapsed())).await;
+                changes = self.watch_changes().await;
+            }
             pause = LAST_PAUSE.min(pause * 2);
         }
+    }
+
+    async fn watch_changes(&self) -> DirectoryWatch {
+        let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
+        spawn_blocking(move || replicas.watch(&id)).await.ok().flatten().unwrap_or_default()
     }
 
     async fn scan(&self) -> Option<ReplicaStatus> {

@@ -3,6 +3,7 @@
 pub mod cancellable;
 pub mod capabilities;
 pub mod directory_id;
+pub mod directory_watch;
 pub mod disk_queue;
 pub mod disk_space;
 pub mod du;

@@ -20,6 +20,7 @@ use agent_model::container_id::is_name;
 use agent_model::layout::REPLICAS;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::image_root;
+use agent_sys::directory_watch::DirectoryWatch;
 use agent_sys::remove::remove;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, is_anonymous};
 
@@ -192,6 +193,12 @@ impl Replicas {
             container_id: record.user,
         };
         records.into_iter().filter(|it| check_names(&it.launch).is_ok()).map(files).collect()
+    }
+
+    /// Starts watching the volumes of a container.
+    pub fn watch(&self, container_id: &str) -> Option<DirectoryWatch> {
+        let record = self.used_by(container_id).filter(|it| !it.launch.status.has_data)?;
+        Some(DirectoryWatch::new(&self.volumes_directory(&record)))
     }
 
     /// Checks the volumes of a container for data.
