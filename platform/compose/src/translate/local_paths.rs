@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use scheduler_core::template::{File, FileMetadata, GroupVolume, MountSource};
+use scheduler_core::template::{GroupVolume, MountSource};
 
 use super::application::{Kind, Source, Upload};
 use super::context::{Context, Draft, EXTENSION, number};
@@ -12,7 +12,7 @@ use super::existing::Backing;
 use super::host_paths::is_local;
 use super::identity::{FILE_SUFFIX, describe, relative};
 use super::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, volume_name};
-use super::volumes::{group_volume, is_global, per_agent, users};
+use super::volumes::{group_volume, is_global, per_agent, set_seed, users};
 use crate::model::RELATIVE;
 use crate::node::Node;
 
@@ -79,15 +79,8 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
     draft.seeds.extend(has_seed.then_some(upload));
     let subpath = is_file.then(|| FILE_NAME.to_owned());
     let mut volume = GroupVolume { no_copy: true, subpath, ..describe(context, &name, source) };
-    if let Some(MountSource::Group(deployed)) = context.deployed_at(draft.name, target)
-        && deployed.name == name
-        && context.has_volume(&name)
-    {
-        volume.seed.clone_from(&deployed.seed);
-        volume.checkout.clone_from(&deployed.checkout);
-    } else if is_new_and_missing(context, source, &name) {
-        volume.seed.insert(String::new(), missing_directory());
-    }
+    let is_missing = !context.project.is_self_contained && !Path::new(source).exists();
+    set_seed(context, (draft.name, target), &mut volume, is_missing);
     group_volume(context, draft, (mount, source), own, volume);
 }
 
@@ -97,19 +90,6 @@ fn job_copy(context: &Context<'_>, draft: &Draft<'_>, name: &str) -> Option<Stri
     let service = run.map_or(draft.name, |it| it.service.as_str());
     let stem = name.strip_suffix(BIND_SUFFIX).unwrap_or(name);
     (!draft.kind.is_service()).then(|| volume_name(&format!("{service}.{stem}{ANONYMOUS_SUFFIX}")))
-}
-
-fn is_new_and_missing(context: &Context<'_>, source: &str, name: &str) -> bool {
-    !(context.project.is_self_contained
-        || context.target.existing.has_older_masters
-        || context.has_volume(name)
-        || Path::new(source).exists())
-}
-
-/// Describes the directory that Docker creates for a missing path.
-fn missing_directory() -> File {
-    let metadata = Some(FileMetadata { uid: 0, gid: 0, mtime: 0, link: None });
-    File { digest: String::new(), mode: 0o755, metadata }
 }
 
 /// Returns a setting of any mount with the same source.

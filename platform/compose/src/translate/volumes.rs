@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use scheduler_core::template::{ExternalVolume, GroupVolume, Mount, MountSource};
+use scheduler_core::template::{
+    ExternalVolume, File, FileMetadata, GroupVolume, Mount, MountSource,
+};
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add, megabytes};
@@ -61,7 +63,32 @@ pub(super) fn named<'a>(
     }
     context.ignore(volume, &["driver_opts"], "a volume has no size limit");
     if let Some(described) = identify(context, draft, mount, (key, volume), found) {
-        group_volume(context, draft, (mount, given), own, GroupVolume { no_copy, ..described });
+        let mut described = GroupVolume { no_copy, ..described };
+        if no_copy {
+            set_seed(context, (draft.name, mount.str_of("target")), &mut described, true);
+        }
+        group_volume(context, draft, (mount, given), own, described);
+    }
+}
+
+/// Keeps the seed with which a volume is deployed at a service's path. A new volume that `starts_empty` belongs to root, as
+/// under Docker.
+pub(super) fn set_seed(
+    context: &Context<'_>,
+    (service, target): (&str, &str),
+    volume: &mut GroupVolume,
+    starts_empty: bool,
+) {
+    if context.has_volume(&volume.name) {
+        if let Some(MountSource::Group(deployed)) = context.deployed_at(service, target)
+            && deployed.name == volume.name
+        {
+            volume.seed.clone_from(&deployed.seed);
+            volume.checkout.clone_from(&deployed.checkout);
+        }
+    } else if starts_empty && !context.target.existing.has_older_masters {
+        let metadata = Some(FileMetadata { uid: 0, gid: 0, mtime: 0, link: None });
+        volume.seed.insert(String::new(), File { digest: String::new(), mode: 0o755, metadata });
     }
 }
 
