@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::ruleset::{Ruleset, Term};
+use super::ruleset::{REJECTION, Ruleset, Term};
 use crate::directory::Directory;
 use crate::model::{DNS_PORT, Host, HostPort, Settings, VXLAN_PORT, Workload, gateway};
 use crate::policy;
@@ -26,6 +26,8 @@ pub(super) const DECLARATIONS: &str = "
     map loopback_ports { type inet_proto . inet_service : verdict; }
     map public_ports { type inet_proto . inet_service : verdict; }
     map zones { type ipv4_addr : mark; }
+    map intact { type ipv4_addr : verdict; }
+    set served { type ipv4_addr; }
     set allowed { type ipv4_addr . mark; }
     set sources { type ifname . ipv4_addr; }
     set hairpins { type ipv4_addr . ipv4_addr; }
@@ -71,8 +73,9 @@ impl Desired<'_> {
 
     pub(super) fn ruleset(&self) -> Ruleset {
         let mut ruleset = Ruleset::default();
-        let chains = self.filters().into_iter().chain(self.translations());
+        let chains = self.filters().into_iter().chain(self.translations()).chain(verdicts());
         ruleset.chains.extend(chains.map(|(name, rules)| (name.to_owned(), rules)));
+        ruleset.add("intact", Term::Address(Ipv4Addr::UNSPECIFIED), Some(Term::Reject));
         let hosts = self.directory.hosts.values().map(|it| it.address);
         for address in hosts.chain(self.directory.masters.iter().copied()) {
             ruleset.add("hosts", Term::Address(address), None);
@@ -133,7 +136,7 @@ impl Desired<'_> {
         [("prerouting", prerouting), ("output", output.to_owned()), ("postrouting", postrouting)]
     }
 
-    fn filters(&self) -> [(&'static str, String); 8] {
+    fn filters(&self) -> [(&'static str, String); 6] {
         let Settings { range, services, .. } = self.settings;
         // Every packet passes this chain, so the first rules accept the common ones. `route_localnet` would expose the
         // host's loopback services.
@@ -165,9 +168,11 @@ impl Desired<'_> {
             iifname "msl-*" drop
             oifname "msl*" ct status dnat goto approve
             oifname "msl*" drop"#;
-        // A destination among the services' addresses means that the service has no endpoint.
+        // A destination among the services' addresses means that the service has no endpoint, or that its rules arrived
+        // after the packet had passed the NAT hook. In that case, the client's retransmission is translated.
         let from_container = format!(
-            "ip daddr {services} goto refuse
+            "ip daddr @served drop
+            ip daddr {services} goto refuse
             ip saddr @internal ct original ip daddr != {range} goto refuse
             ip saddr @internal ct status dnat ct original ip daddr != {services} goto refuse
             ip daddr {range} ct status dnat ct original ip daddr != {services} goto approve
@@ -191,11 +196,11 @@ impl Desired<'_> {
             (
                 "from_host",
                 format!(
-                    "ip daddr {services} ct state new goto refuse\nip daddr @avoided ct state new goto refuse"
+                    "ip daddr @served ct state new drop
+                    ip daddr {services} ct state new goto refuse
+                    ip daddr @avoided ct state new goto refuse"
                 ),
             ),
-            ("approve", format!("ct mark set ct mark | {APPROVED}\naccept")),
-            ("refuse", "meta l4proto tcp reject with tcp reset\nreject".to_owned()),
         ]
     }
 
@@ -259,6 +264,18 @@ impl Desired<'_> {
     }
 }
 
+/// Returns the chains that accept and refuse a connection.
+///
+/// The kernel empties the maps of a deleted table while packets still pass its chains. A failed lookup must then not
+/// refuse a connection, so the way to the rejection leads through a map too.
+fn verdicts() -> [(&'static str, String); 3] {
+    [
+        ("approve", format!("ct mark set ct mark | {APPROVED}\naccept")),
+        ("refuse", "ip daddr & 0.0.0.0 vmap @intact\ndrop".to_owned()),
+        (REJECTION, "meta l4proto tcp reject with tcp reset\nreject".to_owned()),
+    ]
+}
+
 /// Returns the rule that leads to the name server. It leaves port 53 to the host's programs.
 pub(super) fn redirect_dns(gateway: Ipv4Addr) -> String {
     format!(
@@ -277,6 +294,7 @@ fn add_service(ruleset: &mut Ruleset, workload: &Workload, endpoints: &[Ipv4Addr
     if count > 0 {
         let rule = || format!("dnat to ip daddr . numgen random mod {count} map @endpoints");
         ruleset.chains.entry(Term::Pick(count).chain()).or_insert_with(rule);
+        ruleset.add("served", Term::Address(address), None);
         ruleset.add("services", Term::Address(address), Some(Term::Pick(count)));
     }
 }

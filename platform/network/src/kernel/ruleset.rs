@@ -11,6 +11,8 @@ use crate::model::HostPort;
 
 /// The family and name of the table.
 pub(super) const TABLE: &str = "ip mesolith";
+/// The chain that sends a TCP reset or an ICMP error.
+pub(super) const REJECTION: &str = "rejection";
 
 /// The key of an element, or its value in a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +29,8 @@ pub(super) enum Term {
     Pick(u32),
     /// The verdict that forwards a published port.
     Forward(HostPort),
+    /// The verdict that rejects a packet.
+    Reject,
 }
 
 impl Term {
@@ -35,6 +39,7 @@ impl Term {
         match self {
             Self::Pick(count) => format!("pick_{count}"),
             Self::Forward(port) => format!("port_{}_{}", port.protocol(), port.number),
+            Self::Reject => REJECTION.to_owned(),
             _ => String::new(),
         }
     }
@@ -49,7 +54,7 @@ impl fmt::Display for Term {
             Self::Twice(address) => write!(f, "{address} . {address}"),
             Self::Source(address) => write!(f, "\"{}\" . {address}", veth::name(address)),
             Self::Port(port) => write!(f, "{} . {}", port.protocol(), port.number),
-            Self::Pick(_) | Self::Forward(_) => write!(f, "goto {}", self.chain()),
+            Self::Pick(_) | Self::Forward(_) | Self::Reject => write!(f, "goto {}", self.chain()),
         }
     }
 }

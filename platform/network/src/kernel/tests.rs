@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use tempfile::TempDir;
 
 use super::guard::Guard;
@@ -383,6 +384,42 @@ fn connections_survive_a_flush_and_a_restart() {
     cluster.apply();
     echo(&session);
     assert_eq!(web.reach(db, PORT), Ok("db".into()));
+}
+
+#[test]
+fn no_connection_is_refused_while_the_rules_are_removed_and_restored() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    let db = cluster.define(workload("/db", None));
+    cluster.define(workload("/web", None));
+    let (server, web) = (cluster.start("/db", 0, "db").0, cluster.start("/web", 0, "web").0);
+    // It accepts nothing, so it soon drops each SYN.
+    let _listener = server.run(|| TcpListener::bind(("0.0.0.0", PORT + 1))).expect("a port");
+    let services = cluster.directory.settings.expect("settings").services;
+    let Node { namespace, host, .. } = &cluster.nodes[0];
+    namespace.sh("ip route add default via 192.0.2.254");
+    let _guard = namespace.run(|| Guard::start(gateway(host.subnet), services)).expect("a guard");
+    wait_for(|| namespace.run(|| nft::list("tables")).expect("tables").contains("mesolith_guard"));
+    std::thread::scope(|scope| {
+        let flushing = scope.spawn(|| {
+            for _ in 0..50 {
+                cluster.nodes[0].namespace.sh("nft flush ruleset");
+                cluster.apply();
+            }
+        });
+        web.run(|| {
+            while !flushing.is_finished() {
+                let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+                let socket = socket_with(AddressFamily::INET, SocketType::STREAM, flags, None)
+                    .expect("a socket");
+                // The second call has the result, because the first has delivered the SYN.
+                for _ in 0..2 {
+                    let result =
+                        rustix::net::connect(&socket, &std::net::SocketAddrV4::new(db, PORT + 1));
+                    assert_ne!(result, Err(rustix::io::Errno::CONNREFUSED));
+                }
+            }
+        });
+    });
 }
 
 #[test]
