@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,8 @@ const IDLE_DELAY: Duration = Duration::from_secs(5);
 /// How long a container waits for the network, and how often it checks.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 const ATTACH_INTERVAL: Duration = Duration::from_millis(10);
+/// In a burst, changes are collected for this long, because each update starts a process.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// The addresses of a container that has joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +44,15 @@ pub struct Member {
     work_dir: PathBuf,
     plane: Mutex<Option<Plane>>,
     containers: Mutex<BTreeMap<Ipv4Addr, Container>>,
-    /// Whether `containers` has changed since the plane read it. Concurrent launches share one update of the rules.
-    has_other_containers: AtomicBool,
+    /// Counts the changes of `containers`. Concurrent launches share one update of the rules.
+    revision: AtomicU64,
+    /// The number of containers that wait for their interfaces or rules.
+    attaching: AtomicU64,
     detached: Notify,
     /// The subnets behind broken tunnels.
     avoided: Mutex<BTreeSet<Ipv4Net>>,
+    /// Locked while a container is connected. The kernel has one lock for interfaces, and a write to their parameters spins
+    /// until that is free.
     last_address: Mutex<Option<Ipv4Addr>>,
     /// `None` for a probe that is running.
     findings: Mutex<BTreeMap<String, Option<Vec<Finding>>>>,
@@ -101,6 +107,9 @@ impl Member {
                 () = receive(rules.as_ref()) => {}
                 () = tokio::time::sleep(interval), if is_on => continue,
             }
+            if changed_at.elapsed() < BATCH_DELAY {
+                tokio::time::sleep(BATCH_DELAY).await;
+            }
             (changed_at, rules) = (Instant::now(), None);
         }
     }
@@ -131,7 +140,8 @@ impl Member {
     }
 
     fn reconcile(&self, plane: &mut Plane) {
-        plane.is_stale |= self.has_other_containers.swap(false, Ordering::AcqRel);
+        let revision = self.revision.load(Ordering::Acquire);
+        plane.is_stale |= std::mem::replace(&mut plane.revision, revision) != revision;
         let avoided = lock(&self.avoided).clone();
         plane.is_stale |= std::mem::replace(&mut plane.avoided, avoided) != plane.avoided;
         plane.reconcile(&|| lock(&self.containers).clone());
@@ -177,17 +187,35 @@ impl Member {
                 Err(_) => std::thread::sleep(ATTACH_INTERVAL),
             }
         };
-        let last = *lock(&self.last_address);
-        let address = veth::connect((&container.namespace, interface), (subnet, mtu), last)?;
-        *lock(&self.last_address) = Some(address);
+        self.attaching.fetch_add(1, Ordering::Relaxed);
+        let address = self.connect(container, interface, (subnet, mtu));
+        self.attaching.fetch_sub(1, Ordering::Relaxed);
+        Ok(Attached { address: address?, gateway: gateway(subnet) })
+    }
+
+    fn connect(
+        &self,
+        container: Container,
+        interface: &str,
+        link: (Ipv4Net, u32),
+    ) -> io::Result<Ipv4Addr> {
+        let mut last = lock(&self.last_address);
+        let address = veth::connect((&container.namespace, interface), link, *last)?;
+        *last = Some(address);
+        drop(last);
         containers::write(&self.work_dir.join(DIRECTORY), address, &container)?;
         lock(&self.containers).insert(address, container);
-        self.has_other_containers.store(true, Ordering::Release);
+        let earlier = self.revision.fetch_add(1, Ordering::AcqRel);
+        if self.attaching.load(Ordering::Relaxed) > 1 {
+            std::thread::sleep(BATCH_DELAY);
+        }
         if let Some(plane) = lock(&self.plane).as_mut() {
-            self.reconcile(plane);
+            if plane.revision <= earlier {
+                self.reconcile(plane);
+            }
             plane.readiness().map_err(io::Error::other)?;
         }
-        Ok(Attached { address, gateway: gateway(subnet) })
+        Ok(address)
     }
 
     /// Records the container's workload, and returns the subnet and the MTU. The feed can lag behind a launch.
@@ -218,7 +246,7 @@ impl Member {
         // The interface reserves the address, so it goes last.
         let removed = lock(&self.containers).remove(&address);
         containers::remove(&self.work_dir.join(DIRECTORY), address);
-        self.has_other_containers.store(true, Ordering::Release);
+        self.revision.fetch_add(1, Ordering::AcqRel);
         self.detached.notify_waiters();
         veth::disconnect(address)
             .inspect_err(|_| lock(&self.containers).extend(removed.map(|it| (address, it))))

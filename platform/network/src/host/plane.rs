@@ -53,6 +53,8 @@ pub(super) struct Plane {
     pub(super) status: Status,
     /// Whether the kernel lags behind the directory or the containers.
     pub(super) is_stale: bool,
+    /// The revision of the containers that it has read.
+    pub(super) revision: u64,
     /// The subnets behind broken tunnels.
     pub(super) avoided: BTreeSet<Ipv4Net>,
     lock: Option<UnixDatagram>,
@@ -83,6 +85,7 @@ impl Plane {
             agent: String::new(),
             directory: Directory::default(),
             is_stale: true,
+            revision: 0,
             avoided: BTreeSet::new(),
             lock: None,
             locked_out_at: None,
