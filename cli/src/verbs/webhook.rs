@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use platform_state::webhooks::Kind;
 use scheduler_api::types::{self, ChangeWebhookHosts, SetWebhook, Webhooks};
 use serde::Serialize;
 use tokio::time::{Duration, Instant, sleep};
@@ -50,7 +51,7 @@ enum Verb {
 
         /// Report only this; repeatable [default: all but run-succeeded]
         #[arg(long, value_name = "KIND", value_delimiter = ',',
-              value_parser = ["run-failed", "run-missed", "run-skipped", "deployment-failed", "backup-failed", "run-succeeded"])]
+              value_parser = Kind::SELECTABLE.map(Kind::as_str))]
         on: Vec<String>,
 
         /// Report only this job, or those that start like `nightly*`; repeatable
