@@ -168,6 +168,9 @@ class Generator:
 
     def command(self, name: str) -> None:
         verb = self.rng.choice([["exec", "-T"], ["run", "--rm", "-T", "--no-deps"]])
+        if "post_start" in self.services[name]:
+            # Docker Compose fails a `run` that exits before its hook has ended.
+            verb = ["exec", "-T"]
         flags = [word for it in (["-u", self.rng.choice(["app", "33", "0:50"])], ["-w", "/etc"], ["-e", "RELEASE=flag"])
                  if self.chance(0.4) for word in it]
         script = f'id; pwd; echo "$HOME $RELEASE"; cat /seeded/marks /data/marks /conf/app.conf -; exit {self.rng.choice([0, 7])}'

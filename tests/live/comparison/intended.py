@@ -53,9 +53,18 @@ def relative_mounts(it: Difference) -> bool:
     # `cp` copies a local directory, into which only Docker's containers have written.
     if it.detail.startswith("/layer/copy/") and it.detail.endswith("/marks") and it.mesolith is None:
         return True
-    sources = local_sources(it.service)
-    is_edited = any(path in it.step.edits for source in sources for path in EDITABLE.get(source, []))
-    return (is_edited or (it.step.action == "checkout" and bool(sources))) and it.follows_from_replacement()
+    if it.step.action == "logs" and it.kind == "output":
+        # A new container starts a new log.
+        has_same_lines = set(it.docker.splitlines()) == set(it.mesolith.splitlines())
+        return has_same_lines and any(changes_sources(step, it.step.service) for step in it.steps)
+    return changes_sources(it.step, it.name) and it.follows_from_replacement()
+
+
+def changes_sources(step: Step, name: str) -> bool:
+    """Returns whether a step edits or moves the local files of a service."""
+    sources = local_sources(step.project["services"].get(name, {"volumes": []}))
+    is_edited = any(path in step.edits for source in sources for path in EDITABLE.get(source, []))
+    return is_edited or (step.action == "checkout" and bool(sources))
 
 
 def steps(it: Difference) -> bool:

@@ -56,7 +56,10 @@ class Player:
             # Docker's data is in the directory, so both sides move it.
             parent = self.directory.with_name(f"deeper{number}")
             parent.mkdir()
-            self.directory = self.directory.rename(parent / "checkout")
+            former, self.directory = self.directory, self.directory.rename(parent / "checkout")
+            # Docker Compose does not replace a container whose secret has moved, and could not start it again.
+            former.mkdir()
+            (former / "password").hardlink_to(self.directory / "password")
         for name, content in step.edits.items():
             if content is None:
                 (self.directory / name).unlink(missing_ok=True)

@@ -12,7 +12,7 @@ from unittest import SkipTest
 from contained import run_package
 from daemons import require
 
-DEFAULT_SEEDS = "1,2,3,4,5,36,49,67"
+DEFAULT_SEEDS = "1,2,36,49,67,253,448,497"
 
 
 def run(mesolith: str, _: random.Random) -> None:
