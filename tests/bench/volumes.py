@@ -1,7 +1,7 @@
 """Compares snapshots, backups, restores and moves of PostgreSQL under pgbench with the bare tools. Run it as root."""
 
 import argparse
-import json
+import contextlib
 import os
 import re
 import shutil
@@ -95,19 +95,33 @@ class Bench:
         # Status 3 reports files that have vanished.
         assert result.returncode in (0, 3)
 
-    def compare_backups(self, kind: str) -> None:
-        """Both sides start with an empty repository."""
+    def compare_backups(self, kind: str) -> float:
+        """Both sides start with an empty repository, once the cluster's own backup and the verification have ended."""
 
-        def is_saved() -> bool:
-            subjects = json.loads(self.site.hosts.request("GET", "/api/backups")[1])["subjects"]
-            return time.sleep(0.1) or any(it["name"] == VOLUME and it["lastMs"] for it in subjects)
+        def is_idle() -> bool:
+            return time.sleep(1) or all(it["lastMs"] and not it["progress"] for it in self.site.status()["subjects"])
 
+        self.site.admin("backup", "enable", repository := self.site.hosts.directory / kind)
+        wait("the first backups", is_idle, COMMAND_TIMEOUT)
+        for name in "data/*", "index", "snapshots":
+            for file in repository.glob(f"volumes/{name}/*"):
+                file.unlink()
         self.restic("init")
         source = self.directory()
+        os.sync()
         other = timed(lambda: self.restic("backup", source))
-        self.site.admin("backup", "enable", self.site.hosts.directory / kind)
-        report(f"backup {kind}", timed(lambda: wait("the first backup", is_saved, COMMAND_TIMEOUT)), "restic", other)
-        wait("the verification", lambda: all(it["lastMs"] for it in self.site.status()["subjects"]), COMMAND_TIMEOUT)
+        report(f"backup {kind}", own := timed(lambda: self.site.member("backup", "now", "team/shop")), "restic", other)
+        return own
+
+    def compare_uncached(self, own: float) -> None:
+        """A clone shares no cached page with its original, so this lets the bare restic read from the disk too."""
+        shutil.rmtree(self.scratch)
+        self.restic("init")
+        os.sync()
+        for path in (source := self.directory()).rglob("*"):
+            with contextlib.suppress(OSError), path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        report("backup with reflinks", own, "restic without the page cache", timed(lambda: self.restic("backup", source)))
 
     def compare_restores(self) -> None:
         """Both sides end when the data is durable."""
@@ -191,7 +205,7 @@ def main() -> None:
         bench.compare_pauses()
         report("downtime of a move", bench.move_to(second), "export and import", bench.downtime(bench.export_and_import))
         bench.move_to(xfs)
-        bench.compare_backups("with reflinks")
+        bench.compare_uncached(bench.compare_backups("with reflinks"))
         print(f"pause with reflinks: {statistics.median(bench.pause() for _ in range(arguments.rounds)):.2f} s", flush=True)
         print(f"the agents' peak memory is {peak_megabytes(site)} MB")
 
