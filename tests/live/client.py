@@ -243,8 +243,9 @@ def is_healthy(address):
     try:
         with urllib.request.urlopen(f"http://{address}/health", timeout=1):
             return True
-    except OSError:
-        return False
+    except OSError as error:
+        # A managed master accepts only a scheduler's calls without TLS.
+        return getattr(error, "code", None) == 403
 
 
 def scalar(name, value, **more):

@@ -48,13 +48,18 @@ class Host:
         self.certificate = (self.work_dir / "node/node.pem", self.work_dir / "node/node.key")
         self.administrator = (self.work_dir / "node/admin.pem",) * 2
         self.process: subprocess.Popen | None = None
-        self.verb = "join"
+        self.verb, self.mac = "join", f"02:00:00:00:00:{number:02x}"
+        self.connect()
+
+    def connect(self) -> None:
+        """Creates its network namespace."""
         holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE)
         holder.stdout.readline()
         self.netns = f"/proc/{holder.pid}/ns/net"
         # The prefix of a command that runs on this host.
         self.enter = ["nsenter", f"--net={self.netns}"]
-        ip(f"link add {self.name} type veth peer name eth0 netns {holder.pid}; link set {self.name} master lan up")
+        ip(f"link add {self.name} type veth peer name eth0 address {self.mac} netns {holder.pid}")
+        ip(f"link set {self.name} master lan up")
         ip(f"link set lo up; address add {self.ip}/24 dev eth0; link set eth0 up; route add default via {GATEWAY}", *self.enter)
 
     def environment(self) -> dict[str, str]:

@@ -107,6 +107,7 @@ from scenarios import (
     serving,
     sessions,
     shares,
+    soak,
     spark,
     stored_data,
     stored_host,
@@ -290,7 +291,7 @@ ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
-ON_REQUEST |= {"patroni": patroni.run}
+ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}
 
 

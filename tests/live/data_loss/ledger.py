@@ -19,7 +19,8 @@ PAUSE = 0.05
 class Ledger:
     """The commits of each database. `addresses` are those of the ingress, which must have a certificate of `ca`."""
 
-    def __init__(self, databases: list[str], addresses: list[str], ca: str) -> None:
+    def __init__(self, databases: list[str], addresses: list[str], ca: str, hostname: str = NAME) -> None:
+        self.hostname = hostname
         self.acknowledged, self.addresses = dict.fromkeys(databases, 0), addresses
         self.context, self.lost = ssl.create_default_context(cadata=ca), []
         for name in databases:
@@ -27,8 +28,10 @@ class Ledger:
 
     def request(self, method: str, path: str) -> tuple[int, bytes]:
         self.addresses = self.addresses[1:] + self.addresses[:1]
-        with contextlib.closing(http.client.HTTPConnection(NAME)) as connection:
-            connection.sock = self.context.wrap_socket(socket.create_connection((self.addresses[0], 443), 30), server_hostname=NAME)
+        with contextlib.closing(http.client.HTTPConnection(self.hostname)) as connection:
+            plain = socket.create_connection((self.addresses[0], 443), 3)
+            plain.settimeout(30)
+            connection.sock = self.context.wrap_socket(plain, server_hostname=self.hostname)
             connection.request(method, path)
             response = connection.getresponse()
             return response.status, response.read()

@@ -1,6 +1,7 @@
 """A managed cluster with a team, and that team's Compose projects."""
 
 import contextlib
+import copy
 import json
 import os
 import shutil
@@ -72,15 +73,23 @@ class Site:
         for number, host in enumerate(others, 2):
             host.join(hosts.token(master=number <= masters), self.resources(host))
         wait_joined(hosts)
-        hosts.cli("namespace", "create", "team", "--operator", "ann")
-        token = json.loads(hosts.request("POST", "/api/auth/tokens", {"principal": "ann"})[1])["token"]
-        ca = shutil.copy(first.work_dir / "node/ca.pem", hosts.directory)
+        self.log_in("team", "ann")
+
+    def log_in(self, namespace: str, principal: str) -> None:
+        """Creates a namespace, and acts as its member from now on."""
+        hosts, self.namespace = self.hosts, namespace
+        hosts.cli("namespace", "create", namespace, "--operator", principal)
         self.environment = hosts.environment | {
-            "MESOLITH_MASTER": ",".join(it.address for it in members[:masters]),
-            "LIBPROCESS_SSL_CA_FILE": ca,
-            "MESOLITH_TOKEN": token,
-            "XDG_CONFIG_HOME": str(hosts.directory / "ann"),
+            "MESOLITH_MASTER": ",".join(it.address for it in hosts.masters()),
+            "LIBPROCESS_SSL_CA_FILE": shutil.copy(self.members[0].work_dir / "node/ca.pem", hosts.directory),
+            "MESOLITH_TOKEN": json.loads(hosts.request("POST", "/api/auth/tokens", {"principal": principal})[1])["token"],
+            "XDG_CONFIG_HOME": str(hosts.directory / principal),
         }
+
+    def add_team(self, namespace: str, principal: str) -> "Site":
+        other = copy.copy(self)
+        other.log_in(namespace, principal)
+        return other
 
     def resources(self, host: Host) -> str:
         scalars = [{"name": name, "type": "SCALAR", "scalar": {"value": it}} for name, it in RESOURCES.items()]
@@ -96,7 +105,7 @@ class Site:
         return self.admin(*words, env=self.environment, stdin=subprocess.DEVNULL, **options)
 
     def compose(self, project: str, *words: str, **options: Any) -> Any:
-        return self.member("compose", "--namespace=team", *words, cwd=self.hosts.directory / project, **options)
+        return self.member("compose", f"--namespace={self.namespace}", *words, cwd=self.hosts.directory / project, **options)
 
     def up(self, project: str, services: dict[str, dict], volumes: list[str], **keys: Any) -> None:
         directory = self.hosts.directory / project
@@ -105,8 +114,8 @@ class Site:
         (directory / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {it: {} for it in volumes}} | keys))
         self.compose(project, "up", "--wait")
 
-    def ledger(self, *databases: str) -> Ledger:
-        return Ledger(list(databases), [it.ip for it in self.members], self.admin("ingress", "ca"))
+    def ledger(self, *databases: str, name: str = NAME) -> Ledger:
+        return Ledger(list(databases), [it.ip for it in self.members], self.admin("ingress", "ca"), name)
 
     def status(self) -> dict[str, Any]:
         """Returns the overview of the backups, once there is a leader."""

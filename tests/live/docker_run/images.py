@@ -52,7 +52,7 @@ def build_layer() -> bytes:
 
 
 def save_all(registry: Path) -> None:
-    registry.mkdir()
+    registry.mkdir(exist_ok=True)
     layer = build_layer()
     for name, config in CONFIGS.items():
         save(registry, name, config | {"Env": ["PATH=/bin", "A=image", "B=image"]}, layer)

@@ -1,0 +1,119 @@
+"""Two teams run databases and arrays beside a Mesos framework on five managed hosts, while faults and operations arrive.
+
+Ledgers outside the cluster check that no acknowledged commit is lost, no volume has two writers, and the shares are fair.
+The hosts must retain no more after the second half than after the first. `SOAK_MINUTES` is the duration, by default 60.
+"""
+
+import contextlib
+import itertools
+import os
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from random import Random
+
+from daemons import wait
+from data_loss.ledger import Ledger
+from data_loss.site import WEB, Site, hosts_with
+from docker_run.images import save_all
+from soak import leaks
+from soak.batch import Batch
+from soak.faults import FAULTS, OPERATIONS, drain, rotate_ca
+from soak.machines import own_disks
+from soak.writers import single_writers
+
+from scenarios.backups_proof import SERVICES
+
+# The longest lets the masters mark an agent unreachable.
+FAULT_SECONDS = [2, 5, 10, 10, 20, 100]
+RECOVERY_SECONDS = 400
+
+
+def deploy(team: Site, database: str) -> Ledger:
+    name, project = f"{team.namespace}.example.org", f"{team.namespace}-bank"
+    (team.hosts.directory / project).mkdir()
+    (team.hosts.directory / project / "password").write_text("secret")
+    services = {database: SERVICES[database], "web": WEB | {"x-mesolith": {"ingress": name}}}
+    team.up(project, services, [database, "sqlite"], secrets={"password": {"file": "password"}})
+    return team.ledger(database, "sqlite", name=name)
+
+
+def rounds(rng: Random) -> Iterator[tuple[Callable | None, Callable | None]]:
+    """Yields each operation and each fault, alone and in every pair, before it repeats any."""
+    pairs = list(itertools.product([None, *OPERATIONS], [None, *FAULTS]))[1:]
+    while True:
+        yield from rng.sample(pairs, len(pairs))
+
+
+def succeed(site: Site, *words: str) -> None:
+    """Repeats a command while the cluster recovers."""
+    deadline = time.monotonic() + RECOVERY_SECONDS
+    while (result := site.admin(*words, check=False)).returncode:
+        assert time.monotonic() < deadline, result
+        time.sleep(2)
+
+
+def play(site: Site, operation: Callable | None, fault: Callable | None, rng: Random) -> None:
+    """An operation may fail beside a fault, and must succeed once that has ended."""
+    with ThreadPoolExecutor() as pool:
+        if operation:
+            site.step(" ".join(words := operation(site, rng)))
+            command = pool.submit(site.admin, *words, check=False)
+            time.sleep(rng.uniform(0, 3))
+        if fault:
+            with fault(site, rng) as description:
+                site.step(f"{description} for {(seconds := rng.choice(FAULT_SECONDS))} s")
+                time.sleep(seconds)
+    if operation and (result := command.result()).returncode:
+        site.step(f"it has failed: {result.stderr.splitlines()[-1]}")
+        succeed(site, *words)
+    if operation is drain:
+        succeed(site, "agent", "reactivate", words[-1])
+    wait("all agents", lambda: time.sleep(1) or active_agents(site) == len(site.members), RECOVERY_SECONDS)
+    if operation is rotate_ca:
+        shutil.copy(site.members[0].work_dir / "node/ca.pem", site.environment["LIBPROCESS_SSL_CA_FILE"])
+
+
+def active_agents(site: Site) -> int:
+    assert all(it.check_alive() for it in site.members)
+    return site.admin("agent", "list", check=False).stdout.count(" ACTIVE ")
+
+
+def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng: Random) -> None:
+    """Ends with idle hosts."""
+    site, end = next(iter(ledgers)), time.monotonic() + float(os.environ.get("SOAK_MINUTES", "60")) * 30
+    with contextlib.ExitStack() as loads:
+        for team, ledger in ledgers.items():
+            team.compose(f"{team.namespace}-bank", "start")
+            loads.enter_context(ledger.load())
+        loads.enter_context(batch.load())
+        while time.monotonic() < end:
+            # Each round has its own generator, because some choices depend on the placement.
+            play(site, *next(schedule), Random(rng.random()))
+            for ledger in ledgers.values():
+                ledger.await_commits(RECOVERY_SECONDS)
+    for team, ledger in ledgers.items():
+        site.step(f"{team.namespace} has {ledger.check(ledger.acknowledged, ledger.acknowledged)}")
+        team.compose(f"{team.namespace}-bank", "stop")
+
+
+def run(mesolith: str, rng: Random) -> None:
+    with hosts_with(mesolith, 5, "postgres", "mariadb", "site") as hosts, own_disks(hosts):
+        save_all(hosts.registry)
+        site = Site(hosts, hosts.all, masters=3)
+        site.timeout = RECOVERY_SECONDS
+        other = site.add_team("other", "bob")
+        ledgers = {site: deploy(site, "postgres"), other: deploy(other, "mariadb")}
+        site.admin("backup", "enable", hosts.directory / "repository")
+        batch, schedule = Batch([site, other]), rounds(Random(rng.random()))
+        with batch.client, single_writers(4):
+            run_half(ledgers, batch, schedule, rng)
+            footprint = leaks.baseline(hosts)
+            run_half(ledgers, batch, schedule, rng)
+            site.step(f"tasks: {batch.check()}")
+            leaks.check(hosts, footprint)
+        masters = hosts.masters()
+        for host in masters:
+            host.stop()
+            hosts.cli("replay", "verify", host.work_dir / "master", env=hosts.environment)

@@ -1,0 +1,1 @@
+"""Two teams and a framework work on five managed hosts while faults arrive."""

@@ -1,0 +1,76 @@
+"""The faults and operations. A fault is a context manager that lasts as long as its effect, and yields its description."""
+
+import contextlib
+import shutil
+from collections.abc import Iterator
+from random import Random
+
+from cluster import kill
+from daemons import wait
+from data_loss.site import Site
+from managed import Host, ip
+
+from . import machines
+from .writers import writers
+
+
+def restartable(site: Site, rng: Random) -> Host:
+    """The daemons of the first host keep running, so that their leaks add up."""
+    return rng.choice(site.members[1:])
+
+
+@contextlib.contextmanager
+def kill_daemon(site: Site, rng: Random) -> Iterator[str]:
+    host = restartable(site, rng)
+    name = rng.choice(["agent", "master"]) if host in site.hosts.masters() else "agent"
+    kill(wait(f"the {name} of {host.name}", lambda: host.daemon(name)))
+    yield f"the {name} of {host.name} is killed"
+
+
+@contextlib.contextmanager
+def kill_database(_: Site, rng: Random) -> Iterator[str]:
+    volume, containers = rng.choice(sorted(writers().items()))
+    for pids in containers.values():
+        for pid in pids:
+            kill(pid)
+    yield f"the writer of {volume} is killed"
+
+
+@contextlib.contextmanager
+def partition(site: Site, rng: Random) -> Iterator[str]:
+    host = rng.choice(site.members)
+    ip(f"link set {host.name} nomaster")
+    yield f"{host.name} is cut off"
+    ip(f"link set {host.name} master lan")
+
+
+@contextlib.contextmanager
+def reboot(site: Site, rng: Random) -> Iterator[str]:
+    machines.power_off(host := restartable(site, rng))
+    yield f"{host.name} has no power"
+    machines.power_on(host)
+
+
+@contextlib.contextmanager
+def full_disk(site: Site, rng: Random) -> Iterator[str]:
+    host = restartable(site, rng)
+    wait("a full disk", lambda: machines.resize_disk(host, shutil.disk_usage(host.work_dir).used))
+    yield f"the disk of {host.name} is full"
+    assert machines.resize_disk(host, machines.DISK_BYTES)
+
+
+def drain(site: Site, rng: Random) -> list[str]:
+    return ["node", "drain", "--wait", rng.choice(sorted(it["host"] for it in site.status()["subjects"] if it.get("host")))]
+
+
+def back_up(_: Site, __: Random) -> list[str]:
+    return ["backup", "now"]
+
+
+def rotate_ca(_: Site, __: Random) -> list[str]:
+    return ["node", "rotate-ca"]
+
+
+FAULTS = [kill_daemon, kill_database, partition, reboot, full_disk]
+# These return the words of an administrator's command.
+OPERATIONS = [drain, back_up, rotate_ca]

@@ -1,0 +1,55 @@
+"""Measures what an idle host retains."""
+
+import contextlib
+import os
+import re
+import time
+from pathlib import Path
+
+from daemons import wait
+from managed import Host, Hosts
+
+from .machines import cgroup_root
+
+Footprint = dict[tuple[str, str], int]
+# The factor and the amount by which a measure may grow. A master's caches fill, and it may have become the leader.
+TOLERANCES = {"MB": (1.25, 16), "descriptors": (1, 32)}
+# An idle agent keeps the slots of arrays for a while.
+SETTLE_SECONDS = 15
+
+
+def of_kernel(host: Host) -> dict[str, int]:
+    root, mounts = cgroup_root(host), Path(f"/proc/{host.process.pid}/mountinfo").read_text()
+    hierarchies = [*Path("/sys/fs/cgroup").glob(root), *Path("/sys/fs/cgroup").glob(f"*/{root}")]
+    return {
+        "mounts": sum(mounts.count(f" {it}") for it in {host.work_dir, (host.work_dir / "run").resolve()}),
+        "cgroups": sum(1 for top in hierarchies for _ in os.walk(top)),
+        "rules": len(re.findall(r"\n|, ", host.run("nft", "list table ip mesolith").stdout)),
+        "interfaces": host.run("ip", "-brief", "link").stdout.count("\n"),
+    }
+
+
+def measure(hosts: Hosts) -> Footprint:
+    """Includes the daemons of the first host, which no fault restarts."""
+    found = {(host.name, name): value for host in hosts for name, value in of_kernel(host).items()}
+    for name in "master", "agent":
+        pid = hosts.all[0].daemon(name)
+        found[name, "MB"] = int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) >> 10
+        found[name, "descriptors"] = len(os.listdir(f"/proc/{pid}/fd"))
+    return found
+
+
+def baseline(hosts: Hosts) -> Footprint:
+    time.sleep(SETTLE_SECONDS)
+    return measure(hosts)
+
+
+def check(hosts: Hosts, before: Footprint) -> None:
+    def growth() -> dict:
+        limits = {key: value * factor + amount for key, value in before.items() for factor, amount in [TOLERANCES.get(key[1], (1, 0))]}
+        return {key: (before[key], value) for key, value in measure(hosts).items() if value > limits[key]}
+
+    with contextlib.suppress(AssertionError):
+        wait("", lambda: time.sleep(2) or not growth())
+    print("  " + ", ".join(f"{' '.join(key)} {before[key]} to {value}" for key, value in measure(hosts).items()), flush=True)
+    assert not (grown := growth()), grown
