@@ -1,0 +1,65 @@
+//! Ids, roles, addresses, ingress routes, tokens and HTTP headers. Every parser receives the whole input.
+
+use identity::token::Bearer;
+use pki::{JoinToken, Peer, Role};
+use protocol::access::Credential;
+use protocol::media::ContentType;
+use protocol::recovery_term::RecoveryTerm;
+use scheduler_core::model::{JobTask, Path, Uuid};
+use scheduler_core::template::Route;
+
+use crate::seeds::{self, Seeds};
+
+pub(super) fn run(input: &[u8]) -> bool {
+    let text = &*String::from_utf8_lossy(input);
+    let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
+    // These accept almost any text, so their results would hide an invalid seed.
+    let _ = (protocol::id::validate(text), protocol::role::validate(text));
+    let _ = (protocol::address::canonical(text), protocol::files::disposition(text));
+    let _ = protocol::jsonp::wrap(text, b"{}");
+    let path = first.parse::<Path>().and_then(|group| group.join(rest));
+    [
+        path.map(|path| (path.dns_label(), path.task_prefix(), path.ancestors().count())).is_ok(),
+        Uuid::parse(text).is_some(),
+        JobTask::parse(text).map(JobTask::chronos_id).is_some(),
+        scheduler_render::parse_instance(text).is_some(),
+        text.parse::<Route>().is_ok(),
+        text.parse::<libprocess::Pid>().is_ok(),
+        protocol::address::split(text).is_some(),
+        text.parse::<JoinToken>().is_ok(),
+        Peer::parse(text).is_some(),
+        matches!(Bearer::in_header(text), Some(Ok(_))),
+        identity::session::join(first, rest.lines()).is_some(),
+        Credential::from_header(text).is_some(),
+        ContentType::from_header(text).is_some(),
+        ContentType::accepted_by(Some(text)).is_some(),
+        RecoveryTerm::parse(text).is_some(),
+    ]
+    .contains(&true)
+}
+
+pub(super) fn seeds() -> Seeds {
+    let (id, secret) = ("0a".repeat(6), "0a".repeat(32));
+    let bearer: Bearer = format!("mesolith_{id}_{secret}").parse().expect("a valid token");
+    let (key, cookie) =
+        (identity::session::key(&bearer), identity::session::cookie(&bearer, 1, true));
+    let masters = vec!["a.example:5050".into()];
+    let join = JoinToken { role: Role::Agent, masters, authority: secret.clone(), id, secret };
+    seeds::inline(&[
+        "/prod/web\n../db",
+        "b88df893-b023-4ebd-84b9-e888ad800000",
+        "prod_web.instance-b88df893-b023-4ebd-84b9-e888ad800000._app.1",
+        "ct:1700000000000:0:backup:1.2",
+        "shop.example.org/api/",
+        "scheduler(1)@10.0.0.1:5050",
+        "[::1]:5050",
+        &join.reveal(),
+        "agent node-1",
+        &format!("Bearer {}", bearer.expose()),
+        &format!("{key}\n{cookie}"),
+        "Basic YTpi",
+        "application/json; charset=utf-8",
+        "application/x-protobuf;q=0.5, */*;q=0",
+        "cluster 7",
+    ])
+}
