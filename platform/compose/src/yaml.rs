@@ -228,7 +228,7 @@ pub(crate) fn copy(node: &Node, depth: usize, copied_bytes: &mut usize) -> Resul
 }
 
 /// Estimates the size of a value, and checks that it may be placed at `depth`.
-fn memory(node: &Node, depth: usize) -> Result<usize, String> {
+pub(crate) fn memory(node: &Node, depth: usize) -> Result<usize, String> {
     check_depth(depth)?;
     match &node.value {
         Value::List(items) => {

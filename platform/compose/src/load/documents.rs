@@ -9,6 +9,7 @@ use super::{Options, SECTIONS};
 use crate::model::{Canonicalizer, PROJECT, SERVICE, merge};
 use crate::node::{Diagnostic, Node, Place, Result, Value};
 use crate::syntax::dotenv::{self, Variables};
+use crate::syntax::growth::Growth;
 use crate::syntax::variables::{Lookup, expand};
 use crate::yaml;
 
@@ -28,6 +29,7 @@ pub(super) struct Scope {
 pub(super) struct Loader<'a> {
     options: &'a Options,
     pub(super) warnings: Vec<Diagnostic>,
+    pub(super) growth: Growth,
     /// If set, these texts by their paths stand for the whole filesystem.
     pub(super) texts: Option<BTreeMap<&'static str, &'a str>>,
     /// The parsed files. Standard input can be read only once.
@@ -46,6 +48,7 @@ impl<'a> Loader<'a> {
         Self {
             options,
             warnings: Vec::new(),
+            growth: Growth::default(),
             texts: None,
             parsed: BTreeMap::new(),
             including: Vec::new(),
@@ -96,9 +99,9 @@ impl<'a> Loader<'a> {
     ) -> Result<()> {
         let (text, shown, mut unset) =
             (self.read(path, referrer)?, self.shown(path), BTreeSet::new());
-        dotenv::parse((&text, shown), is_raw, outer, into, &mut unset)?;
+        let bytes = dotenv::parse((&text, shown), is_raw, outer, into, &mut unset)?;
         self.warn_of_unset(unset, &Place::of_file(shown));
-        Ok(())
+        self.growth.add(text.len().max(bytes), referrer)
     }
 
     /// Adds the variables that are still unset from `files`, or else from the `.env` of `directory`.
@@ -197,7 +200,8 @@ impl<'a> Loader<'a> {
     ) -> Result<()> {
         self.interpolate(document, variables)?;
         let home = self.options.environment.get("HOME").map(String::as_str);
-        Canonicalizer { directory, home, warnings: &mut self.warnings }.apply(document, PROJECT)
+        Canonicalizer { directory, home, warnings: &mut self.warnings, growth: &mut self.growth }
+            .apply(document, PROJECT)
     }
 
     /// Merges the files of one project.

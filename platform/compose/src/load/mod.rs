@@ -98,10 +98,10 @@ impl Project {
         let name = project_name(&mut loader, options, files, &scope)?;
         scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
         let mut model = loader.project(files, &scope)?;
-        add_items(&mut model, options, &mut loader.warnings)?;
+        add_items(&mut model, options, &mut loader)?;
         complete(&mut model, PROJECT)?;
         *model.entry("name") = model.place.text(&name);
-        normalize::normalize(&mut model, &scope.variables);
+        normalize::normalize(&mut model, &scope.variables, &mut loader.growth)?;
         let service_names = model.entries_of("services").map(|(it, _)| it.to_owned()).collect();
         enable_profiles(&mut model, options, &scope.variables)?;
         consistency::check(&model, &service_names)?;
@@ -125,10 +125,12 @@ impl Project {
 }
 
 /// Merges [`Options::additions`] like an override file in the current directory, without interpolation.
-fn add_items(model: &mut Node, options: &Options, warnings: &mut Vec<Diagnostic>) -> Result<()> {
+fn add_items(model: &mut Node, options: &Options, loader: &mut Loader<'_>) -> Result<()> {
+    let Loader { warnings, growth, .. } = loader;
     let (place, home) =
         (Place::of_file("the command line"), options.environment.get("HOME").map(String::as_str));
-    let mut canonicalizer = Canonicalizer { directory: &options.current_directory, home, warnings };
+    let mut canonicalizer =
+        Canonicalizer { directory: &options.current_directory, home, warnings, growth };
     for (key, item) in &options.additions {
         let mut addition = place.map([(*key, place.list([place.text(item)]))]);
         canonicalizer.apply(&mut addition, SERVICE)?;

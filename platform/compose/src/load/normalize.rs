@@ -4,15 +4,20 @@ use super::SECTIONS;
 use super::documents::Loader;
 use crate::node::{Node, Result, Value};
 use crate::syntax::dotenv::Variables;
+use crate::syntax::growth::Growth;
 use crate::syntax::paths::clean;
 
-pub(super) fn normalize(model: &mut Node, variables: &Variables) {
+pub(super) fn normalize(
+    model: &mut Node,
+    variables: &Variables,
+    growth: &mut Growth,
+) -> Result<()> {
     for (_, service) in model.entries_of_mut("services") {
-        inherit(service, "environment", variables);
+        inherit(service, "environment", variables, growth)?;
         add_dependencies(service);
-        add_defaults(service);
+        add_defaults(service, growth)?;
         if let Some(build) = service.get_mut("build") {
-            inherit(build, "args", variables);
+            inherit(build, "args", variables, growth)?;
             build.entry("args").make_map().retain(|_, it| !it.is_null());
             if build.get("dockerfile").or(build.get("dockerfile_inline")).is_none() {
                 *build.entry("dockerfile") = build.place.text("Dockerfile");
@@ -25,16 +30,20 @@ pub(super) fn normalize(model: &mut Node, variables: &Variables) {
     for section in SECTIONS {
         for (key, it) in model.entries_of_mut(section).filter(|(_, it)| it.get("name").is_none()) {
             let name = if it.is_set("external") { key.clone() } else { format!("{project}_{key}") };
+            growth.add(name.len(), &it.place)?;
             *it.entry("name") = it.place.text(name);
         }
     }
+    Ok(())
 }
 
 /// Gives the variables without a value that of the environment.
-fn inherit(owner: &mut Node, key: &str, variables: &Variables) {
+fn inherit(owner: &mut Node, key: &str, variables: &Variables, growth: &mut Growth) -> Result<()> {
     for (name, it) in owner.entries_of_mut(key).filter(|(_, it)| it.is_null()) {
         it.value = variables.get(name).cloned().map_or(Value::Null, Value::Text);
+        growth.add_node(it)?;
     }
+    Ok(())
 }
 
 fn items_mut<'a>(owner: &'a mut Node, key: &str) -> &'a mut [Node] {
@@ -48,7 +57,7 @@ fn sort(owner: &mut Node, key: &str) {
     items_mut(owner, key).sort_by(|first, second| first.as_str().cmp(second.as_str()));
 }
 
-fn add_defaults(service: &mut Node) {
+fn add_defaults(service: &mut Node, growth: &mut Growth) -> Result<()> {
     if ["networks", "network_mode", "provider"].iter().all(|it| service.get(it).is_none()) {
         service.entry("networks").entry("default");
     }
@@ -68,6 +77,7 @@ fn add_defaults(service: &mut Node) {
         for hook in
             items_mut(service, "pre_start").iter_mut().filter(|it| it.get("image").is_none())
         {
+            growth.add_node(&image)?;
             *hook.entry("image") = image.clone();
         }
     }
@@ -76,6 +86,7 @@ fn add_defaults(service: &mut Node) {
     {
         *deploy.entry("replicas") = scale;
     }
+    Ok(())
 }
 
 /// Adds the services that other keys refer to.
@@ -125,22 +136,30 @@ pub(super) fn read_files(
                     )?;
                 }
             }
-            add_absent(service.entry("environment"), found, &files);
+            add_absent(service.entry("environment"), found, &files, &mut loader.growth)?;
         }
         if let Some(files) = service.get("label_file").cloned() {
             let mut found = Variables::new();
             for file in files.items() {
                 loader.env_file((file.as_str(), &file.place), false, &|_| None, &mut found)?;
             }
-            add_absent(service.entry("labels"), found, &files);
+            add_absent(service.entry("labels"), found, &files, &mut loader.growth)?;
         }
     }
     Ok(())
 }
 
-fn add_absent(mapping: &mut Node, found: Variables, origin: &Node) {
+fn add_absent(
+    mapping: &mut Node,
+    found: Variables,
+    origin: &Node,
+    growth: &mut Growth,
+) -> Result<()> {
     let entries = mapping.make_map();
     for (name, value) in found {
+        // The loader has counted the name and the value.
+        growth.add(size_of::<(String, Node)>(), &origin.place)?;
         entries.entry(name).or_insert_with(|| origin.place.text(value));
     }
+    Ok(())
 }

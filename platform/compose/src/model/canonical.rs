@@ -6,6 +6,7 @@ use super::merge::deduplicate;
 use super::shape::{Fields, Shape, field};
 use super::short;
 use crate::node::{Diagnostic, Directive, Node, Result, Value};
+use crate::syntax::growth::Growth;
 use crate::syntax::paths::{clean, resolve};
 use crate::syntax::scalar::Scalar;
 use crate::syntax::{units, words};
@@ -20,6 +21,7 @@ pub(crate) struct Canonicalizer<'a> {
     pub(crate) directory: &'a str,
     pub(crate) home: Option<&'a str>,
     pub(crate) warnings: &'a mut Vec<Diagnostic>,
+    pub(crate) growth: &'a mut Growth,
 }
 
 impl Canonicalizer<'_> {
@@ -35,6 +37,10 @@ impl Canonicalizer<'_> {
             if let Shape::Short(rewrite, _) = layer
                 && let Some(long) = rewrite(node)?
             {
+                // A port range becomes one item for each port.
+                if long.items().len() > node.items().len() {
+                    self.growth.add_node(&long)?;
+                }
                 node.value = long.value;
             }
         }

@@ -11,13 +11,14 @@ const VALUES_BYTES_MAX: usize = 16 << 20;
 pub(crate) type Variables = BTreeMap<String, String>;
 
 /// Adds the variables of a file to `into`. A reference prefers `outer` to them. `is_raw` leaves values as written.
+/// Returns the size of the values.
 pub(crate) fn parse(
     (text, file): (&str, &str),
     is_raw: bool,
     outer: Lookup<'_>,
     into: &mut Variables,
     unset: &mut BTreeSet<String>,
-) -> Result<()> {
+) -> Result<usize> {
     let (mut rest, mut bytes) = (text, 0);
     loop {
         rest = rest.trim_start();
@@ -27,7 +28,7 @@ pub(crate) fn parse(
         };
         let (line, below) = rest.split_once('\n').unwrap_or((rest, ""));
         if line.is_empty() {
-            return Ok(());
+            return Ok(bytes);
         } else if line.starts_with('#') {
             rest = below;
             continue;

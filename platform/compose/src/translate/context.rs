@@ -13,6 +13,7 @@ use super::names::Names;
 use super::workload::Workload;
 use crate::load::Project;
 use crate::node::{Diagnostic, Node, Place};
+use crate::syntax::growth::Growth;
 use crate::syntax::units;
 
 /// The key of Mesolith's own settings, in a service, a mount or a volume.
@@ -43,6 +44,8 @@ pub(super) struct Context<'a> {
     pub(super) binds: BTreeMap<&'a str, Backing>,
     /// The services whose success another one waits for.
     steps: BTreeSet<&'a str>,
+    /// The copies of the contents of secrets and configs.
+    pub(super) growth: Growth,
     pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
 }
@@ -86,6 +89,7 @@ impl<'a> Context<'a> {
             notes: Vec::new(),
             volumes: BTreeMap::new(),
             binds: BTreeMap::new(),
+            growth: Growth::default(),
             errors: Vec::new(),
             warnings: Vec::new(),
         }

@@ -37,6 +37,7 @@ pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
 pub use self::workload::{Definition, Workload};
 use crate::load::Project;
 use crate::node::{Diagnostic, Node};
+use crate::syntax::growth::Growth;
 
 /// Translates some keys of a service, and removes them from the draft.
 type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
@@ -62,7 +63,8 @@ impl Project {
     /// Translates the selected services and their dependencies. It reads no file's content.
     pub fn translate(&self, target: &Target) -> Result<Application, Vec<Diagnostic>> {
         let mut model = self.model.clone();
-        volumes_from::expand(&mut model);
+        let mut growth = Growth::default();
+        volumes_from::expand(&mut model, &mut growth).map_err(|error| vec![error])?;
         if let Some(run) = &target.one_off {
             add_one_off(&mut model, run);
         }
@@ -89,7 +91,14 @@ impl Project {
                 context
                     .error(node, format!("'{other}' has the same name on the cluster; rename one"));
             }
-            workloads.push(workload(&mut context, name, node));
+            let workload = workload(&mut context, name, node);
+            // Each Traefik service has a file with the routes of the whole project.
+            for upload in &workload.uploads {
+                if let Source::Content(text) = &upload.source {
+                    growth.add(text.len(), &upload.place).map_err(|error| vec![error])?;
+                }
+            }
+            workloads.push(workload);
         }
         context.finish(workloads)
     }

@@ -135,11 +135,21 @@ pub(super) fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {
                 format!("the variable {} is unset; set it, or add it to .env", variable.as_str()),
             );
         }
-        return value.cloned().map(Source::Content);
+        return content(context, variable, value?);
     }
     if let Some(it) = file.get("file").filter(|_| context.project.is_self_contained) {
         context.error(it, "there are no local files; use `environment`, or for a config `content`");
     }
-    let inline = file.get("content").map(|it| Source::Content(it.as_str().into()));
+    let inline = file.get("content").and_then(|it| content(context, it, it.as_str()));
     inline.or(file.get("file").map(|it| Source::Path(it.as_str().into())))
+}
+
+/// Copies the content of a secret or config, which any number of mounts may name.
+fn content(context: &mut Context<'_>, origin: &Node, text: &str) -> Option<Source> {
+    context
+        .growth
+        .add(text.len(), &origin.place)
+        .map_err(|error| context.errors.push(error))
+        .ok()?;
+    Some(Source::Content(text.into()))
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::names::ANONYMOUS_SUFFIX;
-use crate::node::Node;
+use crate::node::{Node, Result};
+use crate::syntax::growth::Growth;
 
 /// Returns the service of an entry, and whether its mounts become read-only.
 fn parse(entry: &Node) -> (&str, bool) {
@@ -12,17 +13,18 @@ fn parse(entry: &Node) -> (&str, bool) {
 }
 
 /// Adds to each service the mounts of those that it names. Their anonymous volumes get names, so that they are shared.
-pub(super) fn expand(model: &mut Node) {
+pub(super) fn expand(model: &mut Node, growth: &mut Growth) -> Result<()> {
     let entries = model.entries_of("services").flat_map(|(_, it)| it.items_of("volumes_from"));
     let sources: BTreeSet<String> = entries.map(|it| parse(it).0.to_owned()).collect();
     if sources.is_empty() {
-        return;
+        return Ok(());
     }
     for (name, service) in model.entries_of_mut("services").filter(|(it, _)| sources.contains(*it))
     {
         let mut mounts = service.items_of("volumes").to_vec();
         for it in mounts.iter_mut().filter(|it| it.str_of("type") == "volume") {
             let key = it.place.text(format!("{name}{}{ANONYMOUS_SUFFIX}", it.str_of("target")));
+            growth.add_node(&key)?;
             it.make_map().entry("source".into()).or_insert(key);
         }
         *service.entry("volumes") = service.place.list(mounts);
@@ -30,7 +32,9 @@ pub(super) fn expand(model: &mut Node) {
     let written = model.clone();
     for (name, service) in model.entries_of_mut("services") {
         *service.entry("volumes") = service.place.list(mounts_of(&written, name));
+        growth.add_node(service.entry("volumes"))?;
     }
+    Ok(())
 }
 
 /// Lists the own and the inherited mounts of a service. The first one at each path counts.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use compose::Project;
+use compose::{Project, Target};
 
 use crate::project;
 
@@ -96,6 +96,32 @@ fn expansions_are_bounded() {
         files.push((name(count), "services: {}".into()));
         let error = error(&files.iter().map(|(name, it)| (&**name, &**it)).collect::<Vec<_>>());
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn expansions_are_bounded_across_services() {
+    let variables = format!("BIG={}", "a".repeat(1 << 20));
+    for keys in [
+        "ports: [1-5000]",
+        "environment: [BIG]",
+        "build: {args: [BIG]}",
+        "env_file: .env",
+        "label_file: .env",
+        "configs: [big]",
+        "volumes_from: [base]",
+    ] {
+        let services = lines(140, |number| format!("  s{number}: {{image: a, {keys}}}"));
+        let head = "configs: {big: {environment: BIG}}\nservices:\n  base: {image: a, volumes: [{type: volume, target: /a, x-a: $BIG}]}";
+        let errors = match Project::from_text(
+            &format!("{head}\n{services}"),
+            Some("a".into()),
+            &variables,
+        ) {
+            Ok(project) => project.translate(&Target::default()).err().unwrap_or_default(),
+            Err(error) => vec![error],
+        };
+        assert!(errors.iter().any(|error| error.message.contains("project expands")), "{keys}");
     }
 }
 
