@@ -6,23 +6,15 @@ use std::time::{Duration, Instant};
 /// About as long as mimalloc keeps free pages in a busy process.
 const TRIM_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The variable with which an operator decides about huge pages.
-const HUGE_PAGES: &str = "MIMALLOC_ALLOW_THP";
-
-/// Keeps mimalloc from requesting huge pages, whose unused parts are resident. It must precede the first allocation.
-pub(crate) fn request_no_huge_pages() {
-    if std::env::var_os(HUGE_PAGES).is_none() {
-        mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
-    }
-}
-
-/// Also keeps a kernel that uses huge pages by default from giving them to a daemon.
+/// Keeps unused parts of huge pages from being resident, unless the operator wants those pages.
 pub(crate) fn disable_huge_pages() {
-    if std::env::var_os(HUGE_PAGES).is_none()
-        && let Err(error) = agent::disable_huge_pages()
-    {
+    if std::env::var_os("MIMALLOC_ALLOW_THP").is_some() {
+        return;
+    }
+    if let Err(error) = agent::disable_huge_pages() {
         tracing::debug!(%error, "cannot disable transparent huge pages");
     }
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
 }
 
 /// Releases the free pages of the process and of this thread, unless the thread has done so recently.

@@ -30,7 +30,6 @@ use protocol::build_info::{self, Commit};
 static ALLOCATOR: ExceptInShims<MiMalloc> = ExceptInShims(MiMalloc);
 
 fn main() -> ExitCode {
-    heap::request_no_huge_pages();
     let mut words: Vec<OsString> = std::env::args_os().collect();
     // A shim lives as long as its container, so it skips all other initialization.
     if words.get(1).is_some_and(|verb| verb == "shim") {
