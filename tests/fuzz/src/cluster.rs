@@ -20,7 +20,13 @@ pub(crate) fn admit<T>(read: impl FnOnce(&mut Reader<'_>) -> Option<T>) -> Optio
     CLUSTER.with(|cluster| {
         let options = Options { network: NetworkMode::OnDemand, ..Options::default() };
         let (state, view, permissions) = (cluster.state(), cluster.host.view(), Rights::ALL);
-        let context = Context { state, view, permissions: &permissions, options: &options };
+        let context = Context {
+            state,
+            view,
+            permissions: &permissions,
+            options: &options,
+            failing_requests: None,
+        };
         let mut reader = Reader::new(context, &HeldPorts::default());
         let result = read(&mut reader);
         reader.finish().ok().and(result)
