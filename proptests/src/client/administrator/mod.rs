@@ -43,14 +43,8 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
         let order = match subject {
             Subject::Nodes => identities::node(&state.nodes, now, rng),
             Subject::People if rng.chance(100) => {
-                let access =
-                    audit::Access { workload: ROUTED[0].into(), ..audit::Access::default() };
-                // The time decides, so that recorded plans keep their random numbers.
-                let event = if now.0.is_multiple_of(2) {
-                    audit::Event::RequestsRefused { access, count: 1 }
-                } else {
-                    audit::Event::AccessGranted { access, count: 1 }
-                };
+                let event =
+                    audit::Event::RequestsRefused { access: audit::Access::default(), count: 1 };
                 Some((audit::Command::Audit { event }.into(), None))
             }
             Subject::People => identities::token(&state.people, rng),
