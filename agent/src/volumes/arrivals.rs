@@ -10,6 +10,7 @@ use agent_containers::storage::volume_directories::{ARRIVALS, GENERATION_XATTR, 
 use agent_model::volume::Volume;
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
+use tokio::sync::Semaphore;
 
 use super::host::{Host, RECORDS, component, flush, optional};
 use super::rsync::Pass;
@@ -20,6 +21,9 @@ const REPLACED: &str = ".replaced";
 /// How long replaced data is retained.
 const RETENTION: Duration = Duration::from_secs(7 * 86_400);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Limits the restores that extract at a time. Those of a whole cluster would otherwise exhaust one host's CPUs and memory.
+static EXTRACTIONS: Semaphore = Semaphore::const_new(2);
 
 /// A directory with one subdirectory for each volume.
 pub(super) struct Arrival(pub(super) PathBuf);
@@ -65,6 +69,9 @@ pub(super) fn restore(
     if arrival.is_sealed() {
         return Ok(());
     }
+    work.say("waiting for other restores");
+    let _permit = work.wait(async { EXTRACTIONS.acquire().await.map_err(io::Error::other) })?;
+    work.say("opening the repository");
     // The restic of an earlier agent may still be writing, so each attempt has a directory of its own.
     for entry in fs::read_dir(&arrival.0)? {
         host.discard(&entry?.path());
@@ -81,7 +88,7 @@ pub(super) fn restore(
         if shown.elapsed() > PROGRESS_INTERVAL {
             // restic retries an unreachable repository for minutes.
             if !extracted.exists() && !std::mem::replace(&mut is_probed, true) {
-                repository.open()?;
+                repository.open().or_else(|error| extracted.exists().then_some(()).ok_or(error))?;
             }
             let bytes = changes::bytes(&extracted).unwrap_or(0);
             work.say(format!("extracted {} of {}MB", bytes >> 20, snapshot.bytes >> 20));
