@@ -123,12 +123,7 @@ impl Shipper<'_> {
     async fn send(&mut self, batch: &[Line<'_>]) {
         let mut delay = POLL_INTERVAL;
         loop {
-            let result = self.transport.send(batch).await;
-            if std::mem::take(&mut self.transport.has_broken) {
-                let cause = "any that were in transit when the connection to the receiver broke";
-                self.loss = Some((Instant::now(), cause.into()));
-            }
-            match result {
+            match self.transport.send(batch).await {
                 Ok(Delivery::Accepted) => return,
                 Ok(Delivery::Rejected(cause)) => {
                     self.loss = Some((Instant::now(), cause));
@@ -142,6 +137,10 @@ impl Shipper<'_> {
     }
 
     fn report(&mut self, failure: Option<String>) {
+        if self.transport.take_interruption() {
+            let cause = "any that were in transit when the connection to the receiver broke";
+            self.loss = Some((Instant::now(), cause.into()));
+        }
         let loss = self.loss.as_ref().filter(|(at, _)| at.elapsed() < LOSS_RETENTION);
         let loss = loss.map(|(_, cause)| format!("lines were lost within the last hour: {cause}"));
         let problem = failure.or(loss).unwrap_or_default();

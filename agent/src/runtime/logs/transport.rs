@@ -39,7 +39,7 @@ pub(super) struct Transport {
     client: Option<reqwest::Client>,
     connection: Option<Box<dyn Stream>>,
     /// Whether a connection has failed that had carried earlier batches. Syslog does not show which have arrived.
-    pub(super) has_broken: bool,
+    has_broken: bool,
 }
 
 impl Transport {
@@ -51,6 +51,20 @@ impl Transport {
             connection: None,
             has_broken: false,
         }
+    }
+
+    /// Returns whether lines in transit may have been lost since the last call.
+    pub(super) fn take_interruption(&mut self) -> bool {
+        self.check_connection();
+        std::mem::take(&mut self.has_broken)
+    }
+
+    /// Drops a connection that the receiver has closed, to which one more write would succeed. A receiver sends nothing,
+    /// and resets the connection if it leaves data unread.
+    fn check_connection(&mut self) {
+        let ending = self.connection.as_mut().and_then(|it| it.read(&mut [0]).now_or_never());
+        self.connection.take_if(|_| ending.is_some());
+        self.has_broken |= matches!(ending, Some(Err(it)) if it.kind() != ErrorKind::UnexpectedEof);
     }
 
     /// Sends a batch. After an error, the receiver may have a part of it.
@@ -107,13 +121,10 @@ impl Transport {
         uses_tls: bool,
         lines: &[Line<'_>],
     ) -> Result<Delivery, Failure> {
-        // A receiver sends nothing, and a write would succeed once more after it has closed the connection.
-        let ending = self.connection.as_mut().and_then(|it| it.read(&mut [0]).now_or_never());
-        self.connection.take_if(|_| ending.is_some());
-        // A receiver that leaves data unread resets the connection.
-        let was_reset = matches!(ending, Some(Err(it)) if it.kind() != ErrorKind::UnexpectedEof);
+        self.check_connection();
         // Set beforehand, because the timeout cancels this function.
-        self.has_broken = was_reset || self.connection.is_some();
+        let had_broken = self.has_broken;
+        self.has_broken |= self.connection.is_some();
         let mut connection = if let Some(open) = self.connection.take() {
             open
         } else {
@@ -127,7 +138,7 @@ impl Transport {
         }
         connection.write_all(frames.as_bytes()).await?;
         connection.flush().await?;
-        (self.connection, self.has_broken) = (Some(connection), was_reset);
+        (self.connection, self.has_broken) = (Some(connection), had_broken);
         Ok(Delivery::Accepted)
     }
 }
