@@ -48,7 +48,7 @@ class Host:
         self.certificate = (self.work_dir / "node/node.pem", self.work_dir / "node/node.key")
         self.administrator = (self.work_dir / "node/admin.pem",) * 2
         self.process: subprocess.Popen | None = None
-        self.verb, self.mac = "join", f"02:00:00:00:00:{number:02x}"
+        self.verb, self.mac = "join", f"02:00:00:00:01:{number:02x}"
         self.connect()
 
     def connect(self) -> None:

@@ -15,6 +15,9 @@ use super::start::Mode;
 use super::{machine, units};
 use crate::say::say;
 
+/// The file that marks the journal of a demoted master.
+const DEMOTED: &str = "demoted";
+
 /// How long a daemon waits for its address at boot, before it takes another.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the masters may take to elect a leader, also after they have moved.
@@ -110,16 +113,16 @@ pub(super) async fn apply(
         wanted.profile.machine = machine::identify(local).or(wanted.profile.machine.take());
     }
     if wanted.profile != host.profile {
-        // A demoted master keeps its journal if it still runs then.
-        if roles == (Role::Agent, Role::Master) {
-            clear_journal(host)?;
-        }
         store(host, &wanted)?;
         if request.mode == Mode::Systemd {
             adjust_units(host, &wanted)?;
         }
-        if roles == (Role::Master, Role::Agent) && !Daemon::Master.is_running(host) {
-            clear_journal(host)?;
+        if roles == (Role::Master, Role::Agent) {
+            let journal = host.work_dir.join(Daemon::Master.name());
+            let marked = std::fs::create_dir_all(&journal)
+                .and_then(|()| std::fs::write(journal.join(DEMOTED), ""));
+            marked.with_context(|| format!("cannot write to {}", journal.display()))?;
+            clear_demoted_journal(host)?;
         }
     }
     Ok(wanted)
@@ -183,10 +186,10 @@ fn store(before: &Host, after: &Host) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Deletes a replica that the quorum has continued without.
-fn clear_journal(host: &Host) -> anyhow::Result<()> {
+/// Deletes a replica that the quorum has continued without, unless its master still runs. It leaves any other journal.
+pub(super) fn clear_demoted_journal(host: &Host) -> anyhow::Result<()> {
     let journal = host.work_dir.join(Daemon::Master.name());
-    if !journal.exists() {
+    if !journal.join(DEMOTED).exists() || Daemon::Master.is_running(host) {
         return Ok(());
     }
     agent_sys::remove::clear(&journal)

@@ -190,8 +190,11 @@ impl HostFlags {
             Daemon::check_flags(&wanted)?;
             say("the new flags apply when the daemons next start");
         }
-        if (host.profile.node.role, role) == (Role::Agent, Role::Master) && !self.no_start {
-            check_unused(&wanted, [Daemon::Master])?;
+        if (host.profile.node.role, role) == (Role::Agent, Role::Master) {
+            change::clear_demoted_journal(host)?;
+            if !self.no_start {
+                check_unused(&wanted, [Daemon::Master])?;
+            }
         }
         change::apply(
             host,

@@ -49,6 +49,7 @@ def run(mesolith: str, _: Random) -> None:
         running = tasks(hosts)
         with Load([site]) as load:
             second.stop()
+            check_foreign_journal(second, for_masters)
             second.start(for_masters, "--alt-name=cluster.test")
             assert hosts.nodes()[second.name]["quorum"] == "voter"
             load.check("a promotion")
@@ -66,6 +67,13 @@ def run(mesolith: str, _: Random) -> None:
         check_demotion(hosts, second)
         check_leave(hosts, third)
         check_promotion_after_demotion(hosts, second)
+
+
+def check_foreign_journal(host: Host, token: str) -> None:
+    (file := host.work_dir / "master/identity").parent.mkdir(exist_ok=True)
+    file.touch()
+    assert "another master" in host.run(*host.command("join", "--foreground", token), check=False).stderr
+    file.unlink()
 
 
 def check_clone(hosts: Hosts, original: Host, copy: Host) -> None:
