@@ -6,7 +6,7 @@ import time
 from managed import Hosts
 from tenants.team import start_team
 
-from comparison.generate import Step
+from comparison.generate import Step, restarts
 from comparison.intended import Difference, subject_of
 from comparison.observe import Observation
 from comparison.play import Player, Side, allow_time, is_crash_without_policy
@@ -37,9 +37,13 @@ def compare_step(player: Player, steps: list[Step], expected: Observation) -> li
     def running() -> list[Difference]:
         return differences(steps, part("running"), {f"{name} running": count for name, count in player.running().items()})
 
+    crashed = player.listed(step) if step.action == "crash" else set()
     found = player.act(step, number)
     if found.get("command status") != expected.get("command status"):
-        return [Difference(steps, "command status", expected["command status"], found["command status"])]
+        return [Difference(steps, "command status", expected["command status"], found["command status"], player.stderr)]
+    if step.action == "crash" and not restarts(step):
+        # Like Docker's side, this continues once the exit is known.
+        allow_time(lambda: not crashed & player.listed(step), START_SECONDS)
     if not is_crash_without_policy(step):
         allow_time(lambda: not running(), START_SECONDS)
         if wrong := running():
@@ -63,7 +67,7 @@ def compare(side: Side, steps: list[Step], expected: list[Observation]) -> tuple
         unlisted = [it for it in found if not subject_of(it) and it.key not in reported]
         reported.update(it.key for it in unlisted)
         report += [f"{number} {step}", *(f"    {it}" for it in unlisted)]
-        if any(it.kind in ("status", "running") for it in unlisted):
+        if any(it.kind == "status" for it in found) or any(it.kind == "running" for it in unlisted):
             report += [f"    | {it}" for it in player.stderr.splitlines()[-6:]]
             player.act(steps[-1], len(steps))
             break

@@ -19,6 +19,8 @@ class Difference:
     key: str
     docker: object
     mesolith: object
+    # What a command with another status has printed.
+    stderr: str = ""
 
     def __post_init__(self) -> None:
         self.step = self.steps[-1]
@@ -89,6 +91,10 @@ def hooks(it: Difference) -> bool:
     return it.kind == "post_start" and has_crashed and all(it.mesolith or [""]) and "" in (it.docker or [])
 
 
+def shared_volumes(it: Difference) -> bool:
+    return it.kind == "status" and it.step.action == "edit-mount" and "has data in anonymous volumes on another host" in it.stderr
+
+
 def tmpfs(it: Difference) -> bool:
     if (it.kind, it.detail) == ("mode", "/scratch"):
         return set(it.mesolith or []) == {"drwxrwxrwt 0:0"}
@@ -104,6 +110,7 @@ ALLOWANCES: dict[str, Callable[[Difference], bool]] = {
     "completed dependencies": steps,
     "secrets": secrets,
     "hooks": hooks,
+    "a new shared volume": shared_volumes,
     "`tmpfs`": tmpfs,
     "environment": environment,
 }

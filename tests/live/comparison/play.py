@@ -51,6 +51,11 @@ class Player:
     def running(self) -> Counter:
         return Counter(it.service for it in self.probes())
 
+    def listed(self, step: Step) -> set[bytes]:
+        """Returns the ids of the running containers of a step's service."""
+        command = [*self.side.command, "-f", step.file, "ps", "-q", step.service]
+        return set(subprocess.check_output(command, cwd=self.directory, env=self.side.environment, stderr=subprocess.DEVNULL).split())
+
     def write_files(self, step: Step, number: int) -> None:
         if step.action == "checkout":
             # Docker's data is in the directory, so both sides move it.
