@@ -95,16 +95,19 @@ class Bench:
         # Status 3 reports files that have vanished.
         assert result.returncode in (0, 3)
 
-    def compare_backups(self, kind: str) -> float:
-        """Both sides start with an empty repository, once the cluster's own backup and the verification have ended."""
+    def enable_backups(self) -> None:
+        """Waits for the scheduled backups and the verification, which would disturb the measurements."""
 
         def is_idle() -> bool:
             return time.sleep(1) or all(it["lastMs"] and not it["progress"] for it in self.site.status()["subjects"])
 
-        self.site.admin("backup", "enable", repository := self.site.hosts.directory / kind)
+        self.site.admin("backup", "enable", self.site.hosts.directory / "repository")
         wait("the first backups", is_idle, COMMAND_TIMEOUT)
+
+    def compare_backups(self, kind: str) -> float:
+        """Both sides start with an empty repository."""
         for name in "data/*", "index", "snapshots":
-            for file in repository.glob(f"volumes/{name}/*"):
+            for file in self.site.hosts.directory.glob(f"repository/volumes/{name}/*"):
                 file.unlink()
         self.restic("init")
         source = self.directory()
@@ -195,6 +198,7 @@ def main() -> None:
             site.admin("agent", "deactivate", host.name)
         site.up("shop", {"load": LOAD | on(xfs, scratch=True), "db": DB}, ["data"])
         wait("the database", lambda: bench.psql("SELECT 1"))
+        bench.enable_backups()
         site.compose("shop", "exec", "db", "pgbench", "-U", "postgres", "-q", "-i", "-I", "dtGvp", "-s", str(scale), "shop")
         bench.psql("CHECKPOINT")
         bench.await_commits(time.time())
