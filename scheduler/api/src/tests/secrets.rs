@@ -173,6 +173,11 @@ fn contents_are_collected_with_the_last_version_that_uses_them() {
     api.store("ccc");
     api.apply("PUT /services", service("a/web", &["bb"]));
     assert_eq!(api.collect(), (2, 3));
+    let listed = |api: &mut Client| api.get("/files")["digests"].as_array().map(Vec::len);
+    api.harness.pass_ms(UPLOAD_GRACE_MS / 2);
+    assert_eq!((listed(&mut api), api.collect()), (Some(2), (2, 3)));
+    api.store("ccc");
+    assert_eq!(listed(&mut api), Some(3));
     api.harness.pass_ms(UPLOAD_GRACE_MS);
     assert_eq!(api.collect(), (2, 2));
     api.apply("DELETE /services/a/web", Value::Null);
