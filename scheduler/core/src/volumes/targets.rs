@@ -106,10 +106,8 @@ pub(crate) fn choose_target(
     units: &[Unit],
     transfer: &Transfer,
 ) -> Result<AgentId, String> {
-    let silent = silent_agents(state);
-    if let Some(agent) = keeper(view, unit_of(units, transfer), transfer)
-        && !silent.contains(&agent)
-    {
+    let (silent, unit) = (silent_agents(state), unit_of(units, transfer));
+    if let Some(agent) = keeper(view, unit, transfer).filter(|it| !silent.contains(it)) {
         return Ok(agent);
     }
     let users = |transfer: &Transfer| unit_of(units, transfer).into_iter().flat_map(|it| &it.users);
