@@ -15,7 +15,7 @@ from pathlib import Path
 
 from disk import base_image
 from payload import build_payload
-from scenarios import ansible, isolation, network, nodes, package, power, units, wireguard
+from scenarios import ansible, isolation, managed, network, nodes, package, power, units, wireguard
 from testbed import Testbed
 
 SCENARIOS = {
@@ -33,6 +33,7 @@ SCENARIOS = {
     "shutdown": power.shutdown,
     "power-loss": power.power_loss,
     "nodes": nodes.run,
+    "managed": managed.run,
     "wireguard": wireguard.run,
     "ansible": ansible.run,
 }

@@ -1,0 +1,68 @@
+"""The rows of the qualification. Each part is a shell script, with the variables that `Results` sets."""
+
+import itertools
+import subprocess
+from dataclasses import dataclass
+
+SEEDS, SEEDS_PER_PART = 10_000, 100
+LAST_RELEASE = "4a2ffc08"
+
+
+@dataclass
+class Row:
+    name: str
+    parts: dict[str, str]
+    # Whether its parts have no timeouts, and may therefore share the machine.
+    is_parallel: bool = False
+
+
+# `bench` selects the features of the benchmarks, so that they can use the same build.
+BUILD_SCRIPT = """
+cargo build --locked --release -p cli -p libmesos -p proptests -p bench --bin mesolith --bin proptests --lib
+cp "$CARGO_TARGET_DIR"/release/{mesolith,proptests,libmesos.so} "$BUILT"
+"""
+BUILD = Row("build", {"build": BUILD_SCRIPT})
+# The earlier release is built without optimization, which takes a third of the time.
+UPGRADE = f"""
+source=$TOOLS/{LAST_RELEASE}
+if [ -z "${{MESOLITH_0_3:-}}" ]; then
+  [ -d "$source" ] || git clone -q --no-checkout . "$source"
+  (cd "$source" && git checkout -q {LAST_RELEASE} && CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p cli --target-dir target)
+  export MESOLITH_0_3=$source/target/debug/mesolith
+fi
+tests/live/run upgrade-managed node-upgrade logs-upgrade
+"""
+
+
+def seeds(first: int) -> Row:
+    shapes = itertools.cycle(itertools.product(["", "--services"], [3, 5]))
+    parts = {}
+    for offset, (services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
+        flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services}"
+        parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
+    parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "shares")}
+    return Row("seeds", parts, is_parallel=True)
+
+
+def live(name: str, *scenarios: str) -> Row:
+    return Row(name, {it: f"tests/live/run {it}" for it in scenarios})
+
+
+def framework(name: str) -> Row:
+    flags = f'--java-home "$TOOLS/jdk8" --libmesos "$BUILT/libmesos.so" {name}="$TOOLS/{name}"'
+    return Row(name, {name: f'tests/frameworks/install "$TOOLS" jdk8 {name}; tests/frameworks/run {flags}'})
+
+
+def rows(seed: int) -> list[Row]:
+    parsers = subprocess.check_output(["tests/fuzz/run", "--list"], text=True).split()
+    return [
+        BUILD,
+        seeds(seed),
+        Row("soak", {"soak": "SOAK_MINUTES=60 tests/live/run soak"}),
+        live("spark", "spark-coarse", "spark-fine", "spark-managed"),
+        framework("flink"),
+        framework("singularity"),
+        Row("upgrade", {"upgrade": UPGRADE}),
+        Row("systemd", {"package": "tests/host/run --short limits shutdown", "managed": "tests/host/run managed"}),
+        Row("fuzzing", {f"fuzz-{it}": f"tests/fuzz/run --seconds 600 {it}" for it in parsers}, is_parallel=True),
+    ]
