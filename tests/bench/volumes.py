@@ -1,7 +1,6 @@
 """Compares snapshots, backups, restores and moves of PostgreSQL under pgbench with the bare tools. Run it as root."""
 
 import argparse
-import contextlib
 import os
 import re
 import shutil
@@ -104,7 +103,7 @@ class Bench:
         self.site.admin("backup", "enable", self.site.hosts.directory / "repository")
         wait("the first backups", is_idle, COMMAND_TIMEOUT)
 
-    def compare_backups(self, kind: str) -> float:
+    def compare_backups(self, kind: str) -> None:
         """Both sides start with an empty repository."""
         for name in "data/*", "index", "snapshots":
             for file in self.site.hosts.directory.glob(f"repository/volumes/{name}/*"):
@@ -113,18 +112,7 @@ class Bench:
         source = self.directory()
         os.sync()
         other = timed(lambda: self.restic("backup", source))
-        report(f"backup {kind}", own := timed(lambda: self.site.member("backup", "now", "team/shop")), "restic", other)
-        return own
-
-    def compare_uncached(self, own: float) -> None:
-        """A clone shares no cached page with its original, so this lets the bare restic read from the disk too."""
-        shutil.rmtree(self.scratch)
-        self.restic("init")
-        os.sync()
-        for path in (source := self.directory()).rglob("*"):
-            with contextlib.suppress(OSError), path.open("rb") as file:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        report("backup with reflinks", own, "restic without the page cache", timed(lambda: self.restic("backup", source)))
+        report(f"backup {kind}", timed(lambda: self.site.member("backup", "now", "team/shop")), "restic", other)
 
     def compare_restores(self) -> None:
         """Both sides end when the data is durable."""
@@ -209,7 +197,7 @@ def main() -> None:
         bench.compare_pauses()
         report("downtime of a move", bench.move_to(second), "export and import", bench.downtime(bench.export_and_import))
         bench.move_to(xfs)
-        bench.compare_uncached(bench.compare_backups("with reflinks"))
+        bench.compare_backups("with reflinks")
         print(f"pause with reflinks: {statistics.median(bench.pause() for _ in range(arguments.rounds)):.2f} s", flush=True)
         print(f"the agents' peak memory is {peak_megabytes(site)} MB")
 
