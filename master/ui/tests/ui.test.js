@@ -228,6 +228,8 @@ test("find a failed task, read its stderr, go back in time, and survive the lead
   await page.getByTitle("1 failed task").waitFor();
   await follow("Tasks");
   await see("1–3 of 3");
+  // Until the master has read its history, the timeline begins at its first sample, which may have tasks.
+  await see("Drag to view any past moment", ".scale");
   await page.getByRole("slider", { name: "Moment" }).press("Home");
   await see("No tasks.");
   await follow("Back to live");
