@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use statemachine::{TaskId, Time};
 
-use super::lifecycle::start_rollout;
+use super::lifecycle::{retarget, start_rollout};
 use super::{Event, replicas};
 use crate::model::{
     Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Images, Instance,
@@ -388,7 +388,7 @@ impl State {
             let has_waited = rollout.phase == Phase::Queued
                 && !service.current.spec.lifecycle.waits_for.is_empty();
             if !has_waited || service.is_new() {
-                service.target = Some(service.current.at);
+                retarget(service);
             }
         }
         deployment.outcome = Some((at, outcome.clone()));

@@ -11,8 +11,16 @@ use crate::model::{Archived, Deployment, Path, Phase, Service, State, Uuid};
 pub(super) fn start_rollout(service: &mut Service, at: Time) -> Option<()> {
     let rollout = service.rollout.as_mut()?;
     (rollout.phase, rollout.progress_at) = (Phase::Active, at);
-    (service.target, service.exits) = (Some(service.current.at), None);
+    service.exits = None;
+    retarget(service);
     Some(())
+}
+
+/// Sets the target, unless a removal would thereby skip the prerequisites of the current version. A service that is
+/// deployed again in the middle of its removal launches its target.
+pub(super) fn retarget(service: &mut Service) {
+    let skips = service.is_removed && !service.current.spec.lifecycle.waits_for.is_empty();
+    service.target = service.target.filter(|_| skips).or(Some(service.current.at));
 }
 
 impl State {

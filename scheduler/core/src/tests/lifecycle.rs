@@ -104,6 +104,20 @@ fn a_new_service_does_not_start_after_its_step_has_failed() {
 }
 
 #[test]
+fn an_interrupted_removal_starts_no_version_before_its_step() {
+    let mut harness = deployed();
+    up(&mut harness, (2, 2), false);
+    harness.run(2, |_| ());
+    let deleted = harness.state().services.keys().cloned().collect();
+    start(&mut harness, Change { deleted, ..Change::default() });
+    up(&mut harness, (3, 3), false);
+    harness.run(10, |it| assert!(fingerprints(it, "a/web").iter().all(|it| *it == 1)));
+    exit(&mut harness, "a/migrate", TaskState::Finished);
+    harness.run(5, |_| ());
+    assert_eq!(fingerprints(&harness, "a/web"), [3]);
+}
+
+#[test]
 fn a_prerequisite_delays_only_the_services_that_name_it() {
     let mut harness = Harness::new(&[AGENT]);
     let update = UpdatePolicy { minimum_ready_ms: 60_000, ..spec(1).update };
