@@ -73,6 +73,8 @@ def check_foreign_journal(host: Host, token: str) -> None:
     (file := host.work_dir / "master/identity").parent.mkdir(exist_ok=True)
     file.touch()
     assert "another master" in host.run(*host.command("join", "--foreground", token), check=False).stderr
+    host.run(*host.command("join", "--no-start", token))
+    assert file.exists()
     file.unlink()
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from builtin import http
 from cluster import free_ports
-from daemons import cli, start, wait, workspace
+from daemons import cli, get, start, wait, workspace
 
 MANUAL = Path(__file__).parents[3] / "docs/operate/teams.md"
 USERS = {"shop": "www-data", "blog": "news"}
@@ -116,6 +116,23 @@ def rebinding(shared: Shared) -> None:
     assert "run commands" in (shared.directory / f"{shared.open}.log").read_text()
 
 
+def root_with_group(mesolith: str, directory: Path) -> None:
+    """A master or an agent that denies root also denies it with another group."""
+    acls = {"launch_nested_container_sessions_as_user": [{"principals": {"type": "NONE"}, "users": {"values": ["root"]}}]}
+    cases = [(["--root-submissions=false"], [], "may not run as root"), ([], [f"--acls={json.dumps(acls)}"], "users 'root'")]
+    for master_flags, agent_flags, error in cases:
+        master = f"--master=127.0.0.1:{(port := free_ports(2))}"
+        start(directory, port, mesolith, "master", "--ip=127.0.0.1", *master_flags)
+        start(directory, port + 1, mesolith, "agent", "--ip=127.0.0.1", "--hostname=127.0.0.1", master, *agent_flags)
+        wait("the agent", lambda port=port: json.loads(get(port, "/slaves"))["slaves"])
+        cli(mesolith, "service", "run", master, "idle", "--user=nobody", "--", "exec sleep 1000")
+        task = json.loads(get(port, "/tasks"))["tasks"][0]["id"]
+        assert cli(mesolith, "task", "exec", master, task, "--", "id -un").stdout == "nobody\n"
+        for user in ("root", "root:staff", "0:50"):
+            denial = cli(mesolith, "task", "exec", master, f"--user={user}", task, "--", "id", status=1).stderr
+            assert error in denial, denial
+
+
 def run(mesolith: str, rng: random.Random) -> None:
     with workspace(mesolith) as directory:
         shared = Shared(mesolith, directory)
@@ -127,3 +144,4 @@ def run(mesolith: str, rng: random.Random) -> None:
         forwarded_change(shared)
         namespace(shared)
         rebinding(shared)
+        root_with_group(mesolith, directory)
