@@ -72,7 +72,8 @@ def main() -> None:
     arguments = parser.parse_args()
     if subprocess.check_output(["git", "status", "--porcelain"]):
         parser.error("the work tree differs from its commit")
-    commit = subprocess.check_output(["git", "rev-parse", "--short=12", "HEAD"], text=True).strip()
+    # The results outlast a commit that only records them in the manual.
+    commit = subprocess.check_output(["git", "log", "-1", "--format=%H", "--", ".", ":!*.md"], text=True)[:12]
     results = Results(Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve(), commit)
     table, names = rows(results.seed), set(arguments.names)
     if unknown := names - {name for row in table for name in (row.name, *row.parts)}:
