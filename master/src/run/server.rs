@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -34,7 +35,9 @@ use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
-use crate::frontends::transport::{GrpcUpload, MeteredStream, PendingConnections, Socket, Upload};
+use crate::frontends::transport::{
+    CoalescingStream, GrpcUpload, MeteredStream, PendingConnections, Socket, Upload,
+};
 use crate::frontends::v0;
 use crate::frontends::{agent_feed, agent_health, agent_secrets, agent_stream};
 use crate::quorum::features::FeatureGate;
@@ -375,7 +378,9 @@ async fn serve_http(
             Ok::<_, Infallible>(response.map(|body| boxed(body.map_err(hold))))
         })
     });
-    if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
+    let (stream, driver) = CoalescingStream::new(stream);
+    let connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    if let Err(error) = driver.drive(connection).await {
         tracing::debug!(error, "connection closed with an error");
     }
 }

@@ -4,6 +4,7 @@
 //! Received bytes are charged to their connection until a request takes them, and to that request afterwards.
 
 mod buffer;
+mod coalesce;
 mod decoded_size;
 mod grpc;
 mod pending;
@@ -11,6 +12,7 @@ mod socket;
 mod upload;
 
 pub(crate) use buffer::ChargedBuffer;
+pub(crate) use coalesce::CoalescingStream;
 pub(crate) use grpc::GrpcUpload;
 pub(crate) use pending::PendingConnections;
 pub(crate) use socket::{MeteredStream, Socket, set_ack_timeout};
