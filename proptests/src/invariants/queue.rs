@@ -192,8 +192,8 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
     clusters[1].agents.keys().filter_map(both).filter(|(_, it)| *it > 0).collect()
 }
 
-/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. All simulated services
-/// and jobs have one role, so shares exempt none.
+/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. Unlike the
+/// scheduler, it exempts no role with a smaller share.
 fn backfilled(
     (state, clusters): (&State, Clusters<'_>),
     at: Time,
@@ -230,7 +230,7 @@ fn ends_in_time(spec: &JobSpec, launched_at: Time, hold: &CapacityHold) -> bool 
 /// Sums the CPUs of an agent's tasks that may still run at the start of a hold.
 fn staying((state, clusters): (&State, Clusters<'_>), agent: &Agent, hold: &CapacityHold) -> i64 {
     let tasks = agent.tasks.iter().filter_map(|it| clusters[1].tasks.get(it));
-    let staying = tasks.filter(|task| !task.state.is_terminal()).filter(|task| {
+    let staying = tasks.filter(|task| task.holds()).filter(|task| {
         let is_own = Some(task.key.framework) == state.framework;
         match state.owners.get(&task.key.task).filter(|_| is_own) {
             Some(Owner::Attempt(job, run, _)) => state
