@@ -68,10 +68,13 @@ pub(super) fn processes(directory: &Path) -> io::Result<Vec<i32>> {
     }
 }
 
-/// Counts the processes of a cgroup and its descendants.
-pub fn count_processes(directory: &Path) -> io::Result<u64> {
-    let own = processes(directory)?.len() as u64;
-    directories(directory)?.iter().try_fold(own, |sum, child| Ok(sum + count_processes(child)?))
+/// Returns the PIDs of a cgroup and its descendants.
+pub fn subtree_processes(directory: &Path) -> io::Result<Vec<i32>> {
+    let mut found = processes(directory)?;
+    for child in directories(directory)? {
+        found.extend(subtree_processes(&child)?);
+    }
+    Ok(found)
 }
 
 /// Lists the children of a cgroup, which may have been removed.

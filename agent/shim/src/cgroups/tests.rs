@@ -87,6 +87,18 @@ fn a_cgroup_left_frozen_is_thawed() {
 }
 
 #[test]
+fn a_tree_lists_the_processes_of_nested_containers() {
+    let group = tempfile::tempdir().expect("a temporary directory");
+    for (path, pid) in [(".own", "1"), ("session", "2"), ("session/check", "3")] {
+        fs::create_dir(group.path().join(path)).expect("created");
+        fs::write(group.path().join(path).join("cgroup.procs"), pid).expect("written");
+    }
+    let mut found = Tree::new(group.path().to_owned(), true).processes().expect("listed");
+    found.sort_unstable();
+    assert_eq!(found, [1, 2, 3]);
+}
+
+#[test]
 fn the_agent_leaves_a_delegated_cgroup_before_enabling_controllers() {
     let (mount, cgroups, agent) = fake(true);
     let (unit, pid) = (mount.path().join("mesos"), std::process::id().to_string());

@@ -50,7 +50,7 @@ impl Tree {
 
     /// Lists the processes, including those of nested containers.
     pub fn processes(&self) -> io::Result<Vec<i32>> {
-        Ok(files::all_processes(&self.directory)?.into_iter().collect())
+        files::subtree_processes(&self.directory)
     }
 
     /// Returns the file that controls the freezer, with its values for freezing and for thawing.

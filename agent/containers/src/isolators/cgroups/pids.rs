@@ -112,8 +112,8 @@ impl Isolator for Pids {
         if let Some(threads) = files::number(&directory, "pids.current") {
             statistics.threads = Some(count(threads));
         }
-        if let Ok(processes) = files::count_processes(&directory) {
-            statistics.processes = Some(count(processes));
+        if let Ok(processes) = files::subtree_processes(&directory) {
+            statistics.processes = Some(count(processes.len() as u64));
         }
     }
 }
