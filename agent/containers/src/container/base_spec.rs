@@ -1,16 +1,25 @@
 //! Builds a container's initial shim spec, which the isolators then extend.
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use agent_model::environment::{self, set, set_sandbox};
 use agent_model::launch::IsolateError;
 use agent_shim::container::docker::DockerSpec;
 use agent_shim::container::spec::{Spec, Streams, WindowSize};
+use agent_sys::kernel_files;
 use docker_options::{ProcessOptions, signal};
 use protocol::v1;
 
 use super::Container;
 use crate::images::Runtime;
+
+/// The score of a container that no isolator gives one. It is set if the OOM killer spares the agent, which containers
+/// must not inherit.
+pub(crate) static DEFAULT_OOM_SCORE: LazyLock<Option<i32>> = LazyLock::new(|| {
+    let own = kernel_files::read("/proc/self/oom_score_adj").unwrap_or_default();
+    own.starts_with('-').then_some(0)
+});
 
 pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let runtime = container.image.as_ref().map(|image| &image.runtime);

@@ -8,7 +8,6 @@ use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::log::Rotation;
 use agent_shim::container::spec::{Spec, Streams};
-use agent_sys::kernel_files;
 use agent_sys::rlimit::Limit;
 
 use super::Isolator;
@@ -24,14 +23,11 @@ pub(crate) type FullVolumes = Arc<Mutex<BTreeMap<PathBuf, String>>>;
 pub(super) struct Reservations {
     full_volumes: FullVolumes,
     gate: Arc<DiskGate>,
-    /// Set if the OOM killer spares the agent, which containers must not inherit.
-    oom_score: Option<i32>,
 }
 
 impl Reservations {
     pub(super) fn new(full_volumes: FullVolumes, gate: Arc<DiskGate>) -> Self {
-        let own = kernel_files::read("/proc/self/oom_score_adj").unwrap_or_default();
-        Self { full_volumes, gate, oom_score: own.starts_with('-').then_some(0) }
+        Self { full_volumes, gate }
     }
 
     /// Returns why a volume that the container can write to must not grow.
@@ -52,7 +48,6 @@ impl Isolator for Reservations {
             return Err(IsolateError::Refused(cause));
         }
         spec.is_metered = true;
-        spec.oom_score = spec.oom_score.or(self.oom_score);
         // A job's output is its result, and a framework's task may expect plain files.
         if container.is_service() && container.docker.logging.option("max-size") != Some("-1") {
             spec.rotations.stdout.get_or_insert(DEFAULT_ROTATION);

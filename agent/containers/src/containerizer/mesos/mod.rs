@@ -50,7 +50,7 @@ use super::nested_isolated::{self, NestedPlan};
 use super::pending_cleanup::PendingCleanups;
 use super::unsupported::reject_unsupported;
 use super::{Containerizer, ContainerizerCounters, nested};
-use crate::container::base_spec::specify;
+use crate::container::base_spec::{DEFAULT_OOM_SCORE, specify};
 use crate::container::user::SwitchUser;
 use crate::container::{CheckContext, Container, LaunchError, login, secrets};
 use crate::fetcher::Fetcher;
@@ -451,6 +451,7 @@ impl Components {
         let mut spec = Spec { user, ..specify(&container).map_err(reject)? };
         login::add_variables(&container, &mut spec);
         self.for_each_isolator(|isolator| isolator.prepare(&container, &mut spec))?;
+        spec.oom_score = spec.oom_score.or(*DEFAULT_OOM_SCORE);
         self.catch_up(&container);
         Ok((container, spec))
     }
