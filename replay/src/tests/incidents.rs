@@ -49,11 +49,12 @@ fn update(minute: u64, id: &str, priority: i32) -> Step {
 
 /// A crash of the version from the minute `version`.
 fn crash(minute: u64, id: &str, version: u64) -> Step {
-    let (version, at, message) = (
-        Time(version * MINUTE_MS),
-        Time(minute * MINUTE_MS),
-        "Command exited with status 1\x1b[2J".into(),
-    );
+    failed(minute, id, version, "Command exited with status 1\x1b[2J")
+}
+
+fn failed(minute: u64, id: &str, version: u64, message: &str) -> Step {
+    let (version, at, message) =
+        (Time(version * MINUTE_MS), Time(minute * MINUTE_MS), message.into());
     let failure = Failure {
         task: "t".into(),
         agent: AgentId(0),
@@ -97,6 +98,15 @@ fn only_an_update_just_before_new_failures_is_suspected() {
     assert_eq!(suspect(None, crash(40, "web", 20)), None, "it ran for a while");
     assert_eq!(suspect(None, crash(21, "web", 1)), None, "an old instance");
     assert_eq!(suspect(Some(crash(19, "web", 1)), crash(21, "web", 20)), None, "it crashed before");
+}
+
+#[test]
+fn no_update_is_suspected_of_a_reboot() {
+    let message = "The host rebooted, or the agent's runtime directory changed";
+    let steps = vec![update(1, "web", 0), update(20, "web", 1), failed(21, "web", 20, message)];
+    let report = ask(steps, "web", None).expect("a report");
+    let incident = report.incidents.last().expect("an incident");
+    assert_eq!((incident.kind.as_str(), incident.cause.as_deref()), ("lost", Some(message)));
 }
 
 #[test]

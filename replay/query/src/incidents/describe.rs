@@ -218,6 +218,9 @@ impl Draft {
             | TaskState::Unreachable => {
                 self.because("lost", "lost a task", message);
             }
+            _ if message.starts_with("The host rebooted") => {
+                self.because("lost", "lost a task", message);
+            }
             _ if is_exit => self
                 .set("exited", &uri_passwords(message.split_once(' ').map_or(message, |it| it.1))),
             _ => self.because("failed", "failed", message),
