@@ -52,6 +52,13 @@ impl Components {
         };
         exit.limitation =
             observed.or_else(unobserved).or_else(|| directory.limitation().ok().flatten());
+        // The shim misses the peak of a victim whose parent was killed before it could reap it.
+        if let Some(Limitation { resource: LimitedResource::Memory { limit_mb }, .. }) =
+            &exit.limitation
+            && let Some(usage) = exit.accounting.as_mut().and_then(|it| it.usage.as_mut())
+        {
+            usage.memory_kb = usage.memory_kb.max(limit_mb.saturating_mul(1024));
+        }
         // Only a job has accounting. Its shell may have ignored the death of a pipeline's first process.
         if exit.accounting.is_some() && exit.status == Some(0) && exit.limitation.is_none() {
             let cause = isolators().find_map(|it| it.explain_lost_process(container_id));
