@@ -23,10 +23,10 @@ class Testbed:
         self.guests.append(Guest(name, Path(tempfile.mkdtemp(dir=self.work)), self.image, self.payload.disk, options))
         return self.guests[-1]
 
-    def new_host(self) -> Guest:
+    def new_host(self, options: Sequence[str] = ()) -> Guest:
         """Replaces the shared guest with one on which the package has just been installed."""
         self.close()
-        self.shared = self.start_guest("node1")
+        self.shared = self.start_guest("node1", options)
         self.shared.wait_booted()
         self.shared.run(f"printf '127.0.0.1 localhost\\n127.0.1.1 node1\\n' >/etc/hosts; {INSTALL} /mnt/payload/current.deb")
         return self.shared
