@@ -81,7 +81,8 @@ def check_upgrade(guest: Guest) -> None:
     before = guest.run(started)
     guest.run("cp /usr/bin/mesolith next; echo >>next; mesolith node upgrade next")
     for unit, old in daemons.items():
-        assert (new := main_pid(guest, unit)) != old
+        new = main_pid(guest, unit)
+        assert new != old
         guest.run(f"cmp next /proc/{new}/exe")
     assert guest.run(started) == before
 
