@@ -21,6 +21,7 @@ import signal
 import ssl
 import subprocess
 import urllib.parse
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Self
@@ -61,6 +62,12 @@ class Host:
         ip(f"link add {self.name} type veth peer name eth0 address {self.mac} netns {holder.pid}")
         ip(f"link set {self.name} master lan up")
         ip(f"link set lo up; address add {self.ip}/24 dev eth0; link set eth0 up; route add default via {GATEWAY}", *self.enter)
+
+    def assign_boot_id(self) -> None:
+        """Gives its later commands a new boot id, each in a mount namespace of its own."""
+        file = self.work_dir.with_suffix(".boot")
+        file.write_text(f"{uuid.uuid4()}\n")
+        self.enter += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', file]
 
     def environment(self) -> dict[str, str]:
         cgroups = f"{self.hosts.directory.name}-{self.name}"

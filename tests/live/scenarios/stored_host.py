@@ -88,9 +88,7 @@ def record(mesolith: str, archive: str) -> None:
     with Hosts(mesolith, 1) as hosts:
         [host], application = hosts, Application(hosts)
         # With a boot id of its own, the host has rebooted on this machine too.
-        boot_id = hosts.directory / "boot_id"
-        boot_id.write_text("00000000-0000-4000-8000-000000000000\n")
-        host.enter += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', boot_id]
+        host.assign_boot_id()
         host.init(*FLAGS)
         install_busybox(host)
         application.directory.mkdir()

@@ -5,7 +5,6 @@ import json
 import shutil
 import signal
 import sys
-import uuid
 from pathlib import Path
 
 from cluster import descendants, kill
@@ -49,12 +48,10 @@ def reboot(application: Application) -> None:
     hosts.kill_all()
     hosts.remove_leftovers()
     ip("neighbour flush dev lan")
-    boot_id = hosts.directory / "boot_id"
-    boot_id.write_text(f"{uuid.uuid4()}\n")
     for index, old in enumerate(hosts.all):
         host = hosts.all[index] = Host(hosts, index + 1)
         host.verb = old.verb
-        host.enter += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', boot_id]
+        host.assign_boot_id()
         host.start()
 
 

@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import subprocess
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,7 +24,7 @@ def own_disks(hosts: Hosts) -> Iterator[None]:
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=755", "tmpfs", host.work_dir], check=True)
             stack.callback(subprocess.run, ["umount", "--lazy", host.work_dir], check=True)
             stack.callback(keep_journal, host)
-            assign_boot_id(host)
+            host.assign_boot_id()
         stack.callback(hosts.kill_all)
         yield
 
@@ -39,12 +38,6 @@ def keep_journal(host: Host) -> None:
 def resize_disk(host: Host, size: int) -> bool:
     """Fails if the disk already has more."""
     return subprocess.run(["mount", "-o", f"remount,size={size}", host.work_dir], check=False, capture_output=True).returncode == 0
-
-
-def assign_boot_id(host: Host) -> None:
-    file = host.work_dir.with_suffix(".boot")
-    file.write_text(f"{uuid.uuid4()}\n")
-    host.enter += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', file]
 
 
 def cgroup_root(host: Host) -> str:
@@ -79,5 +72,5 @@ def power_off(host: Host) -> None:
 
 def power_on(host: Host) -> None:
     host.connect()
-    assign_boot_id(host)
+    host.assign_boot_id()
     host.start(detach=True)
