@@ -34,6 +34,7 @@ fn spawn(host: &Host, daemon: Daemon) -> anyhow::Result<Child> {
     // Only the join commands go to stdout. Ctrl-C reaches only this process, which then stops the daemons.
     command
         .args([PARENT_PID, &std::process::id().to_string()])
+        .stdin(Stdio::null())
         .stdout(Stdio::null())
         .process_group(0);
     command.spawn().with_context(|| format!("cannot start the {}", daemon.name()))

@@ -1,8 +1,9 @@
 //! Runs the programs that copy data. Everything here blocks.
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
-use std::process::{Child, Command};
+use std::io::{self, IsTerminal, Read, Seek};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const POLL_MAX: Duration = Duration::from_millis(20);
@@ -13,25 +14,57 @@ const LINES_QUOTED: usize = 3;
 /// Called while a program runs. An error kills the program.
 pub type Watch<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
-/// A program that is killed when it is dropped.
+/// The leader of a process group, which kills the group when it is dropped or this process dies.
+#[derive(Debug)]
+struct ProcessGroup(Child);
+
+impl ProcessGroup {
+    /// Creates the group in which `command` will run.
+    fn create(command: &mut Command) -> io::Result<Self> {
+        let leader = Command::new("/bin/sh")
+            .args(["-c", "read line; kill -s KILL 0"])
+            .stdin(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let group = Self(leader);
+        command.process_group(i32::try_from(group.0.id()).map_err(io::Error::other)?);
+        Ok(group)
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        // This closes its input first.
+        let _ = self.0.wait();
+    }
+}
+
+/// A program that is killed with its children when it is dropped or this process dies. A survivor would write into the
+/// target of the next attempt.
 #[derive(Debug)]
 pub struct Running {
     pub child: Child,
     name: &'static str,
     errors: File,
+    _group: Option<ProcessGroup>,
 }
 
 impl Running {
     /// Starts a program that messages call `name`.
     pub fn start(name: &'static str, command: &mut Command) -> io::Result<Self> {
         let errors = tempfile::tempfile()?;
+        let failed = |error: io::Error| io::Error::other(format!("cannot run {name}: {error}"));
+        // restic's ssh can prompt only from the terminal's process group.
+        let may_prompt = name == "restic" && io::stdin().is_terminal();
+        let group =
+            (!may_prompt).then(|| ProcessGroup::create(command)).transpose().map_err(failed)?;
         match command.stderr(errors.try_clone()?).spawn() {
-            Ok(child) => Ok(Self { child, name, errors }),
+            Ok(child) => Ok(Self { child, name, errors, _group: group }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(io::Error::new(
                 error.kind(),
                 format!("{name} is not installed; install the package of that name"),
             )),
-            Err(error) => Err(io::Error::other(format!("cannot run {name}: {error}"))),
+            Err(error) => Err(failed(error)),
         }
     }
 
@@ -77,4 +110,20 @@ pub(crate) fn read(file: &mut File) -> io::Result<String> {
     file.rewind()?;
     file.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cancelled_program_leaves_no_child() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "(echo; sleep 60; echo survived) & wait"]).stdout(Stdio::piped());
+        let mut running = Running::start("sh", &mut command).expect("started");
+        let mut output = running.child.stdout.take().expect("piped");
+        output.read_exact(&mut [0]).expect("the child runs");
+        running.finish(&[], &mut || Err(io::Error::other("cancelled"))).expect_err("cancelled");
+        assert_eq!(io::read_to_string(output).expect("read"), "");
+    }
 }
