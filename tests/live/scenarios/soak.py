@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
+from cluster import reap
 from daemons import wait
 from data_loss.ledger import Ledger
 from data_loss.site import WEB, Site, hosts_with
@@ -25,8 +26,6 @@ from soak.writers import single_writers
 
 from scenarios.backups_proof import SERVICES
 
-# The longest lets the masters mark an agent unreachable.
-FAULT_SECONDS = [2, 5, 10, 10, 20, 100]
 RECOVERY_SECONDS = 400
 
 
@@ -63,9 +62,10 @@ def play(site: Site, operation: Callable | None, fault: Callable | None, rng: Ra
             time.sleep(rng.uniform(0, 3))
         if fault:
             with fault(site, rng) as description:
-                site.step(f"{description} for {(seconds := rng.choice(FAULT_SECONDS))} s")
+                site.step(f"{description} for {(seconds := rng.choice(FAULTS[fault]))} s")
                 time.sleep(seconds)
     if operation and (result := command.result()).returncode:
+        assert fault, result
         site.step(f"it has failed: {result.stderr.splitlines()[-1]}")
         succeed(site, *words)
     if operation is drain:
@@ -84,6 +84,7 @@ def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng:
     """Ends with idle hosts."""
     site, end = next(iter(ledgers)), time.monotonic() + float(os.environ.get("SOAK_MINUTES", "60")) * 30
     with contextlib.ExitStack() as loads:
+        loads.enter_context(single_writers(4))
         for team, ledger in ledgers.items():
             team.compose(f"{team.namespace}-bank", "start")
             loads.enter_context(ledger.load())
@@ -93,6 +94,8 @@ def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng:
             play(site, *next(schedule), Random(rng.random()))
             for ledger in ledgers.values():
                 ledger.await_commits(RECOVERY_SECONDS)
+            # This process adopts the orphans of all hosts.
+            reap()
     for team, ledger in ledgers.items():
         site.step(f"{team.namespace} has {ledger.check(ledger.acknowledged, ledger.acknowledged)}")
         team.compose(f"{team.namespace}-bank", "stop")
@@ -107,11 +110,10 @@ def run(mesolith: str, rng: Random) -> None:
         ledgers = {site: deploy(site, "postgres"), other: deploy(other, "mariadb")}
         site.admin("backup", "enable", hosts.directory / "repository")
         batch, schedule = Batch([site, other]), rounds(Random(rng.random()))
-        with batch.client, single_writers(4):
+        with batch.client:
             run_half(ledgers, batch, schedule, rng)
             footprint = leaks.baseline(hosts)
             run_half(ledgers, batch, schedule, rng)
-            site.step(f"tasks: {batch.check()}")
             leaks.check(hosts, footprint)
         masters = hosts.masters()
         for host in masters:

@@ -4,19 +4,27 @@ import contextlib
 import json
 import statistics
 import threading
+import time
 from collections import Counter
 from collections.abc import Iterator
 
-from client import Client
 from daemons import wait
 from data_loss.site import Site
 
-CPUS, SECONDS = 1.5, 15
+from .framework import Framework
+
+CPUS = 1.5
+# Tasks of one duration would all end within the framework's response time, while its offers of spare memory are its share.
+SECONDS = range(10, 21)
 FRAMEWORK = "py"
 # More than all hosts can run.
 QUEUED_TASKS = 30
 # The part of an equal share that each must get. The framework also loses time when it looks for a new leader.
 SHARE_MIN = 0.75
+
+
+def command(index: int | str, ledger: str) -> str:
+    return f"sleep $(({SECONDS.start} + {index} * 7 % {len(SECONDS)})); echo {index} >>{ledger}/ended"
 
 
 class Batch:
@@ -27,16 +35,20 @@ class Batch:
             (directory := self.ledgers / team.namespace).mkdir(parents=True)
             site.admin("namespace", "share", team.namespace, directory)
             flags = ["--image=plain", f"--cpus={CPUS}", "--mem=32", "--count=100000", "--retries=20", f"--mount={directory}:/ledger"]
-            command = f"sleep {SECONDS}; echo $MESOLITH_JOB_INDEX >>/ledger/ended"
-            team.member("job", "run", f"{team.namespace}.array", *flags, "--retry-delay=1s", "--detach", "--", command)
+            script = command("$MESOLITH_JOB_INDEX", "/ledger")
+            team.member("job", "run", f"{team.namespace}.array", *flags, "--retry-delay=1s", "--detach", "--", script)
             team.member("job", "pause", f"{team.namespace}.array")
         (self.ledgers / FRAMEWORK).mkdir()
         credential = json.loads(site.admin("framework", "create", FRAMEWORK, "--user=root", "--allow-plaintext"))
         masters = [it.address for it in site.hosts.masters()]
-        self.client = Client(masters, role=FRAMEWORK, capabilities=("PARTITION_AWARE", "MULTI_ROLE"), **credential)
+        self.client = Framework(masters, FRAMEWORK, **credential)
 
     def ended(self, tenant: str) -> Counter:
-        return Counter((self.ledgers / tenant / "ended").read_text().split())
+        ledger = self.ledgers / tenant / "ended"
+        return Counter(ledger.read_text().split() if ledger.exists() else [])
+
+    def counts(self) -> dict[str, int]:
+        return {it.name: self.ended(it.name).total() for it in sorted(self.ledgers.iterdir())}
 
     def array(self, team: Site) -> dict:
         status, text = team.hosts.request("GET", f"/api/workloads/runs/{team.namespace}.array/1")
@@ -46,24 +58,32 @@ class Batch:
     def feed(self, stop: threading.Event) -> None:
         while not stop.wait(3):
             for _ in range(QUEUED_TASKS - len(self.client.queue)):
-                name = f"t{len(self.client.tasks)}"
-                self.client.run(name, f"sleep {SECONDS}; echo {name} >>{self.ledgers}/{FRAMEWORK}/ended", cpus=CPUS, mem=32)
+                index = len(self.client.tasks)
+                self.client.run(str(index), command(index, f"{self.ledgers}/{FRAMEWORK}"), cpus=CPUS, mem=32)
             self.client.reconcile()
 
     def is_idle(self) -> bool:
         self.client.reconcile()
-        launched = [it for it in self.client.tasks.values() if it.launch_sent]
+        # A task is unknown if a fault has lost its launch.
+        launched = [it for it in self.client.tasks.values() if it.launch_sent and it.state != "TASK_UNKNOWN"]
         return all(it.ended for it in launched) and not any(self.array(it)["running"] for it in self.teams)
 
     @contextlib.contextmanager
     def load(self) -> Iterator[None]:
+        """Checks the shares during the block, and afterwards each reported outcome."""
         stop = threading.Event()
         feeder = threading.Thread(target=self.feed, args=[stop], daemon=True)
         feeder.start()
         try:
             for team in self.teams:
                 team.member("job", "unpause", f"{team.namespace}.array")
+            # The first tenant has filled the idle cluster, and shares change only as tasks end.
+            time.sleep(SECONDS.stop)
+            before = self.counts()
             yield
+            counts = {tenant: it - before[tenant] for tenant, it in self.counts().items()}
+            self.teams[0].step(f"tasks: {counts}")
+            assert min(counts.values()) > SHARE_MIN * statistics.mean(counts.values()), f"unfair shares: {counts}"
         finally:
             stop.set()
         feeder.join()
@@ -72,17 +92,15 @@ class Batch:
         for team in self.teams:
             team.member("job", "pause", f"{team.namespace}.array")
         wait("the last tasks", self.is_idle)
+        self.check()
 
-    def check(self) -> dict[str, int]:
-        """Checks each reported success and the shares, and returns the numbers of completed tasks."""
+    def check(self) -> None:
         ended = self.ended(FRAMEWORK)
         assert max(ended.values()) == 1, f"tasks ran twice: {ended.most_common(5)}"
         finished = {name for name, it in self.client.tasks.items() if it.state == "TASK_FINISHED"}
         assert finished <= set(ended), f"false successes: {finished - set(ended)}"
-        counts = {FRAMEWORK: len(ended)}
+        denied = {it: state for it in ended if (state := self.client.tasks[it].state) in ("TASK_UNKNOWN", "TASK_DROPPED", "TASK_GONE")}
+        assert not denied, f"these tasks have finished: {denied}"
         for team in self.teams:
             run, ended = self.array(team), self.ended(team.namespace)
             assert 0 < run["succeeded"] <= len(ended) and not run["failed"], (len(ended), run)
-            counts[team.namespace] = ended.total()
-        assert min(counts.values()) >= SHARE_MIN * statistics.mean(counts.values()), f"unfair shares: {counts}"
-        return counts

@@ -29,7 +29,7 @@ def kill_daemon(site: Site, rng: Random) -> Iterator[str]:
 
 @contextlib.contextmanager
 def kill_database(_: Site, rng: Random) -> Iterator[str]:
-    volume, containers = rng.choice(sorted(writers().items()))
+    volume, containers = rng.choice(sorted(wait("a database", writers).items()))
     for pids in containers.values():
         for pid in pids:
             kill(pid)
@@ -71,6 +71,9 @@ def rotate_ca(_: Site, __: Random) -> list[str]:
     return ["node", "rotate-ca"]
 
 
-FAULTS = [kill_daemon, kill_database, partition, reboot, full_disk]
+# The longest lets the masters mark an agent unreachable.
+OUTAGE_SECONDS = [2, 5, 10, 10, 20, 100]
+# Each fault has its possible durations.
+FAULTS = dict.fromkeys([kill_daemon, kill_database], (2, 10)) | dict.fromkeys([partition, reboot, full_disk], OUTAGE_SECONDS)
 # These return the words of an administrator's command.
 OPERATIONS = [drain, back_up, rotate_ca]

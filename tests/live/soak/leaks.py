@@ -6,6 +6,7 @@ import re
 import time
 from pathlib import Path
 
+from cluster import descendants, is_running
 from daemons import wait
 from managed import Host, Hosts
 
@@ -16,6 +17,17 @@ Footprint = dict[tuple[str, str], int]
 TOLERANCES = {"MB": (1.25, 16), "descriptors": (1, 32)}
 # An idle agent keeps the slots of arrays for a while.
 SETTLE_SECONDS = 15
+DAEMONS = ("init", "master", "agent", "network-helper", "ingress-proxy")
+
+
+def processes(host: Host) -> dict[int, list[str]]:
+    """Returns the command lines in its network namespace."""
+    found = {}
+    for pid in filter(is_running, descendants()):
+        with contextlib.suppress(OSError):
+            if os.readlink(f"/proc/{pid}/ns/net") == os.readlink(host.netns):
+                found[pid] = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+    return found
 
 
 def of_kernel(host: Host) -> dict[str, int]:
@@ -24,16 +36,18 @@ def of_kernel(host: Host) -> dict[str, int]:
     return {
         "mounts": sum(mounts.count(f" {it}") for it in {host.work_dir, (host.work_dir / "run").resolve()}),
         "cgroups": sum(1 for top in hierarchies for _ in os.walk(top)),
-        "rules": len(re.findall(r"\n|, ", host.run("nft", "list table ip mesolith").stdout)),
+        "rules": len(re.findall(r"\n|, ", host.run("nft", "list ruleset").stdout)),
         "interfaces": host.run("ip", "-brief", "link").stdout.count("\n"),
+        "copiers": sum(it[0] in ("rsync", "restic") for it in processes(host).values()),
     }
 
 
 def measure(hosts: Hosts) -> Footprint:
     """Includes the daemons of the first host, which no fault restarts."""
     found = {(host.name, name): value for host in hosts for name, value in of_kernel(host).items()}
-    for name in "master", "agent":
-        pid = hosts.all[0].daemon(name)
+    commands = processes(hosts.all[0])
+    for name in DAEMONS:
+        pid = next(pid for pid, words in commands.items() if words[1:2] == [name])
         found[name, "MB"] = int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) >> 10
         found[name, "descriptors"] = len(os.listdir(f"/proc/{pid}/fd"))
     return found
