@@ -27,6 +27,8 @@ from soak.writers import single_writers
 from scenarios.backups_proof import SERVICES
 
 RECOVERY_SECONDS = 400
+# A master caches its open segment. One of the default size would still be growing after the first half.
+JOURNAL = dict.fromkeys(["MESOLITH_JOURNAL_SEGMENT_BYTES", "MESOLITH_JOURNAL_SNAPSHOT_BYTES"], str(1 << 20))
 
 
 def deploy(team: Site, database: str) -> Ledger:
@@ -104,6 +106,7 @@ def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng:
 def run(mesolith: str, rng: Random) -> None:
     with hosts_with(mesolith, 5, "postgres", "mariadb", "site") as hosts, own_disks(hosts):
         save_all(hosts.registry)
+        hosts.environment |= JOURNAL
         site = Site(hosts, hosts.all, masters=3)
         site.timeout = RECOVERY_SECONDS
         other = site.add_team("other", "bob")
