@@ -52,6 +52,9 @@ class Ledger:
 class Client(Scheduler):
     """Launches the tasks in `queue` on any offer. The condition variable `changed` guards all state."""
 
+    # The durations of the offer filters.
+    decline_seconds, accept_seconds = 1, 0
+
     def __init__(self, masters, name="live", role="*", framework_id=None, capabilities=(), principal="live", secret=None):
         self.masters = masters
         self.changed = threading.Condition(threading.RLock())
@@ -204,13 +207,13 @@ class Client(Scheduler):
                 self.queue.remove(task_id)
                 launched.append(task_id)
         if not launched:
-            self.call(driver.declineOffer, [offer["id"]], {"refuse_seconds": 1})
+            self.call(driver.declineOffer, [offer["id"]], {"refuse_seconds": self.decline_seconds})
             return
         for task_id in launched:
             self.tasks[task_id].info["agent_id"] = offer["agent_id"]
             self.tasks[task_id].launch_sent = True
         infos = [self.tasks[task_id].info for task_id in launched]
-        self.call(driver.launchTasks, [offer["id"]], infos, {"refuse_seconds": 0})
+        self.call(driver.launchTasks, [offer["id"]], infos, {"refuse_seconds": self.accept_seconds})
 
     def offerRescinded(self, driver, offer_id):
         with self.changed:
