@@ -59,12 +59,14 @@ impl Installer {
         run(ssh, destination, line.as_bytes().chain(executable)).await
     }
 
-    /// Installs a package on the node `name` at `ip`, and restarts its daemons unless they run that already.
+    /// Installs a package on the node `name` at `ip`, and restarts its daemons unless they run that already. It rejects a
+    /// package that does not support `feature_level`.
     pub(crate) async fn upgrade(
         &self,
         (name, ip): (&str, IpAddr),
         user: Option<&str>,
         package: &Path,
+        feature_level: u32,
     ) -> anyhow::Result<()> {
         let file = File::open(package)
             .await
@@ -73,7 +75,8 @@ impl Installer {
             file.metadata().await?.len().to_string(),
             package.file_name().unwrap_or_default().to_string_lossy(),
         );
-        let command = script(include_str!("upgrade.sh"), [&*base, &size].into_iter())?;
+        let level = feature_level.to_string();
+        let command = script(include_str!("upgrade.sh"), [&*base, &size, &level].into_iter())?;
         let mut shell = Command::new("sh");
         shell.args(["-c", &command]);
         let destination = user.map_or_else(|| ip.to_string(), |user| format!("{user}@{ip}"));

@@ -1,14 +1,29 @@
 # Installs a package of Mesolith on a node, and restarts the daemons that run another executable. `mesolith node upgrade`
 # runs this as root.
-# Arguments: name and size of the package. Standard input: the package, or a bare executable.
+# Arguments: name and size of the package, and the cluster's feature level. Standard input: the package, or a bare executable.
 set -eu
-name=$1 size=$2
+name=$1 size=$2 level=$3
 PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
 umask 022
 
 fail() {
   echo "mesolith: $*" >&2
   exit 1
+}
+
+# Fails unless the package's executable can take over. Once installed, it would run after the next reboot.
+check() {
+  version=$("$1" --version) || fail "this executable does not run on the host; pass a package for it"
+  "$1" master --max-feature-level="$level" --help >/dev/null 2>&1 ||
+    fail "cannot install $version: it does not support the cluster's feature level $level, which never decreases"
+}
+
+# Stands in for `join --restart`, which release 0.3.0 lacks.
+restart_outdated() {
+  for unit in mesolith-master.service mesolith-agent.service; do
+    [ ! -e /etc/systemd/system/$unit ] || cmp -s "/proc/$(systemctl show --property=MainPID --value $unit)/exe" "$path" ||
+      systemctl restart $unit
+  done
 }
 
 start=$(cat /etc/systemd/system/mesolith-agent.service /etc/systemd/system/mesolith-master.service 2>/dev/null | grep -m 1 '^ExecStart=') ||
@@ -25,23 +40,36 @@ cat >"$copy"
 
 case $name in
 *.deb)
+  dpkg-deb --extract "$copy" "$directory"
+  check "$directory/usr/bin/mesolith"
   DEBIAN_FRONTEND=noninteractive apt-get -qq -y --allow-downgrades --reinstall -oDPkg::Lock::Timeout=120 -oDpkg::Options::=--force-confold \
     install "$copy" >/dev/null
   path=/usr/bin/mesolith
   ;;
 *.rpm)
+  rpm2archive - <"$copy" | tar -xz -C "$directory"
+  check "$directory/usr/bin/mesolith"
   rpm --upgrade --replacepkgs --oldpackage "$copy"
   path=/usr/bin/mesolith
   ;;
 *.tar.*)
+  tar -xf "$copy" -C "$directory" --strip-components=1
+  check "$directory/bin/mesolith"
   tar -xf "$copy" -C /usr/local --strip-components=1 --no-overwrite-dir
   path=/usr/local/bin/mesolith
   ;;
 *)
   chmod 755 "$copy"
-  "$copy" --version >/dev/null || fail "this executable does not run on the host; pass a package for it"
+  check "$copy"
   sync "$copy"
   cmp -s "$copy" "$path" || mv "$copy" "$path"
   ;;
 esac
-"$path" join --restart --work-dir "$work_dir"
+if "$path" join --restart --help >/dev/null 2>&1; then
+  "$path" join --restart --work-dir "$work_dir"
+else
+  # `join` needs working daemons, and may then give their units another path.
+  restart_outdated
+  "$path" join --work-dir "$work_dir"
+  restart_outdated
+fi

@@ -63,6 +63,7 @@ pub(super) struct Upgrade {
 #[derive(Debug, Default)]
 struct Health {
     nodes: Vec<NodeInfo>,
+    feature_level: u32,
     /// The nodes whose master is unreachable or behind.
     lagging: BTreeSet<String>,
     /// The services that lack instances, and those that do not.
@@ -93,7 +94,8 @@ impl Health {
             .filter(|it| it.role == Role::Master && !is_current(it))
             .map(|it| it.name.clone())
             .collect();
-        let mut health = Self { nodes, lagging, ..Self::default() };
+        let mut health =
+            Self { nodes, feature_level: status.feature_level, lagging, ..Self::default() };
         for service in leader.call(routes::SERVICES).await?.services {
             let set = if service.serving + service.completed < service.desired {
                 &mut health.degraded
@@ -180,7 +182,9 @@ impl Upgrade {
             }
         }
         let package = self.package.clone().unwrap_or_else(|| "/proc/self/exe".into());
-        installer.upgrade((&node.name, node.ip), self.user.as_deref(), &package).await?;
+        installer
+            .upgrade((&node.name, node.ip), self.user.as_deref(), &package, before.feature_level)
+            .await?;
         let (began, mut healthy_since) = (Instant::now(), None);
         loop {
             match Health::read(leader)

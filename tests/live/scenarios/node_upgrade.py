@@ -1,6 +1,6 @@
 """`mesolith node upgrade` rolls an executable through hosts with OpenSSH and a stand-in for systemd, under load.
 
-The hosts start with the binary of release 0.3.0 if MESOLITH_0_3 names it.
+The hosts start with the binary of release 0.3.0 if MESOLITH_0_3 names it. The upgrade is first rolled back from one master.
 """
 
 import filecmp
@@ -67,6 +67,25 @@ def daemons(host: Host) -> str:
     return host.run("sh", "-c", "cat /run/*.pid").stdout
 
 
+def check_rejected(hosts: Hosts, upgrade: list[str], package: Path | str, cause: str) -> None:
+    """A package that cannot take over changes neither a daemon nor an executable."""
+
+    def installed() -> list[tuple[str, str]]:
+        return [(daemons(host), host.run("ls", "-Ai", "/usr/local/bin").stdout) for host in hosts]
+
+    before, result = installed(), hosts.cli(*upgrade, package, check=False, timeout=600)
+    assert result.returncode == 1 and "stopped at host" in result.stderr and cause in result.stderr, result
+    assert installed() == before
+
+
+def check_rollback(hosts: Hosts, upgrade: list[str], older: Path | str) -> None:
+    """Both daemons of an upgraded host return to the older executable."""
+    host = hosts.all[1]
+    for package in (hosts.mesolith, older):
+        hosts.cli(*upgrade, *(f"--skip={it.name}" for it in hosts if it is not host), package, timeout=600)
+        assert [filecmp.cmp(f"/proc/{pid}/exe", package, shallow=False) for pid in daemons(host).split()] == [True, True]
+
+
 def run(mesolith: str, _: Random) -> None:
     require(nft="nftables", sshd="openssh-server", ssh="openssh-client")
     with Hosts(mesolith, 4) as hosts:
@@ -82,18 +101,19 @@ def run(mesolith: str, _: Random) -> None:
         for host, token in zip(others, (for_masters, for_masters, for_agents), strict=True):
             host.run("/usr/local/bin/mesolith", *host.command("join", token, RESOURCES)[1:])
         site, upgrade = deploy(hosts, 4), ["node", "upgrade", f"--ssh-flag=-F{ssh_config(hosts)}"]
-        running, before = tasks(hosts), [daemons(host) for host in hosts]
-        broken = hosts.directory / "broken"
+        running, broken, outdated = tasks(hosts), hosts.directory / "broken", hosts.directory / "outdated"
+        outdated.write_text('#!/bin/sh\ntest "$1" = --version\n')
         broken.write_text("#!/bin/sh\nexit 1\n")
         with Load([site]) as load:
-            result = hosts.cli(*upgrade, broken, check=False)
-            assert result.returncode == 1 and "stopped at host" in result.stderr, result
-            assert [daemons(host) for host in hosts] == before
+            check_rejected(hosts, upgrade, broken, "does not run on the host")
+            check_rollback(hosts, upgrade, older)
+            before = [daemons(host) for host in hosts]
             hosts.cli(*upgrade, "--skip=host4", timeout=600)
             upgraded = [daemons(host) for host in hosts]
             assert [old != new for old, new in zip(before, upgraded, strict=True)] == [True, True, True, False]
             hosts.cli(*upgrade, timeout=600)
             assert [daemons(host) for host in hosts][:3] == upgraded[:3] and daemons(others[-1]) != before[-1]
+            check_rejected(hosts, upgrade, os.environ.get("MESOLITH_0_3") or outdated, "does not support the cluster's feature level")
             load.check("the upgrade")
         assert all(filecmp.cmp(it, mesolith, shallow=False) for it in executables)
         assert tasks(hosts) == running
