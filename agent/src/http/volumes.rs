@@ -6,9 +6,10 @@ use std::io::{self, BufWriter, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use agent_containers::replicas::Replicas;
 use agent_containers::storage::volume_paths::VolumePath;
 use agent_containers::volume_archive::{self, StagedImport};
 use agent_core::state::State;
@@ -53,6 +54,7 @@ static TRANSFERS: Mutex<BTreeSet<Volume>> = Mutex::new(BTreeSet::new());
 struct Transfer {
     volume: Volume,
     megabytes: f64,
+    replicas: Arc<Replicas>,
 }
 
 impl Transfer {
@@ -68,7 +70,8 @@ impl Transfer {
         if !TRANSFERS.lock().unwrap_or_else(PoisonError::into_inner).insert(volume.clone()) {
             return Err(reject(StatusCode::CONFLICT, "The volume is being exported or imported"));
         }
-        Ok(Self { volume, megabytes: resource.scalar.as_ref().map_or(0.0, |it| it.value) })
+        let megabytes = resource.scalar.as_ref().map_or(0.0, |it| it.value);
+        Ok(Self { volume, megabytes, replicas: api.containerizer.replicas() })
     }
 
     fn open(&self, work_dir: &Path) -> Result<OwnedFd, Box<Reply>> {
@@ -78,7 +81,7 @@ impl Transfer {
     }
 
     fn is_used(&self, state: &State) -> bool {
-        is_used(state, &self.volume)
+        is_used(state, &self.replicas, &self.volume)
     }
 }
 

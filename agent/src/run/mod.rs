@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use agent_config::Flags;
+use agent_containers::containerizer::Containerizer;
 use agent_containers::isolators::registry::Isolation;
 use agent_core::decide::{Input, Settings, StopReason};
 use agent_shim::cgroups::Cgroups;
@@ -146,6 +147,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let volumes = Arc::new(crate::volumes::Host {
         data: event_loop.data.clone(),
         directories: volumes,
+        replicas: containerizer.replicas(),
         work_dir: config.work_dir.clone(),
         runtime_dir: config.runtime_dir(),
         tls: tls.clone(),

@@ -176,7 +176,9 @@ fn while_unused(
     {
         // No task is launched while the state is locked.
         let data = host.data.read();
-        if let Some((volume, _)) = volumes.iter().find(|(it, _)| users::is_used(&data.state, it)) {
+        if let Some((volume, _)) =
+            volumes.iter().find(|(it, _)| users::is_used(&data.state, &host.replicas, it))
+        {
             return Err(io::Error::new(
                 io::ErrorKind::WouldBlock,
                 format!("waiting for the tasks that use {} to end", volume.id),

@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use agent_containers::replicas::Replicas;
 use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_containers::storage::volume_paths::DiskPath;
 use agent_model::volume::{DiskSource, Volume};
@@ -25,6 +26,7 @@ const TRASH: &str = ".trash";
 pub(crate) struct Host {
     pub(crate) data: SharedData,
     pub(crate) directories: Arc<VolumeDirectories>,
+    pub(crate) replicas: Arc<Replicas>,
     pub(crate) work_dir: PathBuf,
     pub(crate) runtime_dir: PathBuf,
     pub(crate) tls: Option<Tls>,

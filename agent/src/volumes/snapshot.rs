@@ -79,7 +79,7 @@ impl Drop for Copy<'_> {
 
 impl Copy<'_> {
     fn containers(&self) -> std::collections::BTreeSet<(String, Option<String>)> {
-        users::containers(&self.host.data.read().state, &self.volumes)
+        users::containers(&self.host.data.read().state, &self.host.replicas, &self.volumes)
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&Path, PathBuf)> {

@@ -58,7 +58,7 @@ pub(crate) fn respond(
             format!("{} {}", changes::begin(&directory)?, changes::bytes(&directory)?).into_bytes()
         }
         "record" => optional(fs::read(host.directories.merge_record(&volume)))?.unwrap_or_default(),
-        "changes" if users::is_used(&host.data.read().state, &volume) => {
+        "changes" if users::is_used(&host.data.read().state, &host.replicas, &volume) => {
             return Err(io::Error::other("a task still uses the volume"));
         }
         "changes" => {

@@ -3,6 +3,7 @@
 import json
 import random
 import signal
+import urllib.parse
 from pathlib import Path
 
 from cluster import descendants, is_running, kill
@@ -118,6 +119,19 @@ def check_removal(project: Project) -> None:
     wait("the data to be deleted", lambda: not list(project.hosts.directory.glob("*/agent/volumes/roles/*/*")))
 
 
+def check_in_use(project: Project) -> None:
+    """The agent knows that a container uses the only volume, so a backup pauses it, and an export is rejected."""
+    hosts = project.hosts
+
+    def export(flags: str = "") -> int:
+        [volume] = json.loads(hosts.request("GET", "/api/workloads/volumes")[1])["volumes"]
+        query = urllib.parse.urlencode({"role": volume["role"], "id": volume["persistenceId"]})
+        return hosts.request("GET", f"/api/volumes/{volume['agentId']}/export?{query}{flags}")[0]
+
+    wait("the agent's volume", lambda: export("&live=true") == 200)
+    assert export() == 409
+
+
 def check_adoption(project: Project) -> None:
     """Deploys the definition that release 0.3.0 derives from the file, whose container is deleted with its task."""
     project.run("compose", "up", "-d", "--scale", "cache=0", "cache")
@@ -130,6 +144,7 @@ def check_adoption(project: Project) -> None:
     project.run("compose", "up", "-d", "cache")
     wait("the volume", lambda: owners(project) == ["cache-1"])
     assert project.instances("cache") == before
+    check_in_use(project)
     shell(project, "cache", "echo 1 >/data/young")
     project.run("compose", "restart")
     assert files(project, "cache") == [name, "xx", "old", "young"]

@@ -183,6 +183,11 @@ impl Replicas {
             .is_some_and(|it| self.volumes_directory(&it).join(directory_name(path)).exists())
     }
 
+    /// Returns the container whose anonymous volumes are in the persistent volume with this id.
+    pub fn user_of(&self, volume_id: &str) -> Option<String> {
+        lock(&self.records).values().find(|it| it.launch.volume == volume_id)?.user.clone()
+    }
+
     /// Lists the directories of all replicas.
     pub fn files(&self) -> Vec<ReplicaFiles> {
         let records: Vec<Record> = lock(&self.records).values().cloned().collect();
