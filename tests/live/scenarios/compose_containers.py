@@ -141,6 +141,7 @@ def check_adoption(project: Project) -> None:
     assert project.hosts.request("PUT", "/api/workloads/groups/shop", body)[0] == 200
     wait_for_restart(project, "cache", set())
     name, before = shell(project, "cache", "echo 1 >/data/old; hostname"), project.instances("cache")
+    assert "would lack" in project.run("compose", "up", "-d", "--snapshot", "cache", status=1).stderr
     project.run("compose", "up", "-d", "cache")
     wait("the volume", lambda: owners(project) == ["cache-1"])
     assert project.instances("cache") == before

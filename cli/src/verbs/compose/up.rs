@@ -11,7 +11,7 @@ use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
 
 use super::homes;
 use super::images::{BuildFlags, Policy};
-use super::inspect::Logs;
+use super::inspect::{Logs, details};
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
@@ -111,6 +111,23 @@ fn warn_of_missing_instances(deployed: &Deployed) {
     }
 }
 
+/// Rejects a snapshot that would lack the anonymous volumes of an instance, because its agent does not keep them yet.
+async fn check_kept(leader: &Leader, deployed: &Deployed) -> anyhow::Result<()> {
+    for service in details(leader, deployed).await?.0 {
+        let id = &service.summary.id;
+        let unkept = service.instances.iter().filter(|it| it.replica.is_none());
+        let is_running =
+            unkept.flat_map(|it| &it.tasks).any(|it| it.state.as_deref() == Some("TASK_RUNNING"));
+        if is_running && !service.summary.step && !deployed.is_orphan(id) {
+            bail!(
+                "cannot take the snapshot: it would lack any anonymous volumes of {id}, which runs as in release 0.3.0; \
+                 upgrade all nodes, and first run `mesolith compose up` with the deployed files"
+            );
+        }
+    }
+    Ok(())
+}
+
 impl Up {
     pub(super) async fn run(
         self,
@@ -141,6 +158,7 @@ impl Up {
             return Ok(ExitCode::SUCCESS);
         }
         if self.snapshot {
+            Box::pin(check_kept(leader, &deployed)).await?;
             snapshot(leader, &deployed.names.group()).await?;
         }
         stack.store(leader).await?;
