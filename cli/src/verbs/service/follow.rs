@@ -220,10 +220,11 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     } else {
         format!("{id}: {} of {desired} ready", service.updated)
     };
-    let old = service.serving.saturating_sub(service.updated);
+    // Old instances serve, and so do new ones that have not been ready for long enough.
+    let serving = if service.serving > service.updated { service.serving } else { 0 };
     let counts = [
         (if service.step { 0 } else { service.completed }, "exited"),
-        (if service.state == ServiceState::Removing { 0 } else { old }, "old serving"),
+        (if service.state == ServiceState::Removing { 0 } else { serving }, "serving"),
         (service.staged, "starting"),
         (service.unhealthy, "unhealthy"),
         (service.stopping, "stopping"),
