@@ -42,6 +42,18 @@ fn stored_samples_decode_without_loss() {
     assert!(missing.is_empty(), "add samples of {missing:?}");
 }
 
+/// A line of the event log is one flat JSON object, and clients reject a duplicate key.
+#[test]
+fn no_fact_repeats_a_key_of_its_line() {
+    for (name, _, event) in samples() {
+        let mut keys: BTreeSet<&str> =
+            "index term committed time cause principal origin event".split(' ').collect();
+        for (key, _) in event.facts() {
+            assert!(keys.insert(key), "{name} repeats {key}");
+        }
+    }
+}
+
 #[test]
 fn a_snapshot_keeps_the_result_of_every_event() {
     let mut state = State::default();

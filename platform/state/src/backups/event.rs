@@ -108,7 +108,7 @@ impl Event {
                 vec![("content", content), ("snapshot", backup.snapshot.to_string())]
             }
             Self::BackupFailed { subjects, failure } => {
-                vec![("subjects", subjects.join(",")), ("cause", failure.cause.to_string())]
+                vec![("subjects", subjects.join(",")), ("failure", failure.cause.to_string())]
             }
             Self::BackupsVerified { expired, .. } => vec![("expired", expired.len().to_string())],
             Self::TransferStarted { number, transfer } => {
@@ -127,7 +127,7 @@ impl Event {
                     vec![("transfer", number.to_string()), ("phase", phase.name().to_owned())];
                 facts.extend(phase.target().map(|it| ("agent_number", it.0.to_string())));
                 if let Phase::Failed(cause) = phase {
-                    facts.push(("cause", cause.to_string()));
+                    facts.push(("failure", cause.to_string()));
                 }
                 facts
             }

@@ -155,7 +155,7 @@ impl Event {
             }
             Self::CertificateOrderFailed { host, failure }
             | Self::CertificateOrderDeferred { host, failure } => {
-                vec![name(host), ("cause", failure.cause.to_string())]
+                vec![name(host), ("failure", failure.cause.to_string())]
             }
             Self::CertificateStored { host, certificate } => {
                 vec![name(host), ("issuer", certificate.issuer.name().to_owned())]

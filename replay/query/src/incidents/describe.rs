@@ -97,9 +97,11 @@ impl Draft {
             if self.category == Category::Failure { "failure" } else { "change" },
             spaced.collect::<String>().trim(),
         );
-        self.incident.cause = facts.get("cause").map(ToString::to_string);
-        let facts =
-            facts.0.iter().filter(|it| !["service", "job", "namespace", "cause"].contains(&&*it.0));
+        self.incident.cause = facts.get("failure").map(ToString::to_string);
+        let facts = facts
+            .0
+            .iter()
+            .filter(|it| !["service", "job", "namespace", "failure"].contains(&&*it.0));
         self.incident.add(
             "event",
             facts.map(|(name, it)| format!("{name}={it}")).reduce(|all, it| format!("{all} {it}")),
