@@ -61,6 +61,7 @@ class Upgrade:
             application.check_second_writers()
             application.update()
             assert "started store" in application.run("compose", "logs", "store").stdout
+            assert "shop.test" in application.run("ingress", "show").stdout
         for host in self.agents:
             application.check_reachable(host)
         self.processes |= {name: processes()[name] for name in ("plain", "worker")}

@@ -51,9 +51,11 @@ pub(crate) fn overview(
             https_port: Some(settings.https_port),
             constraints: Some(settings.constraints.iter().map(|it| it.join(":")).collect()),
             trusted_proxies: Some(settings.trusted_proxies.clone()),
-            proxy_protocol: Some(settings.proxy_protocol.clone()),
-            health_path: Some(settings.health_path.clone().unwrap_or_default()),
-            timeouts: Some(settings.timeouts.clone()),
+            // The CLI of release 0.3.0 rejects these keys, so they are present only if they are set.
+            proxy_protocol: (!settings.proxy_protocol.is_empty())
+                .then(|| settings.proxy_protocol.clone()),
+            health_path: settings.health_path.clone(),
+            timeouts: (!settings.timeouts.is_empty()).then(|| settings.timeouts.clone()),
         },
         acme_directory: state.acme.as_ref().map(|it| it.directory.clone()),
         authority: state.authority.as_ref().map(|it| it.certificate.clone()),
