@@ -112,7 +112,7 @@ def check_snapshots(shop: Shop, repository: Path, key: str) -> None:
     assert "config" in shop.run("backup", "now", "team/shop", status=1) and "no recent backup" in problems(shop.hosts)
     assert 'backups_overdue{subject="/team/shop/data"} 1' in shop.hosts.request("GET", "/metrics")[1]
     assert "config" in shop.compose("restore", status=1)
-    events = shop.hosts.cli("events").splitlines()
+    events = shop.hosts.cli("events", "--since=1h").splitlines()
     assert all(any(name in it and "failure=" in it for it in events) for name in ("BackupFailed", "TransferAdvanced")), events
     config.with_suffix(".away").rename(config)
 
