@@ -30,7 +30,6 @@ TUTORIALS = ["application", "bad-release", "killed-leader", "batch-pipeline", "l
 TOOLS = {"busybox": "busybox-static", "curl": "curl", "nft": "nftables", "openssl": "openssl", "pebble": "pebble"}
 TOOLS |= {"restic": "restic", "rsync": "rsync"}
 CERTIFICATE_SECONDS = 90 * 24 * 3600
-UNREACHABLE_SECONDS = 75
 START_POSTGRES = f"""
 [ -e {DATA}/PG_VERSION ] || {{
     initdb -A trust --pwfile "$POSTGRES_PASSWORD_FILE" --no-sync && echo 'host all all all scram-sha-256' >>{DATA}/pg_hba.conf
@@ -69,7 +68,7 @@ class Reader:
         print(f"  {page}")
         for step in transcript.read(ROOT / page):
             print(f"{step.host}$ {step.command}", flush=True)
-            deadline = time.monotonic() + UNREACHABLE_SECONDS + TIMEOUT
+            deadline = time.monotonic() + TIMEOUT
             if step.mode == "power-off":
                 self.power_off()
             while True:
