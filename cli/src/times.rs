@@ -1,8 +1,11 @@
-//! Parses the times of `--since`, `--until` and `--at` into milliseconds since the epoch.
+//! Parses the times of `--since`, `--until` and `--at` into milliseconds since the epoch, and durations.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use protocol::time_text::{self, Timestamp};
+
+/// This many years fit into a `Duration`. `humantime` panics on some that overflow.
+const UNITS_MAX: f64 = 1e11;
 
 /// Parses the start of a range. A second, a minute or a date means its beginning.
 pub(crate) fn since(text: &str) -> Result<u64, String> {
@@ -23,6 +26,18 @@ pub(crate) fn seconds(text: &str) -> Result<u32, String> {
     })
 }
 
+/// Parses a duration that may also have months and years.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    protocol::duration_text::parse(text).or_else(|error| {
+        // `humantime` allows spaces within a number.
+        let compact = text.replace(char::is_whitespace, "");
+        let numbers = compact.split(|it: char| !it.is_ascii_digit() && it != '.');
+        let whole = numbers.filter_map(|it| it.split('.').next()?.parse::<f64>().ok());
+        let parsed = (whole.sum::<f64>() <= UNITS_MAX).then(|| humantime::parse_duration(text));
+        parsed.and_then(Result::ok).ok_or_else(|| error.to_string())
+    })
+}
+
 fn milliseconds(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
@@ -30,8 +45,7 @@ fn milliseconds(duration: Duration) -> u64 {
 /// Reads a bare duration as an age.
 fn parse(text: &str, now: SystemTime) -> Result<Timestamp, String> {
     let aged = || {
-        let age = protocol::duration_text::parse(text).ok();
-        let age = age.or_else(|| humantime::parse_duration(text).ok())?;
+        let age = parse_duration(text).ok()?;
         let since_epoch = now.duration_since(UNIX_EPOCH).ok()?.saturating_sub(age);
         Some(Timestamp { since_epoch, precision: Duration::from_millis(1) })
     };
@@ -43,6 +57,15 @@ fn parse(text: &str, now: SystemTime) -> Result<Timestamp, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_duration_that_overflows_is_an_error() {
+        assert_eq!(parse_duration("1y 1s"), Ok(Duration::from_secs(31_557_601)));
+        for text in ["18446744073709551615s 1000ms", "18446 74407 37095 51615s 1000ms"] {
+            parse_duration(text).expect_err(text);
+            since(text).expect_err(text);
+        }
+    }
 
     #[test]
     fn ages_and_times_are_read() {

@@ -3,7 +3,6 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -16,6 +15,7 @@ use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::{login, start};
 use crate::say::{chain, say};
+use crate::times::parse_duration;
 
 /// The validity of the first join tokens.
 const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
@@ -61,11 +61,6 @@ pub(crate) struct Init {
 /// Parses the lifetime of certificates into milliseconds.
 pub(super) fn parse_lifetime(text: &str) -> Result<u64, String> {
     parse_duration(text).and_then(pki::check_lifetime)
-}
-
-pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let parsed = protocol::duration_text::parse(text).map_err(|error| error.to_string());
-    parsed.or_else(|error| humantime::parse_duration(text).map_err(|_| error))
 }
 
 impl Init {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::connection::{Masters, block_on};
 use super::details::time_ms;
-use super::init::{parse_duration, parse_lifetime};
+use super::init::parse_lifetime;
 use super::node_add::Add;
 use super::node_upgrade::Upgrade;
 use crate::client::{Leader, is_unavailable};
@@ -23,6 +23,7 @@ use crate::node::setup::RoleFlag;
 use crate::node::{change, login};
 use crate::say::say;
 use crate::table::{self, Row};
+use crate::times::parse_duration;
 
 /// How long a rotation is followed. Nodes that run renew within seconds.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);

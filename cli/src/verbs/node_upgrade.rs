@@ -11,11 +11,11 @@ use pki::api::NodeInfo;
 use tokio::time::{Instant, sleep};
 
 use super::connection::Masters;
-use super::init::parse_duration;
 use super::quorum;
 use crate::client::Leader;
 use crate::node::ssh::Installer;
 use crate::say::{chain, say};
+use crate::times::parse_duration;
 
 /// How long a host must stay healthy before the next one is upgraded, and how often that is checked.
 const SETTLE: Duration = Duration::from_secs(3);

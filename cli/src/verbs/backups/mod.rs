@@ -18,10 +18,10 @@ use clap::{Args, Subcommand};
 pub(super) use self::report::problems;
 use self::secrets::KeyFlag;
 use super::Masters;
-use super::init::parse_duration;
 use crate::client::Leader;
 use crate::say::say;
 use crate::table;
+use crate::times::parse_duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
