@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::path::Path;
 
+use images::archive::Saved;
 use images::pack::{Local, cluster_name};
 use serde_json::json;
 
@@ -97,6 +98,40 @@ fn bad_archives_are_explained() {
     ] {
         let error = Local::read(&input[..], |_| false).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_headers_of_an_archive_are_bounded_and_its_contents_are_not() {
+    let open = |kind| {
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_size(100 << 20);
+        header.set_cksum();
+        file.write_all(header.as_bytes()).expect("written");
+        file.as_file().set_len(101 << 20).expect("extended");
+        Saved::open(file.path())
+    };
+    open(tar::EntryType::Regular).expect("a large layer");
+    for kind in [tar::EntryType::GNULongName, tar::EntryType::XHeader] {
+        let error = open(kind).expect_err("too large").to_string();
+        assert!(error.contains("headers exceed"), "{error}");
+    }
+}
+
+#[test]
+fn a_layer_may_be_a_link() {
+    for (kind, target) in [(tar::EntryType::Link, "l"), (tar::EntryType::Symlink, "../../l")] {
+        let (mut files, mut header) = (layout(), tar::Header::new_gnu());
+        header.set_path(std::mem::replace(&mut files[3].0, "l")).expect("a short name");
+        header.set_link_name(target).expect("a short name");
+        header.set_entry_type(kind);
+        header.set_size(0);
+        header.set_cksum();
+        let input = [header.as_bytes().to_vec(), archive(&files)].concat();
+        let image = Local::read(&input[..], |_| false).expect(target);
+        assert_eq!(content(&image, LAYER), b"abc");
     }
 }
 

@@ -16,6 +16,8 @@ pub use self::platform::Platform;
 pub const INDEX_DEPTH: usize = 8;
 /// The maximum size of a config, a manifest or an index.
 pub const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
+/// The maximum size of all headers and long names of an archive, which its index keeps in memory.
+const HEADERS_BYTES_MAX: usize = 32 << 20;
 const NAME_ANNOTATION: &str = "org.opencontainers.image.ref.name";
 const FULL_NAME_ANNOTATION: &str = "io.containerd.image.name";
 
@@ -201,15 +203,42 @@ fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
 }
 
+/// An archive that fails once too much of it is read. Seeking past contents is free.
+struct HeaderReader {
+    file: File,
+    bytes: usize,
+}
+
+impl Read for HeaderReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read(buffer)?;
+        self.bytes += count;
+        if self.bytes > HEADERS_BYTES_MAX {
+            let limit = HEADERS_BYTES_MAX >> 20;
+            return Err(io::Error::other(format!("its tar headers exceed {limit} MiB")));
+        }
+        Ok(count)
+    }
+}
+
+impl Seek for HeaderReader {
+    fn seek(&mut self, position: io::SeekFrom) -> io::Result<u64> {
+        self.file.seek(position)
+    }
+}
+
 /// Indexes the files of an archive. Links, which old archives use for repeated layers, resolve to their targets.
 fn index(archive: &Path) -> io::Result<HashMap<String, Blob>> {
     let mut found: HashMap<String, Blob> = HashMap::new();
     let mut links = Vec::new();
-    for entry in tar::Archive::new(File::open(archive)?).entries_with_seek()? {
+    let headers = HeaderReader { file: File::open(archive)?, bytes: 0 };
+    for entry in tar::Archive::new(headers).entries_with_seek()? {
         let entry = entry?;
         let path = entry.path()?.into_owned();
         if let Some(target) = entry.link_name()? {
-            let target = path.parent().unwrap_or(Path::new("")).join(target);
+            // The target of a hard link starts at the archive's root.
+            let parent = path.parent().filter(|_| !entry.header().entry_type().is_hard_link());
+            let target = parent.unwrap_or(Path::new("")).join(target);
             links.push((normalize(&path), normalize(&target)));
             continue;
         }

@@ -1,6 +1,15 @@
 //! Ranks the platforms of a multi-platform image for this host.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 use serde::Deserialize;
+
+/// The words of `/proc/cpuinfo`. It is slow to read, and an index can have tens of thousands of entries.
+static CPU_FEATURES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+    let text = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    text.split_whitespace().map(Into::into).collect()
+});
 
 /// The platform of an entry in an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -38,6 +47,5 @@ pub(super) fn rank(platform: Option<&Platform>) -> Option<u8> {
         ("arm64", "v9" | "v9.0") => (1, &["sve2"]),
         _ => return None,
     };
-    let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    features.iter().all(|feature| cpu.split_whitespace().any(|it| it == *feature)).then_some(rank)
+    features.iter().all(|feature| CPU_FEATURES.contains(*feature)).then_some(rank)
 }
