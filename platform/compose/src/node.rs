@@ -1,8 +1,13 @@
 //! A tree of values, each of which knows its file, line and key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+
+/// The lengths above which a diagnostic abbreviates one part of its key, and its message.
+const NAME_CHARS_MAX: usize = 200;
+const MESSAGE_CHARS_MAX: usize = 2000;
+const DIAGNOSTICS_MAX: usize = 1000;
 
 /// Where a value is written.
 #[derive(Clone, Debug)]
@@ -27,6 +32,13 @@ pub struct Diagnostic {
     pub key: String,
     /// The cause, and then the remedy.
     pub message: String,
+}
+
+/// The first distinct diagnostics, by file and line. Services that share an anchor or a volume report the same ones.
+#[derive(Default)]
+pub(crate) struct Diagnostics {
+    first: BTreeSet<Diagnostic>,
+    has_more: bool,
 }
 
 pub(crate) type Result<T, E = Diagnostic> = std::result::Result<T, E>;
@@ -74,9 +86,10 @@ impl Place {
         let (file, mut key) = (names.pop().unwrap_or_default().into(), String::new());
         for name in names.into_iter().rev().filter(|it| !it.is_empty()) {
             key.extend((!key.is_empty() && !name.starts_with('[')).then_some('.'));
-            key.push_str(name);
+            key.push_str(&abbreviate(name, NAME_CHARS_MAX));
         }
-        Diagnostic { file, line: self.0.line, key, message: message.into() }
+        let message = abbreviate(&message.into(), MESSAGE_CHARS_MAX);
+        Diagnostic { file, line: self.0.line, key, message }
     }
 
     pub(crate) fn node(&self, value: Value) -> Node {
@@ -97,6 +110,31 @@ impl Place {
 
     pub(crate) fn list(&self, all: impl IntoIterator<Item = Node>) -> Node {
         self.node(Value::List(all.into_iter().collect()))
+    }
+}
+
+/// Omits the middle of a long text, because the end of a message has the remedy.
+fn abbreviate(text: &str, chars_max: usize) -> String {
+    let mut offsets = text.char_indices().map(|(offset, _)| offset);
+    match (offsets.nth(chars_max / 2), offsets.nth_back(chars_max / 2 - 1)) {
+        (Some(start), Some(end)) => format!("{}…{}", &text[..start], &text[end..]),
+        _ => text.into(),
+    }
+}
+
+impl Diagnostics {
+    pub(crate) fn push(&mut self, diagnostic: Diagnostic) {
+        self.first.insert(diagnostic);
+        if self.first.len() > DIAGNOSTICS_MAX {
+            self.first.pop_last();
+            self.has_more = true;
+        }
+    }
+
+    pub(crate) fn into_vec(self) -> Vec<Diagnostic> {
+        let notice =
+            || Diagnostic::general(format!("only the first {DIAGNOSTICS_MAX} messages are shown"));
+        self.first.into_iter().chain(self.has_more.then(notice)).collect()
     }
 }
 

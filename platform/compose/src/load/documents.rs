@@ -7,7 +7,7 @@ use std::path::Path;
 use super::files::{self, parent};
 use super::{Options, SECTIONS};
 use crate::model::{Canonicalizer, PROJECT, SERVICE, merge};
-use crate::node::{Diagnostic, Node, Place, Result, Value};
+use crate::node::{Diagnostics, Node, Place, Result, Value};
 use crate::syntax::dotenv::{self, Variables};
 use crate::syntax::growth::Growth;
 use crate::syntax::variables::{Lookup, expand};
@@ -28,7 +28,7 @@ pub(super) struct Scope {
 
 pub(super) struct Loader<'a> {
     options: &'a Options,
-    pub(super) warnings: Vec<Diagnostic>,
+    pub(super) warnings: Diagnostics,
     pub(super) growth: Growth,
     /// If set, these texts by their paths stand for the whole filesystem.
     pub(super) texts: Option<BTreeMap<&'static str, &'a str>>,
@@ -47,7 +47,7 @@ impl<'a> Loader<'a> {
     pub(super) fn new(options: &'a Options) -> Self {
         Self {
             options,
-            warnings: Vec::new(),
+            warnings: Diagnostics::default(),
             growth: Growth::default(),
             texts: None,
             parsed: BTreeMap::new(),
@@ -120,7 +120,7 @@ impl<'a> Loader<'a> {
             self.env_file(
                 (path, &Place::of_file("")),
                 false,
-                &|it| variables.get(it).cloned(),
+                &|it| variables.get(it).map(String::as_str),
                 &mut found,
             )?;
         }
@@ -174,7 +174,8 @@ impl<'a> Loader<'a> {
             }
             Value::Plain(text) | Value::Text(text) if text.contains('$') => {
                 let mut unset = BTreeSet::new();
-                let expanded = expand(text, &|it| variables.get(it).cloned(), &mut unset);
+                let expanded =
+                    expand(text, &|it| variables.get(it).map(String::as_str), &mut unset);
                 let expanded = expanded.map_err(|it| node.error(it))?;
                 self.interpolated_bytes += expanded.len();
                 if self.interpolated_bytes > INTERPOLATED_BYTES_MAX {
@@ -233,7 +234,7 @@ impl<'a> Loader<'a> {
                     *service =
                         self.extended(&written, name, &service.place, &scope.variables, 0)?;
                 }
-                merge(&mut model, document, PROJECT);
+                merge(&mut model, document, PROJECT, &mut self.growth)?;
             }
             self.including.pop();
         }
@@ -265,7 +266,7 @@ impl<'a> Loader<'a> {
             included.make_map().retain(|key, _| {
                 SECTIONS.contains(&key.as_str()) || key == "services" || key == "models"
             });
-            merge(&mut included, document, PROJECT);
+            merge(&mut included, document, PROJECT, &mut self.growth)?;
             document = included;
         }
         Ok(document)
@@ -298,13 +299,13 @@ impl<'a> Loader<'a> {
             for mut document in self.documents(file.as_str(), &file.place)? {
                 document.make_map().retain(|key, _| key == "services");
                 self.prepare(&mut document, parent(file.as_str()), variables)?;
-                merge(&mut other, document, PROJECT);
+                merge(&mut other, document, PROJECT, &mut self.growth)?;
             }
         }
         let source = if extends.get("file").is_some() { &other } else { document };
         let mut base =
             self.extended(source, extends.str_of("service"), &extends.place, variables, depth + 1)?;
-        merge(&mut base, service, SERVICE);
+        merge(&mut base, service, SERVICE, &mut self.growth)?;
         Ok(base)
     }
 }

@@ -13,6 +13,7 @@ use self::files::parent;
 use crate::model::{Canonicalizer, PROJECT, SERVICE, complete, merge, render};
 use crate::node::{Diagnostic, Node, Place, Result};
 use crate::syntax::dotenv::Variables;
+use crate::syntax::growth::Growth;
 use crate::syntax::paths::{clean, resolve};
 
 /// The names that are searched for, in the order of preference.
@@ -112,7 +113,7 @@ impl Project {
         remove_unused(&mut model);
         complete(&mut model, PROJECT)?;
         let Scope { directory, variables } = scope;
-        let (is_self_contained, warnings) = (loader.texts.is_some(), loader.warnings);
+        let (is_self_contained, warnings) = (loader.texts.is_some(), loader.warnings.into_vec());
         Ok(Self { name, directory, model, service_names, variables, warnings, is_self_contained })
     }
 
@@ -136,7 +137,8 @@ fn add_items(model: &mut Node, options: &Options, loader: &mut Loader<'_>) -> Re
         canonicalizer.apply(&mut addition, SERVICE)?;
         for name in &options.services {
             if let Some(service) = model.entry("services").get_mut(name) {
-                merge(service, Node { place: service.place.clone(), ..addition.clone() }, SERVICE);
+                let later = Node { place: service.place.clone(), ..addition.clone() };
+                merge(service, later, SERVICE, canonicalizer.growth)?;
             }
         }
     }
@@ -251,6 +253,24 @@ fn select(model: &mut Node, names: &[String]) {
         }
     }
     services.make_map().retain(|name, _| names.is_empty() || kept.contains(name));
+}
+
+/// Counts what a translation repeats: the project's name in each id, and a top-level entry at each reference to it.
+pub(crate) fn count_references(model: &Node, growth: &mut Growth) -> Result<()> {
+    let name_bytes = model.str_of("name").len();
+    for (_, service) in model.entries_of("services") {
+        let ids = 1 + service.entries_of("depends_on").count();
+        growth.add(ids * name_bytes, &service.place)?;
+        for section in SECTIONS {
+            for (name, reference) in consistency::references(service, section) {
+                growth.add(name_bytes, &reference.place)?;
+                if let Some(entry) = model.get(section).and_then(|it| it.get(name)) {
+                    growth.add_node(entry)?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn remove_unused(model: &mut Node) {

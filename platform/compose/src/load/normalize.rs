@@ -122,7 +122,7 @@ pub(super) fn read_files(
         if let Some(files) = service.remove("env_file") {
             let own = |name: &str| service.get("environment")?.get(name).filter(|it| !it.is_null());
             let outer = |name: &str| {
-                variables.get(name).cloned().or_else(|| Some(own(name)?.as_str().into()))
+                variables.get(name).map(String::as_str).or_else(|| own(name).map(Node::as_str))
             };
             let mut found = Variables::new();
             for file in files.items() {

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use super::merge::deduplicate;
 use super::shape::{Fields, Shape, field};
 use super::short;
-use crate::node::{Diagnostic, Directive, Node, Result, Value};
+use crate::node::{Diagnostic, Diagnostics, Directive, Node, Result, Value};
 use crate::syntax::growth::Growth;
 use crate::syntax::paths::{clean, resolve};
 use crate::syntax::scalar::Scalar;
 use crate::syntax::{units, words};
 
+/// The maximum edit distance of a suggested key.
+const TYPOS_MAX: usize = 2;
 const SOFT_AND_HARD: Shape = Shape::Record(&[("soft", Shape::Integer), ("hard", Shape::Integer)]);
 
 /// The key that marks a bind mount whose source was not written as an absolute path.
@@ -20,7 +22,7 @@ pub(crate) struct Canonicalizer<'a> {
     /// What relative paths start from.
     pub(crate) directory: &'a str,
     pub(crate) home: Option<&'a str>,
-    pub(crate) warnings: &'a mut Vec<Diagnostic>,
+    pub(crate) warnings: &'a mut Diagnostics,
     pub(crate) growth: &'a mut Growth,
 }
 
@@ -192,8 +194,11 @@ fn quantity(scalar: Scalar<'_>, shape: Shape) -> Option<Value> {
 }
 
 fn unknown_key(node: &Node, key: &str, fields: Fields) -> Diagnostic {
-    let distances = fields.iter().map(|(name, _)| (strsim::damerau_levenshtein(key, name), name));
-    node.error(match distances.min().filter(|(distance, _)| *distance <= 2) {
+    // A distance takes time and memory for each pair of characters.
+    let length = key.chars().count();
+    let candidates = fields.iter().filter(|(name, _)| name.len().abs_diff(length) <= TYPOS_MAX);
+    let distances = candidates.map(|(name, _)| (strsim::damerau_levenshtein(key, name), name));
+    node.error(match distances.min().filter(|(distance, _)| *distance <= TYPOS_MAX) {
         Some((_, name)) => format!("unknown key; did you mean '{name}'?"),
         None => "unknown key; check its indentation, or start it with x-".into(),
     })

@@ -4,10 +4,11 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::shape::Shape;
-use crate::node::{Directive, Node, Value};
+use crate::node::{Directive, Node, Result, Value};
+use crate::syntax::growth::Growth;
 
 /// Merges two values that have the long syntax.
-pub(crate) fn merge(base: &mut Node, later: Node, shape: Shape) {
+pub(crate) fn merge(base: &mut Node, later: Node, shape: Shape, growth: &mut Growth) -> Result<()> {
     let replaces = later.directive.is_some()
         || base.directive == Some(Directive::Reset)
         || shape.layers().any(|it| matches!(it, Shape::Whole(_)))
@@ -19,12 +20,14 @@ pub(crate) fn merge(base: &mut Node, later: Node, shape: Shape) {
             for (key, node) in more {
                 let inner = shape.of_child(&key);
                 match entries.entry(key) {
-                    Entry::Occupied(mut earlier) => merge(earlier.get_mut(), node, inner),
+                    Entry::Occupied(mut earlier) => merge(earlier.get_mut(), node, inner, growth)?,
                     Entry::Vacant(absent) => drop(absent.insert(node)),
                 }
             }
         }
         (Value::List(items), Value::List(more)) if !replaces => {
+            // Each of any number of documents copies the whole list.
+            items.iter().try_for_each(|it| growth.add_node(it))?;
             let spell = |it: &Node| it.to_json().to_string();
             let mut known: BTreeSet<String> = items.iter().map(spell).collect();
             items.extend(more.into_iter().filter(|it| known.insert(spell(it))));
@@ -32,6 +35,7 @@ pub(crate) fn merge(base: &mut Node, later: Node, shape: Shape) {
         }
         (_, value) => *base = Node { place: later.place, value, directive: later.directive },
     }
+    Ok(())
 }
 
 /// Returns whether this is `logging` with another driver, to which the earlier options do not apply.

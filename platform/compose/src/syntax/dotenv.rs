@@ -26,15 +26,16 @@ pub(crate) fn parse(
         let error = |key: &str, cause: String| {
             Place::of_file(file).child(key, 1 + text[..start].matches('\n').count()).report(cause)
         };
-        let (line, below) = rest.split_once('\n').unwrap_or((rest, ""));
-        if line.is_empty() {
+        if rest.is_empty() {
             return Ok(bytes);
-        } else if line.starts_with('#') {
-            rest = below;
+        } else if rest.starts_with('#') {
+            rest = split_line(rest).1;
             continue;
         }
-        let end = line.find(|it: char| it == '=' || it == ':' && !is_raw);
-        let name = line[..end.unwrap_or(line.len())].trim_end();
+        // One line can have any number of quoted values, so this must not search for its end.
+        let end = rest.find(|it: char| it == '\n' || it == '=' || it == ':' && !is_raw);
+        let (name, tail) = rest.split_at(end.unwrap_or(rest.len()));
+        let name = name.trim_end();
         let exported = name.strip_prefix("export").filter(|it| it.starts_with([' ', '\t']));
         let name = exported.map_or(name, str::trim_start);
         if !name.chars().all(|it| it.is_alphanumeric() || "_.-[]".contains(it)) {
@@ -43,13 +44,17 @@ pub(crate) fn parse(
                 "expected NAME=VALUE, with letters, digits and _.-[] in the name".into(),
             ));
         }
-        let (value, after) = match end {
-            None => (outer(name), below),
-            Some(end) if is_raw => (Some(line[end + 1..].into()), below),
-            Some(end) => {
-                let lookup = |name: &str| outer(name).or_else(|| into.get(name).cloned());
+        let (value, after) = match tail.strip_prefix(['=', ':']) {
+            None => (outer(name).map(str::to_owned), tail),
+            Some(written) if is_raw => {
+                let (line, below) = split_line(written);
+                (Some(line.into()), below)
+            }
+            Some(written) => {
+                let lookup =
+                    |name: &str| outer(name).or_else(|| into.get(name).map(String::as_str));
                 let (value, after) =
-                    value(&rest[end + 1..], &lookup, unset).map_err(|it| error(name, it))?;
+                    value(written, &lookup, unset).map_err(|it| error(name, it))?;
                 (Some(value), after)
             }
         };
@@ -62,6 +67,10 @@ pub(crate) fn parse(
     }
 }
 
+fn split_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
+}
+
 /// Reads one value, and also returns the text after it.
 fn value<'a>(
     text: &'a str,
@@ -70,12 +79,12 @@ fn value<'a>(
 ) -> Result<(String, &'a str), String> {
     let text = text.trim_start_matches([' ', '\t']);
     let Some(quote) = text.chars().next().filter(|it| "'\"".contains(*it)) else {
-        let (line, below) = text.split_once('\n').unwrap_or((text, ""));
+        let (line, below) = split_line(text);
         let uncommented = line.split_once(" #").map_or(line, |(before, _)| before);
         return Ok((expand(uncommented.trim_end(), lookup, unset)?, below));
     };
     let (mut value, mut characters) = (String::new(), text[1..].chars());
-    let mut next = || characters.next().ok_or(format!("the closing {quote} is missing"));
+    let mut next = || characters.next().ok_or_else(|| format!("the closing {quote} is missing"));
     loop {
         match next()? {
             '\\' => match (next()?, quote) {

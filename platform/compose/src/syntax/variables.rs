@@ -8,7 +8,7 @@ const NESTING_MAX: usize = 32;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the value of a variable.
-pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 
 /// Interpolates a text, and adds to `unset` the variables that became empty for want of a value.
 pub(crate) fn expand(
@@ -19,12 +19,12 @@ pub(crate) fn expand(
     Expansion { lookup, unset }.text(text, 0)
 }
 
-struct Expansion<'a> {
+struct Expansion<'a, 'b> {
     lookup: Lookup<'a>,
-    unset: &'a mut BTreeSet<String>,
+    unset: &'b mut BTreeSet<String>,
 }
 
-impl Expansion<'_> {
+impl Expansion<'_, '_> {
     fn text(&mut self, mut rest: &str, depth: usize) -> Result<String, String> {
         if depth > NESTING_MAX {
             return Err(format!("variables are nested more than {NESTING_MAX} levels deep"));
@@ -50,10 +50,11 @@ impl Expansion<'_> {
     }
 
     fn value(&mut self, name: &str) -> String {
-        (self.lookup)(name).unwrap_or_else(|| {
+        let value = (self.lookup)(name);
+        if value.is_none() {
             self.unset.insert(name.into());
-            String::new()
-        })
+        }
+        value.unwrap_or_default().into()
     }
 
     /// Evaluates what follows `${`, and also returns the text after its `}`.
@@ -75,7 +76,7 @@ impl Expansion<'_> {
                 let remedy = if reason.is_empty() { "set it, or add it to .env" } else { &reason };
                 return Err(format!("the required variable {name} has no value: {remedy}"));
             }
-            (_, value) => value.unwrap_or_default(),
+            (_, value) => value.unwrap_or_default().into(),
         };
         Ok((value, &operand[end + 1..]))
     }

@@ -12,7 +12,7 @@ use super::existing::{Backing, Deployed};
 use super::names::Names;
 use super::workload::Workload;
 use crate::load::Project;
-use crate::node::{Diagnostic, Node, Place};
+use crate::node::{Diagnostic, Diagnostics, Node, Place};
 use crate::syntax::growth::Growth;
 use crate::syntax::units;
 
@@ -37,7 +37,7 @@ pub(super) struct Context<'a> {
     pub(super) names: Names,
     pub(super) services: BTreeMap<&'a str, &'a Node>,
     pub(super) secrets: BTreeMap<String, Secret>,
-    pub(super) notes: Vec<Diagnostic>,
+    pub(super) notes: Diagnostics,
     /// The source in the files of each group volume.
     pub(super) volumes: BTreeMap<String, String>,
     /// The storage of each bind mount, by its source.
@@ -46,8 +46,8 @@ pub(super) struct Context<'a> {
     steps: BTreeSet<&'a str>,
     /// The copies of the contents of secrets and configs.
     pub(super) growth: Growth,
-    pub(super) errors: Vec<Diagnostic>,
-    pub(super) warnings: Vec<Diagnostic>,
+    pub(super) errors: Diagnostics,
+    pub(super) warnings: Diagnostics,
 }
 
 /// A service that is being translated.
@@ -86,12 +86,12 @@ impl<'a> Context<'a> {
             steps: steps.map(|(name, _)| name).collect(),
             services,
             secrets: BTreeMap::new(),
-            notes: Vec::new(),
+            notes: Diagnostics::default(),
             volumes: BTreeMap::new(),
             binds: BTreeMap::new(),
             growth: Growth::default(),
-            errors: Vec::new(),
-            warnings: Vec::new(),
+            errors: Diagnostics::default(),
+            warnings: Diagnostics::default(),
         }
     }
 
@@ -235,12 +235,8 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn finish(self, workloads: Vec<Workload>) -> Result<Application, Vec<Diagnostic>> {
-        // Services that use the same anchor, volume or network report the same thing.
-        let [errors, warnings, notes] = [self.errors, self.warnings, self.notes].map(|mut all| {
-            all.sort();
-            all.dedup();
-            all
-        });
+        let [errors, warnings, notes] =
+            [self.errors, self.warnings, self.notes].map(Diagnostics::into_vec);
         if !errors.is_empty() {
             return Err(errors);
         }

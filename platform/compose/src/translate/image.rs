@@ -5,7 +5,7 @@ use scheduler_core::template::Runtime;
 use super::application::Target;
 use super::context::{Context, Draft};
 use crate::load::Project;
-use crate::node::{Diagnostic, Node, Place};
+use crate::node::{Diagnostic, Diagnostics, Node, Place};
 
 /// The keys of `build` whose value, or each of whose items, is the value of a flag.
 #[rustfmt::skip]
@@ -41,7 +41,7 @@ pub struct Build {
 impl Project {
     /// Returns the builds of the enabled services, each after those of its dependencies, and the warnings about them.
     pub fn builds(&self) -> (Vec<Build>, Vec<Diagnostic>) {
-        let (target, mut warnings) = (Target::default(), Vec::new());
+        let (target, mut warnings) = (Target::default(), Diagnostics::default());
         let context = Context::new(self, &self.model, &target);
         let all: Vec<String> = context.services.keys().map(|it| (*it).to_owned()).collect();
         let builds = context.in_order(&all).into_iter().filter_map(|name| {
@@ -62,7 +62,7 @@ impl Project {
             })
         });
         let builds = builds.collect();
-        (builds, warnings)
+        (builds, warnings.into_vec())
     }
 }
 
@@ -84,9 +84,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let build = draft.take("build");
     if let Some(build) = build {
         draft.take("platform");
-        let mut warnings = Vec::new();
-        flags(context.project, draft.node, build, &mut warnings);
-        context.warnings.append(&mut warnings);
+        flags(context.project, draft.node, build, &mut context.warnings);
     }
     let policy = draft.take("pull_policy");
     let is_honoured = |it: &Node| match it.as_str() {
@@ -108,7 +106,7 @@ fn flags(
     project: &Project,
     service: &Node,
     build: &Node,
-    warnings: &mut Vec<Diagnostic>,
+    warnings: &mut Diagnostics,
 ) -> Vec<String> {
     let mut all = Vec::new();
     for (key, flag) in FLAGS {
@@ -164,9 +162,8 @@ fn flags(
     let ignored = ["isolation", "privileged", "provenance", "sbom"]
         .into_iter()
         .filter_map(|key| build.get(key));
-    warnings
-        .extend(ignored.map(|it| {
-            it.error("ignored: build the image yourself, and run `mesolith image push`")
-        }));
+    for it in ignored {
+        warnings.push(it.error("ignored: build the image yourself, and run `mesolith image push`"));
+    }
     all
 }

@@ -35,7 +35,7 @@ pub use self::identity::ANCHOR_PREFIX;
 pub use self::image::Build;
 pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
 pub use self::workload::{Definition, Workload};
-use crate::load::Project;
+use crate::load::{Project, count_references};
 use crate::node::{Diagnostic, Node};
 use crate::syntax::growth::Growth;
 
@@ -65,6 +65,7 @@ impl Project {
         let mut model = self.model.clone();
         let mut growth = Growth::default();
         volumes_from::expand(&mut model, &mut growth).map_err(|error| vec![error])?;
+        count_references(&model, &mut growth).map_err(|error| vec![error])?;
         if let Some(run) = &target.one_off {
             add_one_off(&mut model, run);
         }

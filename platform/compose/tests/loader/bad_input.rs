@@ -110,9 +110,11 @@ fn expansions_are_bounded_across_services() {
         "label_file: .env",
         "configs: [big]",
         "volumes_from: [base]",
+        "volumes: [big:/a]",
     ] {
         let services = lines(140, |number| format!("  s{number}: {{image: a, {keys}}}"));
-        let head = "configs: {big: {environment: BIG}}\nservices:\n  base: {image: a, volumes: [{type: volume, target: /a, x-a: $BIG}]}";
+        let head = "configs: {big: {environment: BIG}}\nvolumes: {big: {driver: a, driver_opts: {o: $BIG}}}\n\
+                    services:\n  base: {image: a, volumes: [{type: volume, target: /a, x-a: $BIG}]}";
         let errors = match Project::from_text(
             &format!("{head}\n{services}"),
             Some("a".into()),
@@ -123,6 +125,48 @@ fn expansions_are_bounded_across_services() {
         };
         assert!(errors.iter().any(|error| error.message.contains("project expands")), "{keys}");
     }
+}
+
+#[test]
+fn repetitions_of_a_list_or_of_the_name_are_bounded() {
+    let documents = format!("x-a: [{}]\n{}", "{},".repeat(2000), "---\nx-a: []\n".repeat(140));
+    assert!(error(&[("compose.yaml", &documents)]).contains("project expands"));
+    let text = format!("services:\n{}", lines(140, |it| format!("  s{it}: {{image: a}}")));
+    let project = Project::from_text(&text, Some("a".repeat(1 << 20)), "").expect("it loads");
+    let errors = project.translate(&Target::default()).err().unwrap_or_default();
+    assert!(errors[0].message.contains("project expands"));
+}
+
+#[test]
+fn a_long_key_or_message_is_abbreviated() {
+    let long = "é".repeat(100_000);
+    for (text, end) in [
+        (format!("? {long}\n: 1"), "é: unknown key; check its indentation, or start it with x-"),
+        (format!("services: {{a: {{extends: {long}}}}}"), "é' to extend"),
+    ] {
+        let error = error(&[("compose.yaml", &text)]);
+        assert!(error.len() < 5000 && error.contains("é…é") && error.ends_with(end), "{error}");
+    }
+}
+
+#[test]
+fn the_number_of_diagnostics_is_bounded() {
+    let keys = lines(1500, |it| format!("      k{it}: $V{it}"));
+    let text = format!("services:\n  a:\n    image: a\n    x-mesolith:\n{keys}");
+    let project = Project::from_text(&text, Some("a".into()), "").expect("it loads");
+    let errors = project.translate(&Target::default()).err().unwrap_or_default();
+    for all in [errors, project.warnings] {
+        assert_eq!((all.len(), all[0].line, all[999].line), (1001, 5, 1004));
+        assert_eq!(all[1000].to_string(), "only the first 1000 messages are shown");
+    }
+}
+
+#[test]
+fn a_line_of_an_environment_file_may_have_several_values() {
+    let variables = "A='1' B: \"2\" # C=3\nD\nE=${A:+$B}\nF";
+    let project = Project::from_text("name: a", None, variables).expect("it loads");
+    let values = ["A", "B", "C", "D", "E"].map(|it| project.variables.get(it).map(String::as_str));
+    assert_eq!(values, [Some("1"), Some("2"), None, None, Some("2")]);
 }
 
 #[test]
