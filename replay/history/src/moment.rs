@@ -7,8 +7,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use protocol::time_text;
 use statemachine::Time;
 
-use crate::past::PastError;
-
 /// The last time that can be formatted: the end of the year 9999.
 const LAST_MS: u64 = 253_402_300_799_999;
 
@@ -56,21 +54,6 @@ impl Moment {
         let begin = u64::try_from(time.since_epoch.as_millis()).unwrap_or(u64::MAX);
         let span_ms = time.precision.as_millis() as u64;
         Ok(Self::Time(Time(if to_end { begin.saturating_add(span_ms - 1) } else { begin })))
-    }
-}
-
-impl Moment {
-    /// Checks that this moment is not after `to`. An index and a time are not compared.
-    ///
-    /// # Errors
-    /// Fails if the moments are out of order.
-    pub fn check_before(self, to: Self) -> Result<(), PastError> {
-        let is_after = match (self, to) {
-            (Self::Index(from), Self::Index(to)) => from > to,
-            (Self::Time(from), Self::Time(to)) => from > to,
-            _ => false,
-        };
-        if is_after { Err(PastError::Reversed { from: self, to }) } else { Ok(()) }
     }
 
     /// Returns the start of the second, minute or day that ends at this moment, or else the moment itself.
@@ -127,22 +110,6 @@ mod tests {
         check("1970-01-02", DAY_MS);
         check("1970-01-02T00:00:01Z", DAY_MS + 1000);
         check("1970-01-02T00:00:01.004Z", DAY_MS + 1004);
-    }
-
-    #[test]
-    fn reversed_moments_are_rejected() {
-        let check = |from: &str, to: &str, expected: Result<(), &str>| {
-            let from = Moment::beginning(from).expect("a moment");
-            let order = from.check_before(to.parse().expect("a moment"));
-            assert_eq!(order.map_err(|error| error.to_string()), expected.map_err(str::to_owned));
-        };
-        check("7", "7", Ok(()));
-        check("7", "now", Ok(()));
-        check("7", "1970-01-01", Ok(()));
-        check("1970-01-02", "1970-01-02", Ok(()));
-        check("8", "7", Err("index 7 comes before index 8"));
-        let expected = "1970-01-01T23:59:59.999Z comes before 1970-01-02T00:00:00.000Z";
-        check("1970-01-02", "1970-01-01", Err(expected));
     }
 
     #[test]

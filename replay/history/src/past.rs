@@ -43,6 +43,21 @@ pub enum PastError {
     },
 }
 
+impl Moment {
+    /// Checks that this moment is not after `to`. An index and a time are not compared.
+    ///
+    /// # Errors
+    /// Fails if the moments are out of order.
+    pub fn check_before(self, to: Self) -> Result<(), PastError> {
+        let is_after = match (self, to) {
+            (Self::Index(from), Self::Index(to)) => from > to,
+            (Self::Time(from), Self::Time(to)) => from > to,
+            _ => false,
+        };
+        if is_after { Err(PastError::Reversed { from: self, to }) } else { Ok(()) }
+    }
+}
+
 impl Journal {
     /// Reconstructs the state at a moment from the newest earlier snapshot and the entries after it.
     ///
@@ -214,5 +229,21 @@ mod tests {
         }
         let error = journal.past(Moment::Now).expect_err("no replay base").to_string();
         assert!(error.contains("no usable snapshot remains"), "{error}");
+    }
+
+    #[test]
+    fn reversed_moments_are_rejected() {
+        let check = |from: &str, to: &str, expected: Result<(), &str>| {
+            let from = Moment::beginning(from).expect("a moment");
+            let order = from.check_before(to.parse().expect("a moment"));
+            assert_eq!(order.map_err(|error| error.to_string()), expected.map_err(str::to_owned));
+        };
+        check("7", "7", Ok(()));
+        check("7", "now", Ok(()));
+        check("7", "1970-01-01", Ok(()));
+        check("1970-01-02", "1970-01-02", Ok(()));
+        check("8", "7", Err("index 7 comes before index 8"));
+        let expected = "1970-01-01T23:59:59.999Z comes before 1970-01-02T00:00:00.000Z";
+        check("1970-01-02", "1970-01-01", Err(expected));
     }
 }
