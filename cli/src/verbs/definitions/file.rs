@@ -30,7 +30,7 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<Value>> {
 }
 
 /// Parses any number of JSON values or YAML documents.
-fn parse(text: &str, extension: &str) -> anyhow::Result<Vec<Value>> {
+pub(super) fn parse(text: &str, extension: &str) -> anyhow::Result<Vec<Value>> {
     match parse_json(text) {
         Ok(documents) => Ok(documents),
         // YAML accepts most broken JSON, with another meaning.

@@ -81,9 +81,9 @@ mod tests {
     use bytes::BytesMut;
     use prost::encoding::bytes::encode;
 
+    use super::super::codec::{Decoder, frame};
     use super::*;
     use crate::messages::Encoded;
-    use crate::transport::codec::{Decoder, frame};
 
     #[test]
     fn completed_frameworks_do_not_count_against_the_size_limit() {

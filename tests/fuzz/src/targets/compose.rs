@@ -1,5 +1,9 @@
 //! Compose files: YAML, interpolation, short syntaxes and translation. A NUL byte starts the `.env` file.
 
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../cli/src/verbs/definitions/file.rs"]
+mod file;
+
 use compose::{Project, Target};
 
 use crate::seeds::{self, Seeds};
@@ -14,6 +18,7 @@ const PROJECTS: [&str; 6] = [
 ];
 const VARIABLES: &str = "SET=a # b\nexport QUOTED=\"a\\n\\$b $SET\"\nTAG: '7'\nPORT=80\nEMPTY=\n";
 const INLINE: &[&str] = &[
+    r#"{"services": {"a": {"image": "a", "cpus": 1.50, "expose": [80]}}}"#,
     "x-a: &a\n  image: a\n  command: >-\n    a\n    b\nservices:\n  a: {<<: [*a], ports: !reset []}\n  b: {extends: a}\n\
      ---\nservices: {a: {env_file: .env, user: !override b}}\0A=${B:-1}",
     "services: {a: {image: a, expose: [80], x-mesolith: {ingress: a.example/b, canaries: 1, scratch: [/tmp]}}}",
@@ -26,11 +31,11 @@ const INLINE: &[&str] = &[
 pub(super) fn run(input: &[u8]) -> bool {
     let input = String::from_utf8_lossy(input);
     let (text, variables) = input.split_once('\0').unwrap_or((&input, ""));
-    let _ = compose::yaml::parse(text);
+    let _ = file::parse(text, "");
     let Ok(project) = Project::from_text(text, Some("shop".into()), variables) else {
         return false;
     };
-    let _ = (project.to_json(), project.translate(&Target::default()));
+    let _ = (project.to_json(), project.builds(), project.translate(&Target::default()));
     true
 }
 

@@ -1,21 +1,29 @@
-//! Docker's image references, volume options and `docker run` parameters, with one `key=value` per line.
+//! Docker's images and their references, volume options and `docker run` parameters, with one `key=value` per line.
 
 use docker_options::image_reference::Reference;
 use docker_options::{Options, check_volume};
 
+use crate::archives;
 use crate::seeds::{self, Seeds};
 
 pub(super) fn run(input: &[u8]) -> bool {
+    if let Some(is_valid) = archives::run(input) {
+        return is_valid;
+    }
     let text = String::from_utf8_lossy(input);
     let pairs = text.lines().map(|line| line.split_once('=').unwrap_or((line, "")));
     let (options, errors) = Options::parse(false, pairs.clone());
     let _ = (options.root_parameter(), options.logging.rotation(), options.logging.syslog());
+    let pushed = images::pack::cluster_name(&text, Some("shop"));
+    let _ = platform_state::images::Reference::split(&pushed).check();
+    let _ = platform_state::images::Reference::split(&text).check();
+    let _ = images::Key::try_from(text.to_string());
     let image = Reference::parse(&text).map(|image| image.file_name());
     check_volume("data", "local", pairs).is_ok() || image.is_some() || errors.is_empty()
 }
 
 pub(super) fn seeds() -> Seeds {
-    seeds::inline(&[
+    let own = seeds::inline(&[
         "nginx:1.27",
         &format!("registry.example:5000/a/b@sha256:{}", "0a".repeat(32)),
         "type=nfs\ndevice=:/a\no=addr=10.0.0.1,ro",
@@ -29,5 +37,6 @@ pub(super) fn seeds() -> Seeds {
         "stop-signal=SIGRTMIN+3\nstop-signal=rtmax-1\nstop-timeout=5\nuser=1:2\nenv=A=b",
         "log-driver=json-file\nlog-opt=max-size=1m\nlog-opt=max-file=3",
         "log-driver=syslog\nlog-opt=syslog-address=udp://a.example:514\nlog-opt=syslog-facility=local0",
-    ])
+    ]);
+    [own, archives::seeds()].concat()
 }

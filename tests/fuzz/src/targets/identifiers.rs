@@ -1,7 +1,12 @@
 //! Ids, roles, addresses, ingress routes, tokens and HTTP headers. Every parser receives the whole input.
 
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../cli/src/client/address.rs"]
+mod address;
+
 use identity::token::Bearer;
 use pki::{JoinToken, Peer, Role};
+use platform_state::webhooks::Hosts;
 use protocol::access::Credential;
 use protocol::media::ContentType;
 use protocol::recovery_term::RecoveryTerm;
@@ -17,6 +22,9 @@ pub(super) fn run(input: &[u8]) -> bool {
     let _ = (protocol::id::validate(text), protocol::role::validate(text));
     let _ = (protocol::address::canonical(text), protocol::files::disposition(text));
     let _ = protocol::jsonp::wrap(text, b"{}");
+    let _ = text.parse::<address::Address>().map(|it| (it.host().len(), it.port()));
+    let _ = protocol_server::http::query::pairs(text).count();
+    let _ = protocol::redact::redacted(text.to_owned());
     let path = first.parse::<Path>().and_then(|group| group.join(rest));
     [
         path.map(|path| (path.dns_label(), path.task_prefix(), path.ancestors().count())).is_ok(),
@@ -26,6 +34,10 @@ pub(super) fn run(input: &[u8]) -> bool {
         text.parse::<Route>().is_ok(),
         text.parse::<libprocess::Pid>().is_ok(),
         protocol::address::split(text).is_some(),
+        text.parse::<zookeeper::Url>().map(|url| url.to_string()).is_ok(),
+        text.parse::<dns::Domain>().map(|domain| domain.to_string()).is_ok(),
+        dns::parse_server(text).is_ok(),
+        Hosts::default().changed(&[first.into()], &[]).and_then(|it| it.check_url(rest)).is_ok(),
         text.parse::<JoinToken>().is_ok(),
         Peer::parse(text).is_some(),
         matches!(Bearer::in_header(text), Some(Ok(_))),
@@ -53,6 +65,11 @@ pub(super) fn seeds() -> Seeds {
         "shop.example.org/api/",
         "scheduler(1)@10.0.0.1:5050",
         "[::1]:5050",
+        "zk://user:password@a.example:2181,[::1]/mesos/a",
+        "Cluster.example.",
+        "10.0.0.2:53",
+        "*.a.example:8443\nhttps://b.a.example:8443/c?d=%20",
+        "10.0.0.0/8\nhttp://10.0.0.1/",
         &join.reveal(),
         "agent node-1",
         &format!("Bearer {}", bearer.expose()),

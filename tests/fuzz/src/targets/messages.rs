@@ -1,7 +1,15 @@
 //! The calls of the v1 API as JSON and protobuf, v0 messages, and RecordIO.
 //!
-//! The first line is the name of a message, or `recordio`. The rest is the body.
+//! The first line is the name of a message, `recordio`, or `http` for the framing of v0. The rest is the body.
 
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../protocol/v0/src/transport/codec.rs"]
+mod codec;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../protocol/v0/src/transport/omit.rs"]
+mod omit;
+
+use bytes::BytesMut;
 use libprocess::messages::{CallHead, Named};
 use protocol::v1::{agent, executor, master, scheduler};
 use protocol::{json, pb, recordio};
@@ -14,6 +22,8 @@ pub(super) fn run(input: &[u8]) -> bool {
     let (name, body) = (&*String::from_utf8_lossy(&input[..end]), &input[end + 1..]);
     if name == "recordio" {
         return read_records(body).is_ok();
+    } else if name == "http" {
+        return read_requests(body).is_ok_and(|count| count > 0);
     }
     transcode_call(name, body).is_some()
         || libprocess::scheduler::decode(name, body).is_ok()
@@ -28,6 +38,18 @@ fn read_records(stream: &[u8]) -> Result<(), recordio::RecordError> {
         while decoder.next_record()?.is_some() {}
     }
     decoder.finish()
+}
+
+/// Returns the number of valid requests.
+fn read_requests(stream: &[u8]) -> std::io::Result<usize> {
+    let (mut decoder, mut input, mut count) = (codec::Decoder::new(100), BytesMut::new(), 0);
+    for chunk in stream.chunks(61) {
+        input.extend_from_slice(chunk);
+        while let Some(request) = decoder.decode(&mut input)? {
+            count += usize::from(request.is_ok());
+        }
+    }
+    Ok(count)
 }
 
 fn transcode_call(name: &str, body: &[u8]) -> Option<Vec<u8>> {
@@ -54,6 +76,9 @@ where
 
 pub(super) fn seeds() -> Seeds {
     let mut all = seeds::inline(&[
+        "http\nPOST /a/b HTTP/1.1\r\nUser-Agent: libprocess/a@10.0.0.1:1\r\nContent-Length: 1\r\n\r\na",
+        "http\nPOST /a/mesos.internal.ReregisterSlaveMessage HTTP/1.1\r\nLibprocess-From: a@10.0.0.1:1\r\n\
+         Transfer-Encoding: chunked\r\n\r\n5\r\n\x2a\x01a\x08\x01\r\n0\r\n\r\n",
         "recordio\n5\nhello0\n2\n{}",
         "mesos.internal.RegisterFrameworkMessage\n\n\x06\n\x01a\x12\x01b",
         "mesos.internal.KillTaskMessage\n\n\x03\n\x01a\x12\x03\n\x01b",

@@ -1,12 +1,15 @@
-//! The regular expressions of constraints. The first line is a pattern, and the rest is the text to match.
+//! The regular expressions of constraints and log searches. The first line is a pattern, and the rest is the text to match.
 
 use scheduler_core::pattern::Pattern;
+use task_logs::api::Query;
 
 use crate::seeds::{self, Seeds};
 
 pub(super) fn run(input: &[u8]) -> bool {
     let input = String::from_utf8_lossy(input);
     let (pattern, text) = input.split_once('\n').unwrap_or((&input, ""));
+    let _ = Query { workloads: vec!["a".into()], grep: Some(pattern.into()), ..Query::default() }
+        .check();
     Pattern::new(pattern).is_ok_and(|pattern| pattern.matches(text).is_some())
 }
 

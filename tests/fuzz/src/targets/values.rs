@@ -1,6 +1,25 @@
 //! The text formats of flags: resources, attributes, durations, sizes, times, domains, ACLs and firewall rules.
 //!
-//! Every parser receives the whole input.
+//! `--NAME=VALUE` is a flag of the agent. Every other parser receives the whole input.
+
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../master/src/config/minimums.rs"]
+mod minimums;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../replay/history/src/moment.rs"]
+mod moment;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../master/src/config/rates.rs"]
+mod rates;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../master/src/config/removal.rs"]
+mod removal;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../cli/src/times.rs"]
+mod times;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../../master/src/config/weights.rs"]
+mod weights;
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -10,11 +29,16 @@ use protocol::{
     attribute, domain, duration_text, resource, size_text, text_file, time_text, value_text,
 };
 
+use self::moment::Moment;
+use crate::agent_flags;
 use crate::seeds::{self, Seeds};
 
 pub(super) fn run(input: &[u8]) -> bool {
     let Ok(decoded) = text_file::decode(input.to_vec()) else { return false };
     let text = &*String::from_utf8_lossy(&decoded);
+    if let Some((name, value)) = text.strip_prefix("--").and_then(|it| it.split_once('=')) {
+        return agent_flags::run(name, value);
+    }
     // It accepts almost any text, so its result would hide an invalid seed.
     let _ = value_text::parse(text);
     [
@@ -26,6 +50,15 @@ pub(super) fn run(input: &[u8]) -> bool {
         size_text::parse_megabytes(text).is_ok(),
         time_text::parse(text, UNIX_EPOCH + Duration::from_secs(1_774_742_401)).is_ok(),
         scheduler_admission::json::parse_timestamp(text).is_some(),
+        times::since(text).and(times::until(text)).is_ok(),
+        times::seconds(text).is_ok(),
+        Moment::beginning(text).is_ok(),
+        text.parse::<Moment>().map(|it| (it.begin(), it.to_string())).is_ok(),
+        text.parse::<minimums::OfferMinimums>().map(|it| it.to_string()).is_ok(),
+        text.parse::<rates::RateLimits>().is_ok(),
+        text.parse::<removal::RemovalRate>().map(|it| (it.limit(), it.to_string())).is_ok(),
+        text.parse::<removal::RemovalShare>().is_ok(),
+        text.parse::<weights::Weights>().map(|it| (it.thousandths(), it.to_string())).is_ok(),
         domain::parse(text).is_ok(),
         text.parse::<CipherList>().is_ok(),
         text.parse::<Firewall>().is_ok(),
@@ -33,6 +66,11 @@ pub(super) fn run(input: &[u8]) -> bool {
         text.starts_with(['{', '[']) && text.parse().inspect(evaluate).is_ok(),
     ]
     .contains(&true)
+}
+
+/// Replaces the function that `removal` imports from its parent.
+fn milliseconds(duration: Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 fn evaluate(acls: &Acls) {
@@ -43,13 +81,20 @@ fn evaluate(acls: &Acls) {
 }
 
 pub(super) fn seeds() -> Seeds {
-    seeds::inline(&[
+    let own = seeds::inline(&[
         "cpus:1.5;mem(a/b):2GB;ports:[1-5,7-9];disks:{a,b}",
         r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":1},"role":"a"}]"#,
         r#"[{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":1,"end":2}]}}]"#,
         "\u{feff}# a\nrack:a;level:1\nslots:[1-2]",
         "1.5secs",
         "1h30m",
+        "1y 2months",
+        "5s 1000ms",
+        "cpus:0.01|mem:32MB;disk:1",
+        r#"{"limits":[{"principal":"a","qps":1.5,"capacity":9}],"aggregate_default_qps":2}"#,
+        "1/10mins",
+        "12.5%",
+        "a=2,b/c=0.5",
         "512MB",
         "10m ago",
         "in 2h",
@@ -62,5 +107,6 @@ pub(super) fn seeds() -> Seeds {
         r#"{"disabled_endpoints":{"paths":["/files/browse"]}}"#,
         r#"{"permissive":false,"register_frameworks":[{"principals":{"type":"ANY"},"roles":{"values":["a/%"]}}]}"#,
         r#"{"use_priorities":[{"principals":{"values":["ops"]},"priorities":{"values":["1..10"]}}]}"#,
-    ])
+    ]);
+    [own, agent_flags::seeds()].concat()
 }
