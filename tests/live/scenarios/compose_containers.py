@@ -142,10 +142,14 @@ def check_adoption(project: Project) -> None:
     wait_for_restart(project, "cache", set())
     name, before = shell(project, "cache", "echo 1 >/data/old; hostname"), project.instances("cache")
     assert "would lack" in project.run("compose", "up", "-d", "--snapshot", "cache", status=1).stderr
+    [host] = project.ps("hosts")["cache"]
+    assert "would delete any anonymous volumes of /shop/cache" in project.run("node", "drain", host, status=1).stderr
+    assert "backups lack" in project.hosts.cli("backup", "status", check=False).stderr
     project.run("compose", "up", "-d", "cache")
     wait("the volume", lambda: owners(project) == ["cache-1"])
     assert project.instances("cache") == before
     check_in_use(project)
+    assert "backups lack" not in project.hosts.cli("backup", "status", check=False).stderr
     shell(project, "cache", "echo 1 >/data/young")
     project.run("compose", "restart")
     assert files(project, "cache") == [name, "xx", "old", "young"]

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::POLL_INTERVAL;
 use super::transfers::follow;
+use super::unkept::check_host;
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::{Masters, agent_change, block_on};
@@ -49,6 +50,7 @@ impl Drain {
             leader.call(routes::NODES).await?.nodes.iter().any(|it| it.name == self.name),
             "`mesolith node list` has no such node"
         );
+        Box::pin(check_host(leader, &self.name)).await?;
         let healthy = healthy_services(leader).await?;
         loop {
             let started = leader

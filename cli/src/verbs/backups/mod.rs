@@ -6,6 +6,7 @@ mod report;
 pub(super) mod restore;
 mod secrets;
 pub(super) mod transfers;
+pub(super) mod unkept;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -101,15 +102,10 @@ impl Verb {
                 say("backups are off");
                 Ok(())
             }
-            Self::Now(it) => {
-                back_up(&it.masters.leader(), it.path).await.map(drop).context("cannot back up")
+            Self::Now(it) => it.back_up().await.context("cannot back up"),
+            Self::Status(it) => {
+                report::print(&it.status().await.context("cannot read the backups")?, json)
             }
-            Self::Status(it) => report::print(
-                &read(&it.masters.leader(), it.path.as_deref())
-                    .await
-                    .context("cannot read the backups")?,
-                json,
-            ),
             Self::List(it) => {
                 let overview = read(&it.masters.leader(), it.path.as_deref())
                     .await
@@ -136,10 +132,25 @@ async fn read(leader: &Leader, path: Option<&str>) -> anyhow::Result<Overview> {
     leader.call(path.into_iter().fold(routes::BACKUPS, |route, it| route.query("path", &it))).await
 }
 
+impl Scope {
+    async fn back_up(self) -> anyhow::Result<()> {
+        let leader = self.masters.leader();
+        Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
+        back_up(&leader, self.path).await.map(drop)
+    }
+
+    async fn status(self) -> anyhow::Result<Overview> {
+        let leader = self.masters.leader();
+        Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
+        read(&leader, self.path.as_deref()).await
+    }
+}
+
 impl Enable {
     async fn run(self, json: bool) -> anyhow::Result<()> {
         let (leader, given) = (self.masters.leader(), self.key.read()?);
         let before = read(&leader, None).await?.repository;
+        Box::pin(unkept::warn(&leader, None)).await?;
         let generated = (given.is_none() && before.is_none()).then(secrets::generate);
         let milliseconds = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
         let settings = Settings {

@@ -20,7 +20,7 @@ use super::stack::{Stack, delete_job};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
-use crate::verbs::backups::snapshot;
+use crate::verbs::backups::{snapshot, unkept};
 use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
 
@@ -114,15 +114,9 @@ fn warn_of_missing_instances(deployed: &Deployed) {
 /// Rejects a snapshot that would lack the anonymous volumes of an instance, because its agent does not keep them yet.
 async fn check_kept(leader: &Leader, deployed: &Deployed) -> anyhow::Result<()> {
     for service in details(leader, deployed).await?.0 {
-        let id = &service.summary.id;
-        let unkept = service.instances.iter().filter(|it| it.replica.is_none());
-        let is_running =
-            unkept.flat_map(|it| &it.tasks).any(|it| it.state.as_deref() == Some("TASK_RUNNING"));
-        if is_running && !service.summary.step && !deployed.is_orphan(id) {
-            bail!(
-                "cannot take the snapshot: it would lack any anonymous volumes of {id}, which runs as in release 0.3.0; \
-                 upgrade all nodes, and first run `mesolith compose up` with the deployed files"
-            );
+        let (id, is_step) = (service.summary.id, service.summary.step);
+        if service.instances.iter().any(unkept::is_unkept) && !is_step && !deployed.is_orphan(&id) {
+            bail!("cannot take the snapshot: it would lack {}", unkept::describe(&[id]));
         }
     }
     Ok(())
