@@ -111,15 +111,15 @@ fn warn_of_missing_instances(deployed: &Deployed) {
     }
 }
 
-/// Rejects a snapshot that would lack the anonymous volumes of an instance, because its agent does not keep them yet.
-async fn check_kept(leader: &Leader, deployed: &Deployed) -> anyhow::Result<()> {
+/// Takes a snapshot, unless it would lack the anonymous volumes of an instance, because its agent does not keep them yet.
+async fn snapshot_completely(leader: &Leader, deployed: &Deployed) -> anyhow::Result<()> {
     for service in details(leader, deployed).await?.0 {
         let (id, is_step) = (service.summary.id, service.summary.step);
         if service.instances.iter().any(unkept::is_unkept) && !is_step && !deployed.is_orphan(&id) {
             bail!("cannot take the snapshot: it would lack {}", unkept::describe(&[id]));
         }
     }
-    Ok(())
+    snapshot(leader, &deployed.names.group()).await
 }
 
 impl Up {
@@ -152,8 +152,7 @@ impl Up {
             return Ok(ExitCode::SUCCESS);
         }
         if self.snapshot {
-            Box::pin(check_kept(leader, &deployed)).await?;
-            snapshot(leader, &deployed.names.group()).await?;
+            Box::pin(snapshot_completely(leader, &deployed)).await?;
         }
         stack.store(leader).await?;
         if !stack.secrets.is_empty() {
