@@ -151,8 +151,8 @@ async fn the_pids_limit_stops_a_fork_bomb() {
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &["--cgroups_pids_max=40"]).await;
-    // Each process forks until it fails, then sleeps.
-    let bomb = "bomb() { (bomb) & (bomb) & wait; sleep 1000; }; bomb";
+    // A shell exits when a fork fails, so the task's own process forks only before the bomb starts.
+    let bomb = "bomb() { (bomb) & (bomb) & exec sleep 1000; }; (bomb) & exec sleep 1000";
     master.launch(with(task("bomb", bomb), 0.1, 64.0)).await;
     let (container, _) = running(&master, "bomb").await;
     let group = cgroup_with_file(&agent.cgroups_root, &container, "pids.max");
