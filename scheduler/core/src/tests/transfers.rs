@@ -186,3 +186,38 @@ fn a_restore_leaves_a_silent_agent_before_its_connection_times_out() {
         assert_ne!(target.expect("a target"), source);
     }
 }
+
+#[test]
+fn volumes_that_were_saved_separately_are_restored_on_one_agent() {
+    let mut harness = running(mounting(1, &["data", "log"], true));
+    let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
+    let volumes = all[0].protected(source);
+    for (at, saved) in [(1, 0..1), (2, 1..2), (3, 0..2), (4, 0..1)] {
+        let content = Content::Volumes(volumes[saved].to_vec());
+        let backup =
+            Arc::new(Backup { at: Time(at), snapshot: format!("a{at}").into(), bytes: 1, content });
+        request(&mut harness, Command::RecordBackup { backup }).expect("recorded");
+    }
+    harness.host.world.disconnect(source);
+    let plan =
+        |at| plan_restore(harness.state(), harness.cluster(), &all, ("/a", Time(0)..=Time(at)));
+    assert_eq!([2, 3, 4].map(plan).map(|it| (it.0.len(), it.1.len())), [(2, 0), (1, 0), (1, 1)]);
+    let transfers = plan(2).0;
+    request(&mut harness, Command::StartTransfers { transfers }).expect("started");
+    let started: Vec<_> =
+        harness.state().platform.backups.active().map(|it| (it.0, it.1.clone())).collect();
+    let mut targets = Vec::new();
+    for (number, transfer) in started {
+        let all = [unit(&harness)];
+        let target =
+            choose_target(harness.state(), harness.host.view(), &all, &transfer).expect("a target");
+        for phase in [Phase::Copying, Phase::Stopping, Phase::Installing, Phase::Done] {
+            assert!(!serving_on(&mut harness).contains(&target));
+            request(&mut harness, Command::AdvanceTransfer { number, phase: phase(target) })
+                .expect("the next phase");
+        }
+        targets.push(target);
+    }
+    harness.pass_ms(600_000);
+    assert_eq!(serving_on(&mut harness).repeat(2), targets);
+}

@@ -99,6 +99,21 @@ fn keeper(view: View<'_>, unit: Option<&Unit>, transfer: &Transfer) -> Option<Ag
     found.map(|it| it.id).filter(|_| matches!(transfer.source, Source::Backup { .. }))
 }
 
+/// Returns the target of a restore that has started with this one, for other volumes of its unit.
+fn companion(state: &State, units: &[Unit], transfer: &Transfer) -> Option<AgentId> {
+    let unit = unit_of(units, transfer)?;
+    let others = state.platform.backups.transfers.values().filter(|it| {
+        it.at == transfer.at
+            && it.source != transfer.source
+            && matches!(
+                (&it.source, &transfer.source),
+                (Source::Backup { .. }, Source::Backup { .. })
+            )
+            && unit_of(units, it).is_some_and(|it| std::ptr::eq(it, unit))
+    });
+    others.filter_map(|it| it.phase.target()).next_back()
+}
+
 /// Chooses an agent on which all users of the volumes can run. It prefers one without other members of their database.
 pub(crate) fn choose_target(
     state: &State,
@@ -107,7 +122,8 @@ pub(crate) fn choose_target(
     transfer: &Transfer,
 ) -> Result<AgentId, String> {
     let (silent, unit) = (silent_agents(state), unit_of(units, transfer));
-    if let Some(agent) = keeper(view, unit, transfer).filter(|it| !silent.contains(it)) {
+    let kept = keeper(view, unit, transfer).filter(|it| !silent.contains(it));
+    if let Some(agent) = companion(state, units, transfer).or(kept) {
         return Ok(agent);
     }
     let users = |transfer: &Transfer| unit_of(units, transfer).into_iter().flat_map(|it| &it.users);

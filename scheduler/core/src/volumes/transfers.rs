@@ -1,6 +1,6 @@
 //! Plans moves and restores, and finds what they wait for and leave behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -62,8 +62,11 @@ fn precedes(saved: &Volume, part: &Part, name: &str) -> bool {
     (is_own || is_namesake) && stem(&saved.name) == stem(name)
 }
 
+/// Volumes, each with its id in a backup.
+type Pairs = Vec<(Volume, Arc<str>)>;
+
 /// Pairs the volumes of some parts with their content in a backup.
-fn pair(parts: &[&Part], backup: &Backup) -> Vec<(Volume, Arc<str>)> {
+fn pair(parts: &[&Part], backup: &Backup) -> Pairs {
     let mut pairs = Vec::new();
     for part in parts {
         for saved in backup.volumes() {
@@ -78,7 +81,25 @@ fn pair(parts: &[&Part], backup: &Backup) -> Vec<(Volume, Arc<str>)> {
     pairs
 }
 
-fn restore_of(backup: &Backup, volumes: Vec<(Volume, Arc<str>)>, phase: Phase) -> Transfer {
+/// Selects the first backups that have some of the parts. There are several if a release has joined volumes that were
+/// saved separately. A backup that overlaps an earlier one is passed over, so no instant is restored in part.
+fn newest<'a>(
+    parts: &[&Part],
+    catalog: impl Iterator<Item = &'a Arc<Backup>>,
+) -> Vec<(&'a Backup, Pairs)> {
+    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+    for backup in catalog {
+        let pairs = pair(parts, backup);
+        let saved: BTreeSet<_> = pairs.iter().map(|(it, _)| it.labels().to_vec()).collect();
+        if !saved.is_empty() && seen.is_disjoint(&saved) {
+            found.push((&**backup, pairs));
+        }
+        seen.extend(saved);
+    }
+    found
+}
+
+fn restore_of(backup: &Backup, volumes: Pairs, phase: Phase) -> Transfer {
     let source =
         Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes: backup.bytes };
     Transfer { at: Time(0), source, volumes, phase }
@@ -102,7 +123,7 @@ pub fn plan_restore(
         let home = unit.agent().filter(|it| is_connected(cluster, *it) && !silent.contains(it));
         let parts: Vec<&Part> =
             unit.parts.iter().filter(|it| home.is_none() || it.is_under(path)).collect();
-        let found = catalog().map(|it| (it, pair(&parts, it))).find(|(_, pairs)| !pairs.is_empty());
+        let found = newest(&parts, catalog());
         for part in &parts {
             let is_paired = |name: &&Arc<str>| {
                 found
@@ -118,7 +139,9 @@ pub fn plan_restore(
             );
         }
         let phase = home.map_or(Phase::Waiting, Phase::Copying);
-        transfers.extend(found.map(|(backup, pairs)| restore_of(backup, pairs, phase)));
+        transfers.extend(
+            found.into_iter().map(|(backup, pairs)| restore_of(backup, pairs, phase.clone())),
+        );
     }
     if selected.is_empty() && !path.is_empty() {
         transfers = plan_return(state, units, &period, |it| it.is_under(path));
