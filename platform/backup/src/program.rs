@@ -4,12 +4,14 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const POLL_MAX: Duration = Duration::from_millis(20);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// The number of lines of its standard error that a failure quotes.
 const LINES_QUOTED: usize = 3;
+/// How much slower a timeout runs while its program computes, or waits for a CPU.
+const RUNNABLE_FACTOR: u32 = 20;
 
 /// Called while a program runs. An error kills the program.
 pub type Watch<'a> = &'a mut dyn FnMut() -> io::Result<()>;
@@ -85,6 +87,16 @@ impl Running {
         Err(self.quote(&format!("{} failed", self.name)))
     }
 
+    /// Fails with `cause` if the program is blocked for `timeout` in total. Deriving a key can take longer on a busy host.
+    pub(crate) fn finish_within(self, timeout: Duration, cause: &str) -> io::Result<()> {
+        let (pid, mut polled_at, mut spent) = (self.child.id(), Instant::now(), Duration::ZERO);
+        self.finish(&[], &mut || {
+            let elapsed = std::mem::replace(&mut polled_at, Instant::now()).elapsed();
+            spent += if is_runnable(pid) { elapsed / RUNNABLE_FACTOR } else { elapsed };
+            if spent > timeout { Err(io::Error::other(cause)) } else { Ok(()) }
+        })
+    }
+
     fn quote(&mut self, cause: &str) -> io::Error {
         let text = read(&mut self.errors).unwrap_or_default();
         let lines: Vec<_> =
@@ -104,6 +116,13 @@ impl Drop for Running {
     }
 }
 
+/// Returns whether any thread of a process runs, or waits for a CPU.
+fn is_runnable(pid: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut lines = threads.filter_map(|it| std::fs::read_to_string(it.path().join("stat")).ok());
+    lines.any(|it| it.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R')))
+}
+
 /// Reads what a program has written to a temporary file.
 pub(crate) fn read(file: &mut File) -> io::Result<String> {
     let mut bytes = Vec::new();
@@ -115,6 +134,16 @@ pub(crate) fn read(file: &mut File) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_blocked_program_times_out_and_a_computing_one_does_not() {
+        let run = |script| {
+            let running = Running::start("bash", Command::new("bash").args(["-c", script]))?;
+            running.finish_within(Duration::from_secs(1), "late")
+        };
+        assert_eq!(run("sleep 60").expect_err("a timeout").to_string(), "late");
+        run("while ((SECONDS < 3)); do :; done").expect("no timeout");
+    }
 
     #[test]
     fn a_cancelled_program_leaves_no_child() {

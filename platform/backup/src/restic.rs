@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -161,16 +161,8 @@ impl Repository {
     }
 
     fn run_briefly(&self, arguments: &[&str]) -> io::Result<()> {
-        let began = Instant::now();
-        let mut watch = || {
-            let is_late = began.elapsed() > OPEN_TIMEOUT;
-            if is_late {
-                Err(io::Error::new(io::ErrorKind::TimedOut, "the repository does not respond"))
-            } else {
-                Ok(())
-            }
-        };
-        Running::start("restic", &mut self.command(arguments))?.finish(&[], &mut watch)
+        Running::start("restic", &mut self.command(arguments))?
+            .finish_within(OPEN_TIMEOUT, "the repository does not respond")
     }
 
     /// Fails unless the repository exists and the password opens it.
