@@ -1,6 +1,6 @@
 //! Picks out of an entry the few events that people ask about: failures, clients' changes and access.
 
-use platform_state::{Event as Platform, audit, namespaces};
+use platform_state::{Event as Platform, audit, backups, namespaces};
 use scheduler_core::model::{Outcome, StopCause, Verdict, Workload};
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState};
@@ -171,6 +171,19 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
                 .map(|it| workload_of(&it.task.task).map_or(Object::Cluster, Object::Workload));
             let victims: std::collections::BTreeSet<_> = victims.collect();
             return victims.into_iter().map(|it| (it, Category::Failure)).collect();
+        }
+        Scheduled::Platform(Platform::Backups(backups::Event::TransferStarted {
+            transfer,
+            ..
+        })) => {
+            let paths = transfer.volumes.iter().flat_map(|(it, _)| {
+                it.users.iter().chain(it.users.is_empty().then_some(&it.owner))
+            });
+            let paths: std::collections::BTreeSet<_> = paths.filter(|it| it.len() > 1).collect();
+            return paths
+                .iter()
+                .map(|it| (Object::Workload(it.to_string()), Category::Change))
+                .collect();
         }
         Scheduled::ServiceDefined { .. }
         | Scheduled::ServiceDeleted { .. }

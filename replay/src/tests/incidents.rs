@@ -110,6 +110,35 @@ fn no_update_is_suspected_of_a_reboot() {
 }
 
 #[test]
+fn a_disconnection_explains_only_the_tasks_lost_until_the_return() {
+    for (pause_ms, is_blamed) in [(0, true), (MINUTE_MS, false)] {
+        let (mut recording, agent) = (Recording::new(), AgentId(0));
+        recording.step(|harness| harness.host.world.disconnect(agent));
+        recording.step(|harness| {
+            let mut hello = harness.host.world.hello(Some(agent), "cpus:2;mem:4096");
+            hello.description.clone_from(&harness.cluster().agents[&agent].description);
+            harness.call(hello);
+            harness.deploy("web", spec(1), Scale::Count(1));
+        });
+        recording.step(|harness| {
+            harness.run(1, |_| ());
+            harness.pass_ms(pause_ms);
+        });
+        recording.step(|harness| {
+            let task = harness.instances("web")[0].tasks[0].id.clone();
+            harness.report(&task, TaskState::Gone, None);
+        });
+        let (_dir, journal) = recording.finish();
+        let newest = States::at(&journal, Moment::Now).expect("a state");
+        let report =
+            incidents(&journal, &newest, &Question::about("web", newest.time)).expect("a report");
+        let lost = report.incidents.iter().find(|it| it.kind == "lost").expect("a lost task");
+        let names_event = lost.cause.as_ref().is_some_and(|it| it.contains(" at "));
+        assert_eq!(names_event, is_blamed, "{report}");
+    }
+}
+
+#[test]
 fn a_crash_loop_is_one_incident_and_hides_no_change() {
     let steps = std::iter::once(update(1, "web", 0)).chain((2..1200).map(|it| crash(it, "web", 1)));
     let report = ask(steps.collect(), "web", None).expect("a report");

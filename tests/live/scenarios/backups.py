@@ -122,6 +122,7 @@ def check_restore(shop: Shop) -> None:
     assert "no backup up to that time" in shop.compose("restore", "--at", "2days", status=1)
     assert "ago" in shop.run("service", "restore", "team/shop/db")
     shop.sh("test ! -e /a/later; test -s /a/one")
+    wait("the history", lambda: "began to restore the backup of" in shop.run("why", "team/shop/db"))
     assert [it.read_text() for it in shop.host().work_dir.glob("agent/volumes/.replaced/*/*/later")] == ["later\n"]
 
 

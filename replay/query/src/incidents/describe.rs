@@ -2,14 +2,14 @@
 
 use history::notes::{Category, Note, Object, Recorded};
 use platform_state::audit::{Access, Event as Audit};
-use platform_state::{Event as Platform, people, secrets};
+use platform_state::{Event as Platform, backups, people, secrets};
 use protocol::redact::uri_passwords;
 use scheduler_core::model::{ActionKind, Eviction, Failure, Outcome, Path, Scale, Uuid};
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState, Time};
 use task_usage::names::workload_of;
 
-use super::report::Incident;
+use super::report::{Incident, time_text};
 use super::search::{Entry, Found, Launched, Search};
 
 /// An incident whose cause has not been traced yet.
@@ -289,6 +289,21 @@ impl Draft {
             ) if token.kind == people::Kind::Session => {
                 self.set("sign-in", "sign-in");
             }
+            (
+                Scheduled::Platform(Platform::Backups(backups::Event::TransferStarted {
+                    transfer,
+                    ..
+                })),
+                _,
+            ) if self.incident.object != "cluster" => match &transfer.source {
+                backups::Source::Agent(_) => self.set("change", "began to move its volumes"),
+                backups::Source::Backup { at, .. } => {
+                    self.set(
+                        "change",
+                        &format!("began to restore the backup of {}", time_text(at.0)),
+                    );
+                }
+            },
             (Scheduled::Platform(Platform::Audit(Audit::AccessGranted { access, count })), _) => {
                 self.set("access", &access.action);
                 self.read_access(access, *count);

@@ -5,7 +5,7 @@ use history::topics::{Topic, path_of};
 use history::workloads::redefinition;
 use history::{Fact, IndexKey};
 use scheduler_core::Event as Scheduled;
-use statemachine::{Event, Time};
+use statemachine::{AgentId, Event, Time};
 
 use super::describe::Draft;
 use super::report::{Incident, time_text};
@@ -13,6 +13,8 @@ use super::search::{Found, Launched, Search};
 
 /// An update is the probable cause of the failures that begin within this time.
 const SUSPECT_MS: u64 = 10 * 60_000;
+/// An agent reports the tasks that it has lost within this time of its return.
+const REPORT_MS: u64 = 10_000;
 /// The number of earlier entries about an object that are searched for a cause.
 const EARLIER_MAX: usize = 50;
 /// The number of changed fields that are shown.
@@ -182,9 +184,13 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
         &["drained", "reactivated"]
     };
     let latest = earlier.into_iter().find(|it| kinds.contains(&it.kind.as_str()));
+    // A leader that fails with its host records no disconnection, so the latest one may be over.
+    let returned =
+        latest.as_ref().map(|it| returned_at(search, agent, it.index)).transpose()?.flatten();
     let is_current = |it: &Incident| {
         if is_lost {
             draft.incident.first.saturating_sub(it.last) <= SUSPECT_MS
+                && returned.is_none_or(|at| draft.incident.first.saturating_sub(at.0) <= REPORT_MS)
         } else {
             it.kind == "drained"
         }
@@ -222,19 +228,27 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
     Ok(())
 }
 
-/// Says whether an agent has returned.
-fn add_return(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
-    let Some(agent) = draft.agent else { return Ok(()) };
-    let (all, last) = (search.about(IndexKey::Agent(agent))?, draft.incident.index);
-    for index in all.iter().filter(|it| Some(**it) >= last).take(EARLIER_MAX) {
+/// Returns when an agent first reregistered from an entry on.
+fn returned_at(search: &mut Search<'_>, agent: AgentId, from: Option<u64>) -> Found<Option<Time>> {
+    let all = search.about(IndexKey::Agent(agent))?;
+    for index in all.iter().filter(|it| Some(**it) >= from).take(EARLIER_MAX) {
         let entry = search.entry(*index)?;
         if entry
             .cluster_events()
             .any(|it| matches!(it, Event::AgentReregistered(it) if it.id == agent))
         {
-            draft.incident.add("agent", [format!("returned at {}", time_text(entry.batch.at.0))]);
-            return Ok(());
+            return Ok(Some(entry.batch.at));
         }
+    }
+    Ok(None)
+}
+
+/// Says whether an agent has returned.
+fn add_return(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
+    let Some(agent) = draft.agent else { return Ok(()) };
+    if let Some(at) = returned_at(search, agent, draft.incident.index)? {
+        draft.incident.add("agent", [format!("returned at {}", time_text(at.0))]);
+        return Ok(());
     }
     let is_absent =
         search.newest.cluster.agents.get(&agent).is_some_and(|it| it.session().is_none());
