@@ -103,6 +103,11 @@ pub(crate) struct HostFlags {
     agent_flags: Vec<String>,
 }
 
+/// Omits empty values, which only replace the earlier flags of a daemon.
+fn stored_flags(given: &[String]) -> Vec<String> {
+    given.iter().filter(|it| !it.is_empty()).cloned().collect()
+}
+
 impl HostFlags {
     /// Returns how to start the daemons, if this host can.
     pub(crate) fn mode(&self) -> anyhow::Result<Mode> {
@@ -179,10 +184,10 @@ impl HostFlags {
         profile.agent_port =
             profile.agent_port.or(self.agent_port).or(is_demoted.then_some(AGENT_PORT));
         if !self.master_flags.is_empty() {
-            profile.master_flags.clone_from(&self.master_flags);
+            profile.master_flags = stored_flags(&self.master_flags);
         }
         if !self.agent_flags.is_empty() {
-            profile.agent_flags.clone_from(&self.agent_flags);
+            profile.agent_flags = stored_flags(&self.agent_flags);
         }
         if (&profile.master_flags, &profile.agent_flags)
             != (&host.profile.master_flags, &host.profile.agent_flags)
@@ -239,8 +244,8 @@ impl HostFlags {
                 .or(master.and_then(protocol::address::split).map(|it| it.1))
                 .unwrap_or(MASTER_PORT),
             agent_port: (!self.no_agent).then(|| self.agent_port.unwrap_or(AGENT_PORT)),
-            master_flags: self.master_flags.clone(),
-            agent_flags: self.agent_flags.clone(),
+            master_flags: stored_flags(&self.master_flags),
+            agent_flags: stored_flags(&self.agent_flags),
             is_announced: false,
         };
         let host = Host {

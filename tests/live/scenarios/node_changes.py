@@ -196,6 +196,17 @@ def run_nat(mesolith: str, _: Random) -> None:
         wait("the links", lambda: not problems(hosts))
         assert {site.get()[0] for _ in range(10)} == {200}
         check_late_network(hosts, first)
+        check_removed_flags(hosts, second)
+
+
+def check_removed_flags(hosts: Hosts, host: Host) -> None:
+    def flags() -> str:
+        return host.run(hosts.mesolith, "node", "run", "agent", f"--work-dir={host.work_dir}", "--", "--check").stdout
+
+    assert "4096" in flags()
+    host.stop()
+    host.start("--agent-flag=")
+    assert "4096" not in flags()
 
 
 def check_late_network(hosts: Hosts, master: Host) -> None:
