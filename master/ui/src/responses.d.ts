@@ -755,6 +755,7 @@ export type Service = {
   stopping: number;
   template: Template;
   unhealthy: number;
+  unkeptHosts: Array<string>;
   updateFailure: string | null;
   updated: number;
   version: string;
@@ -816,6 +817,7 @@ export type ServiceSummary = {
   step: boolean;
   stopping: number;
   unhealthy: number;
+  unkeptHosts: Array<string>;
   updateFailure: string | null;
   updated: number;
   version: string;

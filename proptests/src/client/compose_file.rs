@@ -56,7 +56,15 @@ pub(super) fn cache(written_at: u64) -> Value {
     let mut cache = service(CACHE, Release::Good, written_at);
     cache["template"]["containers"][0]["mounts"] = json!([]);
     cache["update"]["minimumHealthy"] = json!(0.5);
-    (cache["instances"], cache["lifecycle"]) = (REPLICAS.into(), json!({"keepsContainers": true}));
+    cache["instances"] = REPLICAS.into();
+    if written_at.is_multiple_of(2) {
+        cache["lifecycle"] = json!({"keepsContainers": true});
+    } else {
+        // The CLI of release 0.3.0 only gives it the shape of a Compose service.
+        let container = &mut cache["template"]["containers"][0];
+        container["command"] = json!({"entrypoint": [container["command"]["shell"]]});
+        (container["killGracePeriod"], container["limits"]) = (3.into(), json!({}));
+    }
     cache
 }
 

@@ -25,7 +25,9 @@ pub struct Program {
 impl Program {
     /// Parses the command of a task, unless it belongs to another framework.
     pub fn of(task: &v1::TaskInfo) -> Option<Self> {
-        let mut words = task.command.as_ref()?.value().strip_prefix("simulate ")?.split(' ');
+        let command = task.command.as_ref()?;
+        let text = command.value.as_ref().or(command.arguments.first())?;
+        let mut words = text.strip_prefix("simulate ")?.split(' ');
         let (workload, written_at) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
         let release = serde_json::from_str(words.next()?).ok()?;
         Some(Self {

@@ -133,20 +133,17 @@ def check_in_use(project: Project) -> None:
 
 
 def check_adoption(project: Project) -> None:
-    """Deploys the definition that release 0.3.0 derives from the file, whose container is deleted with its task."""
+    """Deploys the definition that release 0.3.0 derives from the file, which does not request that its container is kept."""
     project.run("compose", "up", "-d", "--scale", "cache=0", "cache")
     definition = json.loads(project.hosts.request("GET", "/api/workloads/services/shop/cache")[1])["spec"]
     project.run("compose", "down")
     body = {"services": [definition | {"instances": 1, "lifecycle": {}}]}
     assert project.hosts.request("PUT", "/api/workloads/groups/shop", body)[0] == 200
     wait_for_restart(project, "cache", set())
-    name, before = shell(project, "cache", "echo 1 >/data/old; hostname"), project.instances("cache")
-    assert "would lack" in project.run("compose", "up", "-d", "--snapshot", "cache", status=1).stderr
-    [host] = project.ps("hosts")["cache"]
-    assert "would delete any anonymous volumes of /shop/cache" in project.run("node", "drain", host, status=1).stderr
-    assert "backups lack" in project.hosts.cli("backup", "status", check=False).stderr
-    project.run("compose", "up", "-d", "cache")
+    name = shell(project, "cache", "echo 1 >/data/old; hostname")
     wait("the volume", lambda: owners(project) == ["cache-1"])
+    before = project.instances("cache")
+    project.run("compose", "up", "-d", "cache")
     assert project.instances("cache") == before
     check_in_use(project)
     assert "backups lack" not in project.hosts.cli("backup", "status", check=False).stderr

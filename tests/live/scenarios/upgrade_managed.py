@@ -9,6 +9,7 @@ from cluster import common_index
 from daemons import require, wait
 from managed import Host, Hosts
 from released.application import Application, processes
+from released.untouched import Untouched
 
 RELEASED = os.environ.get("MESOLITH_0_3")
 RELEASED_LEVEL = 5
@@ -27,6 +28,7 @@ class Upgrade:
         self.application = Application(hosts)
         self.application.deploy()
         self.application.check_instances()
+        self.untouched, self.has_old_agents = Untouched(self.application), True
         self.processes = processes()
         # From now on, a host starts with the new binary.
         hosts.mesolith = mesolith
@@ -83,14 +85,18 @@ class Upgrade:
         self.restart(second, first)
         wait("the feature level to rise", lambda: self.quorum().get("feature_level", 0) > RELEASED_LEVEL)
         self.check("the masters are upgraded")
+        if self.has_old_agents:
+            self.untouched.check_guards()
 
     def upgrade_agents(self) -> None:
         self.restart(*self.agents)
+        self.has_old_agents = False
         self.check("the agents are upgraded")
 
     def finish(self) -> None:
         # The new agents stop containers that the released ones have launched.
         self.application.client = self.hosts.mesolith
+        self.untouched.check_kept(RELEASED)
         self.application.replace({"store", "web"}, "restart", "store", "web")
         self.application.check_instances()
         for host in self.masters:

@@ -6,7 +6,7 @@ mod report;
 pub(super) mod restore;
 mod secrets;
 pub(super) mod transfers;
-pub(super) mod unkept;
+mod unkept;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -190,6 +190,7 @@ impl Enable {
 
 /// Backs up the volumes of a project before a release. A new project has none.
 pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()> {
+    unkept::check_group(leader, group).await?;
     if !read(leader, Some(group)).await?.subjects.is_empty() {
         let taken = super::details::time_ms(
             back_up(leader, Some(group.to_owned())).await.context("cannot take the snapshot")?,

@@ -11,7 +11,7 @@ use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
 
 use super::homes;
 use super::images::{BuildFlags, Policy};
-use super::inspect::{Logs, details};
+use super::inspect::Logs;
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
@@ -20,7 +20,7 @@ use super::stack::{Stack, delete_job};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
-use crate::verbs::backups::{snapshot, unkept};
+use crate::verbs::backups::snapshot;
 use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
 
@@ -111,17 +111,6 @@ fn warn_of_missing_instances(deployed: &Deployed) {
     }
 }
 
-/// Takes a snapshot, unless it would lack the anonymous volumes of an instance, because its agent does not keep them yet.
-async fn snapshot_completely(leader: &Leader, deployed: &Deployed) -> anyhow::Result<()> {
-    for service in details(leader, deployed).await?.0 {
-        let (id, is_step) = (service.summary.id, service.summary.step);
-        if service.instances.iter().any(unkept::is_unkept) && !is_step && !deployed.is_orphan(&id) {
-            bail!("cannot take the snapshot: it would lack {}", unkept::describe(&[id]));
-        }
-    }
-    snapshot(leader, &deployed.names.group()).await
-}
-
 impl Up {
     pub(super) async fn run(
         self,
@@ -152,7 +141,7 @@ impl Up {
             return Ok(ExitCode::SUCCESS);
         }
         if self.snapshot {
-            Box::pin(snapshot_completely(leader, &deployed)).await?;
+            Box::pin(snapshot(leader, &deployed.names.group())).await?;
         }
         stack.store(leader).await?;
         if !stack.secrets.is_empty() {

@@ -61,6 +61,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         stateful: version.spec.needs.is_stateful()
             || template.has_group_volumes()
             || service.has_anonymous_data(),
+        unkept_hosts: super::volumes::unkept_hosts(context, service),
         desired: match version.scale {
             Scale::Count(count) if !service.is_removed && !version.spec.lifecycle.stopped => {
                 count as usize

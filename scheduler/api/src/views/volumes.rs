@@ -91,3 +91,15 @@ pub(crate) fn unkept(
     let host = context.hostname(instance.agent);
     Some(format!("until agent {host} is upgraded, it deletes anonymous volumes with each instance"))
 }
+
+/// Lists the hosts of the instances that are to be replicas, and are not yet.
+pub(super) fn unkept_hosts(
+    context: Context<'_>,
+    service: &scheduler_core::model::Service,
+) -> Vec<String> {
+    let instances = service.instances.values().take_while(|_| service.needs_replicas());
+    let unkept = instances.filter(|it| it.replica.is_none() && !it.is_stopped());
+    let hosts: std::collections::BTreeSet<_> =
+        unkept.map(|it| context.hostname(it.agent)).collect();
+    hosts.into_iter().map(str::to_owned).collect()
+}

@@ -22,6 +22,8 @@ use crate::volumes::replica_launch;
 
 /// The interval at which an order or the creation of a volume is repeated.
 const RETRY_MS: u64 = 2000;
+/// The interval for an adoption that no deployment waits for. An agent may be unable to execute it.
+const IDLE_RETRY_MS: u64 = 30_000;
 /// The disk space that the volume of a replica reserves: 1 MB. Its data already exists, so it must fit.
 pub(super) const VOLUME_SIZE: Scalar = Scalar(1000);
 
@@ -73,10 +75,12 @@ impl Step<'_> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let service = state.service(id)?;
         let version = launched_version(service)?;
+        let is_urgent = lacks_volumes || service.rollout.is_some();
         for event in &replicas::review((state, view), service, &version) {
             self.record(event);
         }
-        (is_asking || lacks_volumes).then(|| self.now().after_ms(RETRY_MS))
+        let pause = if is_urgent { RETRY_MS } else { IDLE_RETRY_MS };
+        (is_asking || lacks_volumes).then(|| self.now().after_ms(pause))
     }
 
     /// Asks agents to keep the containers that were launched without a replica. Returns whether there are any.

@@ -95,7 +95,7 @@ impl State {
                 self.service_mut(service)?.instances.insert(instance.id, instance.clone());
                 self.retained.remove(&instance.id);
                 self.index_tasks(service, instance);
-                replicas::take(self.service_mut(service)?, instance.replica?.id)?;
+                replicas::resume(self.service_mut(service)?, instance.replica?.id)?;
             }
             Event::HealthReported { service, instance, task, is_healthy, cause } => {
                 let task = self.task_mut(service, *instance, task)?;

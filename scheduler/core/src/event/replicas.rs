@@ -19,9 +19,13 @@ pub(super) fn take(service: &mut Service, replica: Uuid) -> Option<Arc<Instance>
     service.dormant.as_mut()?.remove(&replica)
 }
 
+/// Takes a replica for an instance. A service keeps its containers from its first replica on.
+pub(super) fn resume(service: &mut Service, replica: Uuid) -> Option<Arc<Instance>> {
+    service.dormant.get_or_insert_default().remove(&replica)
+}
+
 pub(super) fn change(service: &mut Service, instance: Uuid, replica: Replica) -> Option<()> {
-    service.dormant.get_or_insert_default();
-    let dormant = take(service, replica.id);
+    let dormant = resume(service, replica.id);
     if let Some(running) = service.instances.get_mut(&instance) {
         Arc::make_mut(running).replica = Some(replica);
         return Some(());
@@ -30,6 +34,7 @@ pub(super) fn change(service: &mut Service, instance: Uuid, replica: Replica) ->
 }
 
 pub(super) fn restore(service: &mut Service, agent: AgentId, replica: Replica) -> Option<()> {
+    service.dormant.get_or_insert_default();
     let unknown = Instance::new(replica.id, agent, Time(0), Time(0));
     suspend(service, &Instance { replica: Some(replica), is_adopted: true, ..unknown })
 }

@@ -303,10 +303,9 @@ impl Service {
         all.filter_map(|it| Some((self.id.parent()?.join(&it.service).ok()?, it.until)))
     }
 
-    /// Returns whether agents are to keep its containers. Their replicas also record the hosts of an older service.
-    pub(crate) fn needs_replicas(&self) -> bool {
-        self.dormant.is_some()
-            || self.current.scale != Scale::PerAgent && self.current.spec.implies_homes()
+    /// Returns whether agents are to keep its containers.
+    pub fn needs_replicas(&self) -> bool {
+        self.dormant.is_some() || self.current.spec.implies_replicas()
     }
 
     /// Iterates over the replicas that have no task, each with its last instance.

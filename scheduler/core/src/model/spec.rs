@@ -98,16 +98,23 @@ impl Spec {
         self.lifecycle.homes.is_some() || self.implies_homes()
     }
 
+    /// Returns whether it is a Compose service as release 0.3.0 defines it, which cannot request that its containers are kept.
+    pub(crate) fn implies_replicas(&self) -> bool {
+        !(self.lifecycle.keeps_containers || self.lifecycle.step)
+            && self.kind == Kind::App
+            && self.definition.is_empty()
+            && self.template.has_compose_shape()
+    }
+
     /// Returns whether it is a Compose service of release 0.3.0 that writes to host paths. That release gave it no volume
     /// if it had any placement rule, even one that several agents satisfy.
     pub fn implies_homes(&self) -> bool {
         let rules = &self.needs.constraints;
-        !(self.lifecycle.keeps_containers || self.lifecycle.step || rules.is_empty())
-            && self.definition.is_empty()
+        self.implies_replicas()
+            && !rules.is_empty()
             && !rules
                 .iter()
                 .any(|it| matches!((&it.field, &it.operator), (Field::Hostname, Operator::Is(_))))
-            && self.template.has_compose_shape()
             && self.template.has_unanchored_host_paths()
     }
 

@@ -32,7 +32,7 @@ pub fn keeps_containers(view: View<'_>, agent: AgentId) -> bool {
 /// Returns whether the agent of an instance has yet to make it a replica. Until then, it may have data that is deleted
 /// when it stops.
 pub(super) fn is_pending(view: View<'_>, service: &Service, instance: &Instance) -> bool {
-    service.dormant.is_some()
+    service.needs_replicas()
         && instance.replica.is_none()
         && instance.ready_at.is_some()
         && instance.silence.is_none_or(|it| !it.is_lost)
@@ -179,7 +179,7 @@ pub(crate) fn assign(
     (agent, earlier): (AgentId, Option<&Instance>),
     fresh: Uuid,
 ) -> Option<Replica> {
-    service.dormant.as_ref().filter(|_| keeps_containers(view, agent))?;
+    (service.needs_replicas() && keeps_containers(view, agent)).then_some(())?;
     let members = survey(state, view, service, version, &mut Timer { now: view.now, next: None });
     let dormant = returning(service, version, &members);
     let here =

@@ -1,6 +1,7 @@
 //! An instance returns to its container, and anonymous volumes with data stay with their service.
 
 use statemachine::agent::Cause;
+use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::task::MessageFramework;
 use statemachine::{AgentId, TaskState};
 use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus, Unclaimed};
@@ -22,7 +23,22 @@ fn kept(fingerprint: u64) -> Spec {
 }
 
 fn running(spec: Spec, scale: Scale) -> Harness {
-    let mut harness = Harness::new(&[]);
+    running_at(FeatureLevel::LATEST, spec, scale)
+}
+
+/// Deploys a service at the feature level of release 0.3.0, and raises the level.
+fn upgraded(spec: Spec) -> Harness {
+    let mut harness = running_at(FeatureLevel::WORKLOADS, spec, ONE);
+    harness.run(12, |it| assert_eq!(it.instances(ID)[0].replica, None));
+    let term_start = harness.cluster().cluster.events;
+    harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start });
+    let is_adoption = |data: &[u8]| matches!(Order::decode(data), Some(Order::Adopt { .. }));
+    assert!(harness.host.messages.iter().any(|it| is_adoption(&it.data)));
+    harness
+}
+
+fn running_at(level: FeatureLevel, spec: Spec, scale: Scale) -> Harness {
+    let mut harness = Harness::at_level(level, &[]);
     for number in 0..3 {
         let mut hello = harness.host.world.hello(None, AGENT);
         hello.description.hostname = format!("node-{number}").into();
@@ -273,16 +289,42 @@ fn an_older_service_stays_with_its_host_paths_without_a_deployment() {
     assert!(!older_with_host_path("/runner", true).has_homes());
     let older = older_with_host_path("/runner", false);
     assert!(older.started().has_homes());
-    let mut harness = running(older, ONE);
+    let mut harness = upgraded(older);
     let old = harness.instances(ID).remove(0);
-    let mut orders = harness.host.messages.iter().filter_map(|it| Order::decode(&it.data));
-    assert!(orders.any(|it| matches!(it, Order::Adopt { .. })));
     report(&mut harness, &old, TaskState::Running, |_| ());
     harness.report(&old.tasks[0].id, TaskState::Failed, None);
     disconnect(&mut harness, old.agent, Cause::Silent);
     harness.run(12, |it| assert!(it.instances(ID).iter().all(|it| it.agent == old.agent)));
     reconnect(&mut harness, old.agent);
     assert_eq!(containers(&mut harness), [(old.agent, 1, 7)]);
+}
+
+/// Returns a Compose service of release 0.3.0 that can run anywhere.
+fn older(fingerprint: u64) -> Spec {
+    Spec { fingerprint, needs: kept(1).needs, ..older_with_host_path("/etc/ssl", true) }
+}
+
+#[test]
+fn an_older_service_keeps_its_data_without_a_deployment() {
+    for mut harness in [upgraded(older(1)), running(older(1), ONE)] {
+        let old = harness.instances(ID).remove(0);
+        report_data(&mut harness, &old, TaskState::Running);
+        let before = settle(&mut harness);
+        assert!(harness.state().retained.contains_key(&before[0].1.id));
+        harness.report(&old.tasks[0].id, TaskState::Failed, None);
+        assert_eq!(settle(&mut harness), before);
+    }
+}
+
+#[test]
+fn an_update_by_an_older_client_waits_for_the_adoption() {
+    let mut harness = upgraded(older(1));
+    let old = harness.instances(ID).remove(0);
+    harness.deploy(ID, older(2), ONE);
+    harness.run(12, |it| assert_eq!((fingerprints(it, ID), it.serving(ID)), (vec![1], 1)));
+    report_data(&mut harness, &old, TaskState::Running);
+    let (agent, replica) = settle(&mut harness)[0];
+    assert_eq!((agent, replica.id, fingerprints(&harness, ID)), (old.agent, old.id, vec![2]));
 }
 
 #[test]

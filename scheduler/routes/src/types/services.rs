@@ -114,6 +114,8 @@ body! {
         pub per_agent: bool,
         /// Whether it has persistent volumes.
         pub stateful: bool,
+        /// The hosts whose agents have yet to keep one of its containers, and would delete its anonymous volumes.
+        pub unkept_hosts: Vec<String>,
         pub desired: usize,
         /// The instances that are ready, and whose agent is in contact.
         pub serving: usize,
