@@ -5,6 +5,8 @@ import subprocess
 from dataclasses import dataclass
 
 SEEDS, SEEDS_PER_PART = 10_000, 100
+# With less other work, more faults hit the same service.
+SMALL = "--agents=3 --schedulers=2 --tasks=2"
 LAST_RELEASE = "4a2ffc08"
 
 
@@ -35,10 +37,10 @@ tests/live/run upgrade-managed node-upgrade logs-upgrade
 
 
 def seeds(first: int) -> Row:
-    shapes = itertools.cycle(itertools.product(["", "--services"], [3, 5]))
+    shapes = itertools.cycle(itertools.product(["", SMALL], ["", "--services"], [3, 5]))
     parts = {}
-    for offset, (services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
-        flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services}"
+    for offset, (size, services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
+        flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"
         parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
     parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "shares")}
     return Row("seeds", parts, is_parallel=True)
