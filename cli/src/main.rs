@@ -21,13 +21,13 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use agent::ExceptInShims;
-use mimalloc::MiMalloc;
 use protocol::build_info::{self, Commit};
+use thread_heap::Heap;
 
 /// Masters allocate in one thread and free in another. mimalloc cuts the CPU time per task by a quarter compared with
 /// the system allocator.
 #[global_allocator]
-static ALLOCATOR: ExceptInShims<MiMalloc> = ExceptInShims(MiMalloc);
+static ALLOCATOR: ExceptInShims<Heap> = ExceptInShims(Heap);
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().collect();
@@ -38,6 +38,9 @@ fn main() -> ExitCode {
     // Parsing the flags alone would fill five huge pages.
     if words.get(1).is_some_and(|verb| verb == "master" || verb == "agent") {
         heap::disable_huge_pages();
+    }
+    if words.get(1).is_some_and(|verb| verb == "master") {
+        thread_heap::enable_caches();
     }
     if words.get(1).is_some_and(|verb| verb == network::host::helper::VERB) {
         return ExitCode::from(agent::network_helper_main(&words.split_off(2)) as u8);
