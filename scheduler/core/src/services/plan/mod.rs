@@ -150,6 +150,11 @@ impl<'a> Planner<'a> {
         self.count(|it| it.standing == standing)
     }
 
+    /// Returns whether an instance that must leave its agent cannot be replaced beforehand.
+    fn is_pinned(&self) -> bool {
+        is_replaced_in_place(self.service, self.target) || self.plan.site.is_some()
+    }
+
     /// Returns the matching instances in the order in which they are stopped.
     fn select(&self, filter: impl Fn(&Member<'a>) -> bool) -> Vec<Member<'a>> {
         let mut selected: Vec<_> = self.members.iter().filter(|it| filter(it)).copied().collect();
@@ -392,6 +397,12 @@ impl<'a> Planner<'a> {
         let updated = self.count(|it| it.is_new && it.is_healthy);
         let keeps_absent = absent > 0 && (updated == 0 || updated + absent < self.members.len());
         let mut capacity = Capacity::new(&self.members, floor.saturating_sub(absent));
+        // A drain stops these whatever the capacity.
+        let evacuating =
+            self.members.iter().filter(|it| matches!(it.standing, Standing::Evacuating(_)));
+        if self.target.scale != Scale::PerAgent && self.is_pinned() {
+            evacuating.for_each(|it| capacity.remove(it));
+        }
         let mut full = Capacity::new(&self.members, desired);
         for member in self.select(|it| it.standing == Standing::Outdated) {
             if allowed == 0 || !capacity.can_spare(&member) || keeps_absent && is_absent(&member) {
@@ -443,8 +454,7 @@ impl<'a> Planner<'a> {
             let may_stop = if self.target.scale == Scale::PerAgent {
                 !has_other_tasks(self.state, self.view.cluster, member.instance.agent)
             } else {
-                let is_pinned = in_place || self.plan.site.is_some();
-                is_pinned || capacity.can_spare(&member) || self.timer.reached(deadline)
+                self.is_pinned() || capacity.can_spare(&member) || self.timer.reached(deadline)
             };
             if may_stop {
                 capacity.remove(&member);
