@@ -17,7 +17,7 @@ use super::volumes::{check_change, discard_retained};
 use crate::event::{Event, apply};
 use crate::model::{
     Action, ActionKind, Deployment, Instance, Outcome, Path, Scale, Service, Spec, State,
-    StopCause, Uuid,
+    StopCause, Uuid, Version,
 };
 use crate::template::Restart;
 
@@ -75,14 +75,13 @@ pub(crate) fn reverse(
         if existing.is_some_and(|it| it.rollout.is_none_or(|it| it.deployment != deployment.id)) {
             continue;
         }
-        // The earlier version of such a service may still wait for a step, and a rollback runs none.
-        let is_new = |it: &Arc<Service>| {
-            let lifecycle = &it.current.spec.lifecycle;
-            it.stable.is_none()
-                && !it.is_removed
-                && (lifecycle.step || !lifecycle.waits_for.is_empty())
+        let was_deployed = |version: &&Arc<Version>| match existing.filter(|it| !it.is_removed) {
+            Some(service) => !is_unproven(service),
+            None => {
+                !is_ordered(&version.spec) || has_rolled_out(state, &action.service, version.at)
+            }
         };
-        match action.previous.as_ref().filter(|_| !existing.is_some_and(is_new)) {
+        match action.previous.as_ref().filter(was_deployed) {
             Some(it) => {
                 let scale = existing.map_or(it.scale, |service| restored_scale(service, it));
                 builder.define(&action.service, &it.spec, scale, it.restarted_at, Some(it.at))?;
@@ -95,6 +94,25 @@ pub(crate) fn reverse(
     }
     let ended = Event::DeploymentEnded { deployment: deployment.id, outcome: outcome(builder.id) };
     builder.finish((Some(deployment.id), false), vec![ended])
+}
+
+fn is_ordered(spec: &Spec) -> bool {
+    spec.lifecycle.step || !spec.lifecycle.waits_for.is_empty()
+}
+
+/// Returns whether all versions of a service may still wait for a step. A rollback runs none, so it cannot restore them.
+fn is_unproven(service: &Service) -> bool {
+    service.stable.is_none() && is_ordered(&service.current.spec)
+}
+
+/// Returns whether a deployment has finished a version of a removed service, or that is no longer on record.
+fn has_rolled_out(state: &State, id: &Path, version: Time) -> bool {
+    let later = || state.finished.iter().filter(|it| it.version >= version);
+    later().all(|it| it.version != version)
+        || later().filter(|it| !it.pending.contains(id)).any(|deployment| {
+            let mut started = deployment.steps.iter().take(deployment.started_steps).flatten();
+            started.any(|it| it.service == *id && it.kind != ActionKind::Stop)
+        })
 }
 
 /// Assembles one deployment.
@@ -130,7 +148,7 @@ impl<'a> Builder<'a> {
     fn change(mut self, change: &Change) -> Result<Decision, Rejection> {
         let (state, version) = (self.state, self.version);
         for id in &change.deleted {
-            if change.archives && change.keeps_volumes {
+            if change.archives && change.keeps_volumes && !is_unproven(find(state, id)?) {
                 let (service, deployment) = (id.clone(), self.id);
                 self.events.push(Event::ServiceArchived { service, deployment });
             }
