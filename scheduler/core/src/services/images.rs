@@ -16,13 +16,16 @@ pub(super) fn inherited(
 ) -> Images {
     let current = &service.current;
     let restores = restores.filter(|_| !crate::planted("RollbackResolvesTag"));
-    let earlier = restores.and_then(|it| service.versions.get(&it));
+    // A version that never ran takes the digest of the next, because the tag can only have moved further.
+    let restored = restores.filter(|it| service.versions.contains_key(it));
+    let earlier =
+        || restored.into_iter().flat_map(|it| service.versions.range(it..)).map(|it| it.1);
     let is_replaced =
         current.spec.fingerprint != spec.fingerprint || current.restarted_at != restarted_at;
     let images = spec.template.containers.iter().filter_map(|it| it.image.as_deref());
     let digests = images.filter_map(|image| {
         let is_kept = !(service.is_removed || image.force_pull && is_replaced);
-        let mut sources = earlier.into_iter().chain(is_kept.then_some(current));
+        let mut sources = earlier().chain(is_kept.then_some(current));
         let digest = sources.find_map(|it| it.images.digest(&image.name))?;
         Some((image.name.as_str().into(), digest.clone()))
     });
