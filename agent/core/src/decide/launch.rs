@@ -33,6 +33,8 @@ pub(super) const ALLOWANCE_NOTE: &str =
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
 
 const NO_DISK_SPACE: &str = "The agent has no disk space to checkpoint the task";
+const STILL_IN_USE: &str =
+    "The agent is still stopping containers that the restored masters do not count";
 const NO_SHARE: &str = "The framework has used up its share of the agent's checkpoint; wait for tasks to \
  terminate and acknowledge their updates";
 
@@ -112,6 +114,18 @@ impl Transition<'_> {
             || self.state.tasks.contains_key(task)
     }
 
+    /// Returns the rejection if no launch can proceed.
+    fn general_rejection(&self) -> Option<Rejection> {
+        if self.live.leaving.is_some() {
+            return Some((Reason::AgentRemovedByOperator, "The agent is shutting down"));
+        }
+        match self.live.shortage {
+            Some(Shortage::Disk) => Some((Reason::GcError, NO_DISK_SPACE)),
+            Some(Shortage::Share) => Some((Reason::GcError, NO_SHARE)),
+            None => self.has_uncounted_containers().then_some((Reason::GcError, STILL_IN_USE)),
+        }
+    }
+
     /// Returns the rejection if the launch cannot proceed.
     pub(super) fn rejection(&self, request: &LaunchRequest<'_>) -> Option<Rejection> {
         let key = &request.key;
@@ -140,13 +154,8 @@ impl Transition<'_> {
         {
             return Some((Reason::TaskUnauthorized, "Not authorized on this agent: 'run_tasks'"));
         }
-        if self.live.leaving.is_some() {
-            return Some((Reason::AgentRemovedByOperator, "The agent is shutting down"));
-        }
-        match self.live.shortage {
-            Some(Shortage::Disk) => return Some((Reason::GcError, NO_DISK_SPACE)),
-            Some(Shortage::Share) => return Some((Reason::GcError, NO_SHARE)),
-            None => {}
+        if let Some(rejection) = self.general_rejection() {
+            return Some(rejection);
         }
         let of_tasks = request.tasks.iter().flat_map(|task| &task.resources);
         if self.awaits_volume(of_tasks.chain(&request.executor.resources)) {

@@ -59,6 +59,8 @@ pub struct LiveState {
     pub sent_estimate: Vec<v1::Resource>,
     /// The current retry delay of each task's oldest update.
     pub retries: BTreeMap<TaskKey, Duration>,
+    /// The unacknowledged updates that the checkpoint had no space for.
+    pub(super) unstored: BTreeMap<TaskKey, v1::TaskStatus>,
     pub timers: Timers,
     /// Set if the checkpoint has no space for the events of the current input.
     pub shortage: Option<Shortage>,
@@ -68,6 +70,8 @@ pub struct LiveState {
     pub postponed: Option<Resources>,
     /// Frameworks whose shutdown the leader wants confirmed.
     pub stopping: BTreeSet<String>,
+    /// Set once the masters have requested an inventory.
+    pub(super) uncounted: Option<super::uncounted::Uncounted>,
     /// Set if the agent exits once its containers have terminated.
     pub leaving: Option<Departure>,
     last_stream: u64,
@@ -201,6 +205,8 @@ pub struct Stream {
 pub enum Timer {
     /// The update with this uuid is not acknowledged yet.
     Retry { task: TaskKey, uuid: Vec<u8> },
+    /// The same for an update that is not in the checkpoint.
+    Unstored { task: TaskKey, uuid: Vec<u8> },
     /// The executor in this container has not subscribed.
     Registration { executor: ExecutorKey, container_id: String, is_again: bool },
     /// The executor in this container was asked to shut down.

@@ -38,6 +38,8 @@ mod termination;
 mod tests;
 mod timer;
 mod totals;
+mod uncounted;
+mod unstored;
 mod update;
 mod volumes;
 

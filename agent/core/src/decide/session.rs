@@ -34,6 +34,9 @@ impl Transition<'_> {
         // An id without a cluster was assigned by another cluster manager.
         let is_foreign = hello.cluster_id.is_empty() && !hello.agent_id.is_empty();
         hello.inventory = (with_inventory || is_foreign).then(|| inventory(self.state));
+        if with_inventory {
+            self.note_inventory();
+        }
         self.live.sent_estimate.clone_from(&self.live.estimate);
         self.live.exits_since_hello.clear();
         self.effect(Effect::Greet(reply, hello));

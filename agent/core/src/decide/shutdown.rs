@@ -56,6 +56,7 @@ impl Transition<'_> {
     fn end_framework(&mut self, framework_id: &str, directive_index: u64) {
         let executors: Vec<ExecutorKey> =
             self.state.executors_of(framework_id).map(|(key, _)| key.clone()).collect();
+        self.note_shutdown(&executors);
         self.discard_tasks(framework_id, directive_index);
         for executor in executors {
             self.end(&executor);
