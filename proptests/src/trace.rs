@@ -28,6 +28,16 @@ impl Trace {
         }
     }
 
+    /// Adds the fields of an entry's events to the kept lines. They are no part of the fingerprint.
+    pub fn detail(&mut self, payload: &bytes::Bytes) {
+        let Some(lines) = self.lines.as_mut() else { return };
+        let Ok(entry) = scheduler::stored::entry(payload) else { return };
+        let cluster = entry.cluster.records.iter().flat_map(|it| &it.events);
+        lines.extend(cluster.map(|it| format!("{:16}{it:?}", "")));
+        let scheduled = entry.scheduler.iter().flat_map(|it| &it.events);
+        lines.extend(scheduled.map(|it| format!("{:16}{it:?}", "")));
+    }
+
     /// Returns the FNV-1a hash of all lines.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint

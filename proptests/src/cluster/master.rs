@@ -356,6 +356,7 @@ fn check_entry(
     if env.oracle.committed() > known {
         let events = env.oracle.newest.join(" ");
         env.note(format_args!("entry {} is committed: {events}", entry.index));
+        env.trace.detail(&entry.payload);
         check_time(state.cluster.now, env);
         env.oracle.observe(env.now);
     }
