@@ -177,7 +177,9 @@ fn set_flag(world: &mut World, flag: Flag) {
     match flag {
         Flag::ForbidRoot => {
             settings.root_submissions = false;
-            world.env.oracle.workloads.root.forbid_after(world.quorum.highest_term());
+            // All masters may be down already.
+            let term = world.quorum.highest_term().max(world.env.oracle.state().cluster.term);
+            world.env.oracle.workloads.root.forbid_after(term);
         }
         Flag::ForgetAgentsSoon => settings.agent_memory_ms = 5_000,
     }

@@ -18,6 +18,9 @@ use crate::environment::Environment;
 use crate::executor::lock;
 use crate::sim_event::Generation;
 
+/// The least time that an operator needs for a restore.
+const RESTORE_MS: u64 = 10_000;
+
 /// A leader that has committed promptly for this long must meet its deadlines.
 const SETTLED_MS: u64 = 3_000;
 
@@ -255,6 +258,10 @@ impl Quorum {
                 env.note(format_args!("the backup of entry {} is restored", recovery.last_index));
                 env.oracle.rewind(applied.min(recovery.last_index));
                 let id = self.insert(recovery.identity, env);
+                // A real restore takes longer than clocks usually differ. A larger difference remains.
+                let skews = (0..id).map(|it| env.executor.faults(it).ahead_ms);
+                let ahead_ms = skews.filter(|it| *it <= RESTORE_MS).max().unwrap_or(0);
+                env.executor.faults(id).ahead_ms = ahead_ms;
                 (self.voters, self.change) = (vec![id], None);
                 self.masters[usize::from(id)].start(env);
             }

@@ -106,7 +106,10 @@ impl Fairness {
         let mut skipped = BTreeMap::new();
         for client in clients {
             let is_filtered = self.filtered_until.get(&client).is_some_and(|until| at < *until);
-            let is_offered = client.0 == offer.framework && client.1 == offer.role;
+            let mut open =
+                state.frameworks[&client.0].offers.iter().filter_map(|it| state.offers.get(it));
+            let is_offered = client.0 == offer.framework && client.1 == offer.role
+                || open.any(|it| it.agent == offer.agent && it.role == client.1);
             if is_filtered || is_offered || !limits::allow_some(state, &client.1, &offer.resources)
             {
                 continue;

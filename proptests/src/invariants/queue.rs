@@ -17,6 +17,8 @@ use super::{Violation, require};
 
 /// Each other job takes a turn, and a hold can move, but waiting work is not overtaken this often on every agent.
 const OVERTAKINGS_MAX: usize = 10;
+/// How long a hold may await the tasks of other frameworks, which these checks assume to stay.
+const PATIENCE_MS: u64 = 30_000;
 const BACKFILL: &str = "backfill delays nothing";
 const GANG: &str = "no gang runs in part";
 
@@ -104,6 +106,7 @@ impl Queue {
                     && cpus_in_use(job) > state.jobs.get(name).map_or(0, |it| cpus_in_use(it))
                 || !places.contains_key(&agent)
                 || !is_satisfiable
+                || at.since_ms(run.due) < PATIENCE_MS && holds_another(state, job, agent)
             {
                 continue;
             }
@@ -119,6 +122,11 @@ impl Queue {
         }
         Ok(())
     }
+}
+
+fn holds_another(state: &State, job: &Job, agent: AgentId) -> bool {
+    let hold = state.holds.get(&Workload::Job(job.name.clone()));
+    hold.is_some_and(|it| !it.agents.is_empty() && !it.agents.contains_key(&agent))
 }
 
 /// Returns the oldest run that may start a task now.
@@ -192,8 +200,8 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
     clusters[1].agents.keys().filter_map(both).filter(|(_, it)| *it > 0).collect()
 }
 
-/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. Unlike the
-/// scheduler, it exempts no role with a smaller share.
+/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. A hold names the
+/// other roles that it binds, and `--shares` checks that choice.
 fn backfilled(
     (state, clusters): (&State, Clusters<'_>),
     at: Time,
@@ -203,7 +211,12 @@ fn backfilled(
     let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
     for (holder, hold) in &state.holds {
         let Some(tasks) = hold.agents.get(&agent.id) else { continue };
+        let role = &spec.task.needs.role;
+        let is_unbound = *role != hold.role
+            && !hold.urgency.is_replacement
+            && hold.bound.as_ref().is_some_and(|it| !it.contains(role));
         if *holder == Workload::Job(name.clone())
+            || is_unbound
             || spec.task.priority > hold.urgency.priority
             || ends_in_time(spec, at, hold)
         {

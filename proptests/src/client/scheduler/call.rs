@@ -66,7 +66,7 @@ impl Scheduler {
             Awaited::Revived => self.suppressed = false,
             Awaited::Killed(task) => {
                 if let Some(tracked) = self.disk.active.get_mut(&task) {
-                    tracked.killed = true;
+                    tracked.killed_after = Some(env.oracle.workloads.restores);
                     tracked.kill_at = None;
                 }
             }

@@ -34,8 +34,8 @@ pub(super) struct TrackedTask {
     pub(super) unreachable_at: Option<u64>,
     /// When to kill a running service, until the master accepts the kill.
     pub(super) kill_at: Option<u64>,
-    /// Whether the master has accepted the kill, which is then not repeated.
-    pub(super) killed: bool,
+    /// The number of restores before the master accepted the kill. Only a later one can lose it.
+    pub(super) killed_after: Option<u32>,
 }
 
 impl TrackedTask {
@@ -46,7 +46,7 @@ impl TrackedTask {
             updated_at: now,
             unreachable_at: None,
             kill_at: None,
-            killed: false,
+            killed_after: None,
         }
     }
 }
@@ -65,6 +65,7 @@ impl Scheduler {
         }
         let Some(tracked) = self.disk.active.get_mut(&update.task) else { return };
         tracked.updated_at = env.now;
+        let is_killed = tracked.killed_after == Some(env.oracle.workloads.restores);
         match status.state {
             TaskState::Unreachable => {
                 tracked.unreachable_at.get_or_insert(env.now);
@@ -78,7 +79,7 @@ impl Scheduler {
                 let served = self.behavior == Behavior::Serving && state == TaskState::Killed;
                 self.disk.finished += u32::from(state == TaskState::Finished || served);
             }
-            TaskState::Running if self.behavior == Behavior::Serving && !tracked.killed => {
+            TaskState::Running if self.behavior == Behavior::Serving && !is_killed => {
                 tracked.unreachable_at = None;
                 tracked.kill_at.get_or_insert(env.now + SERVICE_LIFETIME_MS);
             }
