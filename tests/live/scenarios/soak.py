@@ -82,6 +82,15 @@ def active_agents(site: Site) -> int:
     return site.admin("agent", "list", check=False).stdout.count(" ACTIVE ")
 
 
+def await_commits(team: Site, ledger: Ledger) -> None:
+    """Prints the application's logs after a failure, because the hosts' disks are not kept."""
+    try:
+        ledger.await_commits(RECOVERY_SECONDS)
+    except AssertionError:
+        print(ledger.acknowledged, team.compose(f"{team.namespace}-bank", "logs", "--tail=40", check=False).stdout)
+        raise
+
+
 def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng: Random) -> None:
     """Ends with idle hosts."""
     site, end = next(iter(ledgers)), time.monotonic() + float(os.environ.get("SOAK_MINUTES", "60")) * 30
@@ -94,8 +103,8 @@ def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng:
         while time.monotonic() < end:
             # Each round has its own generator, because some choices depend on the placement.
             play(site, *next(schedule), Random(rng.random()))
-            for ledger in ledgers.values():
-                ledger.await_commits(RECOVERY_SECONDS)
+            for team, ledger in ledgers.items():
+                await_commits(team, ledger)
             # This process adopts the orphans of all hosts.
             reap()
     for team, ledger in ledgers.items():

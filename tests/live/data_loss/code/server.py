@@ -16,6 +16,8 @@ import pymysql
 
 ACCOUNTS = 997
 CHECKPOINT_INTERVAL = 25
+# A client whose host loses power would otherwise keep its locks until TCP's keepalive, for two hours.
+IDLE_TIMEOUTS = {"postgres": "SET idle_in_transaction_session_timeout = '30s'", "mariadb": "SET idle_transaction_timeout = 30"}
 CHECKPOINTS = {"postgres": "CHECKPOINT", "sqlite": "PRAGMA wal_checkpoint"}
 
 
@@ -81,6 +83,8 @@ class Handler(BaseHTTPRequestHandler):
         _, name, number = self.path.split("/")
         with contextlib.closing(connect(name)) as connection:
             cursor = connection.cursor()
+            if name in IDLE_TIMEOUTS:
+                cursor.execute(IDLE_TIMEOUTS[name])
             status = transfer(cursor, int(number)) if int(number) else create(cursor) or 200
             connection.commit()
             if name in CHECKPOINTS and int(number) % CHECKPOINT_INTERVAL == 0:
