@@ -280,3 +280,16 @@ fn a_service_serves_until_its_dependants_have_stopped() {
         assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
     }
 }
+
+#[test]
+fn the_rollback_of_a_removal_restores_only_services_whose_step_has_run() {
+    let mut new = Harness::new(&[AGENT; 2]);
+    up(&mut new, (1, 1), false);
+    for (mut harness, serving) in [(deployed(), 1), (new, 0)] {
+        let deleted = ["a/db", "a/migrate", "a/web"].map(path).into();
+        let removal = start(&mut harness, Change { deleted, ..Change::default() });
+        harness.request(&Command::Rollback(removal)).expect("accepted");
+        harness.run(10, |_| ());
+        assert_eq!((harness.serving("a/db"), harness.serving("a/web")), (1, serving));
+    }
+}
