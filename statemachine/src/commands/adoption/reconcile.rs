@@ -15,7 +15,7 @@ use crate::commands::quota::set::rescind_quota_conflicts;
 use crate::commands::task::reconcile::latest_status;
 use crate::events::adoption::{AgentAdopted, ExecutorAdopted, FrameworkAdopted, TaskAdopted};
 use crate::events::agent::drain::{AgentDraining, AgentReactivated};
-use crate::events::task::status::{ExecutorEnded, TaskAcknowledged, TaskKillRequested};
+use crate::events::task::status::{ExecutorEnded, TaskKillRequested};
 use crate::model::allocation::state::exclusive;
 use crate::model::effect::Directive;
 use crate::model::framework::outcome::OperationRefused;
@@ -145,11 +145,7 @@ impl Reconciler<'_> {
                 continue;
             }
             let task = &state.tasks[key];
-            let last = task.pending.as_ref().filter(|it| it.state.is_terminal());
-            if let Some(update) = last.and_then(|it| it.update) {
-                // The agent has received the acknowledgement that the restore has lost, and resends nothing.
-                draft.record(TaskAcknowledged { key: key.clone(), update });
-            } else if task.state.is_terminal() {
+            if task.state.is_terminal() {
                 send_terminal_update(draft, key);
             } else if task.launched > self.fork.event {
                 end_task(draft, key, &UNDELIVERED);
