@@ -17,9 +17,8 @@ pub(super) fn inherited(
     let current = &service.current;
     let restores = restores.filter(|_| !crate::planted("RollbackResolvesTag"));
     // A version that never ran takes the digest of the next, because the tag can only have moved further.
-    let restored = restores.filter(|it| service.versions.contains_key(it));
-    let earlier =
-        || restored.into_iter().flat_map(|it| service.versions.range(it..)).map(|it| it.1);
+    let first = restores.filter(|it| service.versions.contains_key(it));
+    let earlier = || first.into_iter().flat_map(|it| service.versions.range(it..)).map(|it| it.1);
     let is_replaced =
         current.spec.fingerprint != spec.fingerprint || current.restarted_at != restarted_at;
     let images = spec.template.containers.iter().filter_map(|it| it.image.as_deref());
