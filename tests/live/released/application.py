@@ -147,7 +147,7 @@ class Application:
         return result
 
     def check_unchanged_up(self) -> None:
-        # The first `up` after the upgrade makes the agents keep the containers, and runs no step.
+        # The first `up` after the upgrade records that the containers are kept, and runs no step.
         assert "/migrate" not in self.replace(set(), "up", "-d").stderr
         result = self.replace(set(), "up", "-d")
         assert "no changes" in result.stderr, result

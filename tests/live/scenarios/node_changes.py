@@ -205,6 +205,8 @@ def check_removed_flags(hosts: Hosts, host: Host) -> None:
 
     assert "4096" in flags()
     host.stop()
+    # The machine may have less than the removed flag declares.
+    hosts.environment["MESOLITH_RECONFIGURATION_POLICY"] = "any"
     host.start("--agent-flag=")
     assert "4096" not in flags()
 
