@@ -180,8 +180,7 @@ fn is_reachable(state: &State, agent: AgentId) -> bool {
     state.agents.get(&agent).is_some_and(|agent| agent.is_reachable())
 }
 
-/// Returns whether an update is in flight, or a terminal one is missing. One whose agent is gone is resent only on a new
-/// stream.
+/// Returns whether an update is in flight, or a terminal one is missing, on an active agent.
 fn is_waiting(state: &State, task: &Task) -> bool {
     (task.pending.is_some() || task.state.is_terminal())
         && state.agents.get(&task.agent).is_some_and(|it| it.is_active())

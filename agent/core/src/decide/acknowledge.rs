@@ -12,7 +12,6 @@ impl Transition<'_> {
     pub(super) fn acknowledge(&mut self, acknowledge: Acknowledge) {
         let Acknowledge { framework_id, task_id, uuid } = acknowledge;
         let key = TaskKey { framework_id, task_id };
-        self.take_unstored(&key, &uuid);
         let oldest = self.state.tasks.get(&key).and_then(|task| task.unacknowledged.first());
         let is_terminal = oldest.is_some_and(|status| status.state().is_terminal());
         if oldest.and_then(|status| status.uuid.as_deref()) != Some(uuid.as_ref()) {

@@ -59,8 +59,6 @@ pub struct LiveState {
     pub sent_estimate: Vec<v1::Resource>,
     /// The current retry delay of each task's oldest update.
     pub retries: BTreeMap<TaskKey, Duration>,
-    /// The unacknowledged updates that the checkpoint had no space for.
-    pub(super) unstored: BTreeMap<TaskKey, v1::TaskStatus>,
     pub timers: Timers,
     /// Set if the checkpoint has no space for the events of the current input.
     pub shortage: Option<Shortage>,
@@ -205,8 +203,6 @@ pub struct Stream {
 pub enum Timer {
     /// The update with this uuid is not acknowledged yet.
     Retry { task: TaskKey, uuid: Vec<u8> },
-    /// The same for an update that is not in the checkpoint.
-    Unstored { task: TaskKey, uuid: Vec<u8> },
     /// The executor in this container has not subscribed.
     Registration { executor: ExecutorKey, container_id: String, is_again: bool },
     /// The executor in this container was asked to shut down.

@@ -39,7 +39,6 @@ mod tests;
 mod timer;
 mod totals;
 mod uncounted;
-mod unstored;
 mod update;
 mod volumes;
 

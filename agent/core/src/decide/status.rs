@@ -142,7 +142,10 @@ impl Transition<'_> {
         self.live.counts.valid_status_updates += 1;
         if self.live.shortage.is_some() && !self.state.tasks.contains_key(&key) {
             *self.live.counts.ended.entry(state).or_default() += 1;
-            return self.send_unstored(key, status);
+            // The masters retry it. If it is lost, they reconcile the missing task.
+            let (framework_id, latest_state) = (key.framework_id, state.into());
+            let update = Update { framework_id, status: Some(status), latest_state };
+            return self.send(from_agent::Message::Update(update));
         }
         if let Some(waiting) = self.waiting_bytes.get_mut(framework_id) {
             *waiting += status.encoded_len();

@@ -13,7 +13,6 @@ impl Transition<'_> {
     pub(super) fn due(&mut self, timer: Timer) {
         match timer {
             Timer::Retry { task, uuid } => self.retry(&task, &uuid),
-            Timer::Unstored { task, uuid } => self.retry_unstored(task, &uuid),
             Timer::Registration { executor, container_id, is_again } => {
                 self.registration_is_due(&executor, &container_id, is_again);
             }

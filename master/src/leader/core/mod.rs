@@ -43,7 +43,7 @@ const _: () = assert!(BATCH_BYTES + RECORD_BYTES_MAX < journal::MAX_PROPOSAL_BYT
 const WINDOW_BYTES: usize = 4 << 20;
 /// The delay after a cycle that was cut short and made no offer.
 const UNFINISHED_PAUSE_MS: u64 = 250;
-/// The interval at which unacknowledged operation status updates are resent.
+/// The interval at which unacknowledged terminal statuses are resent.
 const RESEND_INTERVAL_MS: u64 = 10_000;
 
 /// The sender of a command. It is always recorded, but decisions depend on it only if it is authenticated.
@@ -118,7 +118,7 @@ pub struct Core<T> {
     pub(super) discovery: Discovery,
     is_undiscoverable: bool,
     next_allocation: Time,
-    /// When operation status updates were last resent. `None` before this leader's first batch.
+    /// When terminal statuses were last resent. `None` before this leader's first batch.
     last_resend: Option<Time>,
     meter: Arc<Meter>,
 }
