@@ -22,6 +22,7 @@ from scenarios import (
     clocks,
     commands,
     compose,
+    compose_adoption,
     compose_build,
     compose_comparison,
     compose_containers,
@@ -211,6 +212,7 @@ SCENARIOS = {
     "image-versions": image_versions.run,
     "image-push": image_push.run,
     "compose-comparison": compose_comparison.run,
+    "compose-adoption": compose_adoption.run,
     "compose-build": compose_build.run,
     "compose-containers": compose_containers.run,
     "compose-pipes": compose_pipes.run,
@@ -275,6 +277,7 @@ SCENARIOS = {
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
 SHORT += ["backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-mounts", "compose-pipes", "compose-comparison"]
+SHORT += ["compose-adoption"]
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}

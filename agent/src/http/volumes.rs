@@ -140,6 +140,7 @@ pub(super) async fn serve_move(api: &Api, request: Request<Incoming>) -> Reply {
 /// Streams a volume. The caller must be allowed to read the sandboxes of every user who owns a file in it.
 pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
     let transfer = Transfer::start(api, query)?;
+    transfer.replicas.check_complete(&transfer.volume.id).map_err(|error| failed(&error))?;
     let directory = block_in_place(|| transfer.open(&api.config.work_dir))?;
     let path = proc_fd_path(&directory);
     let check = |uid: u32| {

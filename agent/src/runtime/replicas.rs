@@ -63,6 +63,10 @@ impl ReplicaReporter {
             tokio::spawn(self.clone().watch());
         }
         let exit = ended.await;
+        if self.replicas.has_volumes(&self.container_id) {
+            let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
+            drop(spawn_blocking(move || replicas.complete_adoption(&id)).await);
+        }
         if let Some(status) = self.scan().await.filter(|status| status.has_data) {
             self.report(status, false).await;
         }

@@ -41,6 +41,7 @@ pub(super) fn back_up(
     work: &Work,
 ) -> io::Result<Snapshot> {
     let (began, repository) = (Instant::now(), host.open(repository)?);
+    wanted.iter().try_for_each(|it| host.replicas.check_complete(&it.id))?;
     work.say("opening the repository");
     let (volumes, directories): (Vec<_>, Vec<_>) = host.find_all(wanted)?.into_iter().unzip();
     std::thread::scope(|scope| {

@@ -52,6 +52,7 @@ pub(crate) fn respond(
     request: Incoming,
 ) -> io::Result<Body> {
     let (volume, directory) = host.find(wanted)?;
+    host.replicas.check_complete(&volume.id)?;
     let content = match step {
         "rsync" => return connect(&directory, ticket, request),
         "begin" => {

@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File, Metadata};
 use std::io::{self, Read, Seek};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, lchown, symlink};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use agent_shim::container::image_root;
@@ -62,31 +62,35 @@ impl Images {
     }
 }
 
-/// Copies a flattened image to a new directory.
-pub(super) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io::Result<()> {
+/// Copies a directory without whiteouts, such as a flattened image, to a new one.
+pub(crate) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io::Result<()> {
     let mut linked = HashMap::new();
     // This creates the container's directory too. Its setuid programs would make any user with access root.
     DirBuilder::new().recursive(true).mode(0o700).create(to)?;
-    apply_layer(from, to, |from, to, metadata| {
-        cancellable::check(cancelled)?;
-        if metadata.nlink() > 1 {
-            if let Some(first) = linked.get(&metadata.ino()) {
-                return fs::hard_link(first, to);
+    place_files(
+        from,
+        to,
+        |from, _| names_in(from),
+        |from, to, metadata| {
+            cancellable::check(cancelled)?;
+            if metadata.nlink() > 1 {
+                if let Some(first) = linked.get(&(metadata.dev(), metadata.ino())) {
+                    return fs::hard_link(first, to);
+                }
+                linked.insert((metadata.dev(), metadata.ino()), to.to_owned());
             }
-            linked.insert(metadata.ino(), to.to_owned());
-        }
-        if metadata.is_symlink() {
-            symlink(fs::read_link(from)?, to)?;
-        } else if metadata.file_type().is_char_device() {
-            mknod(to, SFlag::S_IFCHR, nix::sys::stat::Mode::empty(), metadata.rdev())?;
-        } else if metadata.file_type().is_fifo() {
-            nix::unistd::mkfifo(to, nix::sys::stat::Mode::empty())?;
-        } else {
-            copy_file(&File::open(from)?, &File::create_new(to)?, cancelled)?;
-        }
-        copy_metadata(metadata, to)?;
-        xattrs::copy(from, to)
-    })
+            if metadata.is_symlink() {
+                symlink(fs::read_link(from)?, to)?;
+            } else if metadata.is_file() {
+                copy_file(&File::open(from)?, &File::create_new(to)?, cancelled)?;
+            } else {
+                let kind = SFlag::from_bits_truncate(metadata.mode());
+                mknod(to, kind, nix::sys::stat::Mode::empty(), metadata.rdev())?;
+            }
+            copy_metadata(metadata, to)?;
+            xattrs::copy(from, to)
+        },
+    )
 }
 
 /// Copies a file and preserves its holes. Uses reflinks where the filesystem supports them.
@@ -117,6 +121,16 @@ fn find_data(file: &File, from: u64) -> io::Result<Option<u64>> {
 fn apply_layer(
     layer: &Path,
     below: &Path,
+    put: impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
+    place_files(layer, below, enter, put)
+}
+
+/// Recreates the directories of `layer` in `below`, and places the files that `enter` lists with `put`.
+fn place_files(
+    layer: &Path,
+    below: &Path,
+    enter: fn(&Path, &Path) -> io::Result<Vec<OsString>>,
     mut put: impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
     let disk = File::open(below)?;
@@ -154,12 +168,14 @@ fn apply_layer(
     Ok(())
 }
 
+fn names_in(directory: &Path) -> io::Result<Vec<OsString>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name())).collect()
+}
+
 /// Applies the whiteouts of a layer's directory, and returns the names of its other entries.
 fn enter(from: &Path, to: &Path) -> io::Result<Vec<OsString>> {
-    let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
-    let names = names.collect::<io::Result<Vec<_>>>()?;
     let (whiteouts, names): (Vec<_>, Vec<_>) =
-        names.into_iter().partition(|name| name.as_bytes().starts_with(WHITEOUT));
+        names_in(from)?.into_iter().partition(|name| name.as_bytes().starts_with(WHITEOUT));
     whiteouts.iter().try_for_each(|whiteout| apply_whiteout(to, whiteout))?;
     Ok(names)
 }

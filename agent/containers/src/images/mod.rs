@@ -10,7 +10,7 @@
 
 pub mod backend;
 mod config;
-mod flat;
+pub(crate) mod flat;
 mod implied;
 mod inspect;
 pub(crate) mod layer;

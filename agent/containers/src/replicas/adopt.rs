@@ -1,18 +1,26 @@
 //! Makes a running container a replica, such as one that release 0.3.0 launched. Its mounts survive the renames.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use agent_model::layout::RUN;
 use agent_shim::container::image_root::{self, Backend, ImageRoot};
 use agent_shim::container::spec::Spec;
-use agent_sys::file::proc_fd_path;
-use agent_sys::root::Root;
-use nix::fcntl::OFlag;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, container_of};
 
+use super::origin::{Origin, checksum_in};
 use super::record::{Record, directory_name};
 use super::{LAYER, Replicas, check_names, lock};
+
+/// Returns false if the paths are on different filesystems.
+fn try_rename(source: &Path, target: &Path) -> io::Result<bool> {
+    match fs::rename(source, target) {
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => Ok(false),
+        result => result.map(|()| true),
+    }
+}
 
 impl Replicas {
     /// Moves the anonymous volumes and the writable layer of a container out of the directory that is deleted with it.
@@ -33,35 +41,46 @@ impl Replicas {
         let root = file_system.and_then(|it| it.images().last());
         let root = root.filter(|root| root.changes != layer && root.changes.exists());
         if let Some((file_system, root)) = file_system.zip(root) {
-            let mut moves = Vec::new();
+            let mut volumes = BTreeMap::new();
             for path in spec.docker.iter().flat_map(|docker| &docker.anonymous_volumes) {
-                let Some(source) = file_system.outside(path).filter(|_| !record.is_scratch(path))
-                else {
-                    continue;
+                let is_kept = !record.is_scratch(path) && path.parent().is_some();
+                let Some(source) = file_system.outside(path).filter(|_| is_kept) else { continue };
+                let directory = match source.strip_prefix(&root.changes) {
+                    Ok(_) if source == root.changes && root.backend != Backend::Bind => None,
+                    Ok(inner) if inner.components().count() == 2 => Some(inner.to_owned()),
+                    _ => continue,
                 };
                 record.note_mount_points(file_system.targets(), path);
-                if source == root.changes {
-                    self.check_unwritten(&record, root, path)?;
-                } else if source.parent().and_then(Path::parent) == Some(root.changes.as_path()) {
-                    let baseline = self.baseline(&record, root, path)?;
-                    record.baselines.insert(directory_name(path), baseline);
-                    moves.push((
-                        source,
-                        self.create_volumes_directory(&record)?.join(directory_name(path)),
-                    ));
-                }
+                let baseline = self.baseline(&record, root, path)?;
+                record.baselines.insert(directory_name(path), baseline);
+                volumes.insert(path.clone(), directory);
             }
+            let fallback =
+                self.work_dir.join(RUN).join(format!("replica-{}", record.launch.status.id));
+            let origin = Origin { root: root.clone(), layer, fallback, volumes };
             record.layers.clone_from(&root.layers);
+            record.origin = Some(origin.clone());
             self.store(&record)?;
-            for (source, target) in moves.iter().filter(|(source, _)| source.exists()) {
-                fs::rename(source, target)?;
-            }
-            match fs::rename(&root.changes, &layer) {
-                Err(error) if error.kind() == ErrorKind::CrossesDevices => {}
-                result => result.and_then(|()| image_root::keep(&layer))?,
-            }
+            self.rename_files(&record, &origin)?;
         }
         Ok(self.scan(container_id).unwrap_or(record.launch.status))
+    }
+
+    fn rename_files(&self, record: &Record, origin: &Origin) -> io::Result<()> {
+        let (parent, changes) = (self.volumes_directory(record), &origin.root.changes);
+        let mut is_complete = true;
+        for (path, directory) in origin.remaining(&parent) {
+            let target = self.create_volumes_directory(record)?.join(directory_name(path));
+            is_complete &= directory
+                .as_ref()
+                .map_or(Ok(false), |it| try_rename(&changes.join(it), &target))?;
+        }
+        if try_rename(changes, &origin.layer)? {
+            image_root::keep(&origin.layer)?;
+        } else if !is_complete {
+            fs::rename(changes, &origin.fallback)?;
+        }
+        if is_complete { self.clear_origin(&record.launch.status.id) } else { Ok(()) }
     }
 
     /// Returns the checksum of the image's files at `path`.
@@ -70,22 +89,4 @@ impl Replicas {
         let image = ImageRoot { changes: staging.directory.clone(), ..root.clone() };
         image.inspect(|files| checksum_in(record, files, path)).map_err(io::Error::other)?
     }
-
-    /// Fails if a volume that is only a directory of the writable layer has data.
-    fn check_unwritten(&self, record: &Record, root: &ImageRoot, path: &Path) -> io::Result<()> {
-        let expected =
-            if root.backend == Backend::Copy { self.baseline(record, root, path)? } else { 0 };
-        if checksum_in(record, &Root::open(&root.own_files())?, path)? == expected {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "the data in {} is part of the writable layer",
-            path.display()
-        )))
-    }
-}
-
-fn checksum_in(record: &Record, root: &Root, path: &Path) -> io::Result<u64> {
-    let Ok(directory) = root.find(path, OFlag::O_PATH | OFlag::O_DIRECTORY) else { return Ok(0) };
-    record.checksum(&proc_fd_path(&directory).join("."))
 }

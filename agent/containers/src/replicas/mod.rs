@@ -4,6 +4,7 @@
 //! scheduler creates once they have data. Only the destruction of that volume deletes data.
 
 mod adopt;
+mod origin;
 mod record;
 mod unclaimed;
 mod uploads;
@@ -126,8 +127,9 @@ impl Replicas {
         image: &Image,
     ) -> io::Result<()> {
         let earlier = self.used_by(container_id).unwrap_or_default();
-        let mut record =
-            Record { launch: launch.clone(), layers: image.layers.clone(), ..earlier.clone() };
+        self.extract(&earlier)?;
+        let layers = image.layers.clone();
+        let mut record = Record { launch: launch.clone(), layers, origin: None, ..earlier.clone() };
         record.launch.status.has_data |= earlier.launch.status.has_data;
         let (layer, volumes) = (layer(&self.work_dir, launch), self.volumes_directory(&record));
         let former = self.volumes_directory(&earlier);
@@ -221,6 +223,7 @@ impl Replicas {
 
     /// Frees the replica of a terminated container.
     pub(crate) fn release(&self, container_id: &str) {
+        self.complete_adoption(container_id);
         if self.change(container_id, |record| record.user = None).is_some() {
             self.collect();
         }
@@ -243,6 +246,11 @@ impl Replicas {
             Some((id.clone(), record.clone()))
         };
         while let Some((id, record)) = next() {
+            if let Err(error) = self.extract(&record) {
+                tracing::warn!(replica = id.as_str(), %error, "cannot remove replica");
+                lock(&self.records).insert(id, Record { user: None, is_released: false, ..record });
+                continue;
+            }
             let removed =
                 self.remove_volumes(&record).and_then(|()| remove(&self.directory.join(&id)));
             if let Err(error) = removed {
@@ -302,6 +310,10 @@ impl Replicas {
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
         let draft = directory.join("draft");
         fs::write(&draft, serde_json::to_vec(record)?)?;
+        if record.origin.is_some() {
+            // Without this record, the data in the layer would be deleted.
+            fs::File::open(&draft)?.sync_all()?;
+        }
         fs::rename(draft, directory.join(RECORD))
     }
 }

@@ -12,6 +12,8 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use task_preparation::replica::ReplicaLaunch;
 
+use super::origin::Origin;
+
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'/').add(b'%').add(b'.');
 
 /// A stored format.
@@ -27,6 +29,8 @@ pub(super) struct Record {
     pub(super) baselines: BTreeMap<String, u64>,
     /// The names of empty files that may be mere mount points.
     pub(super) mount_points: BTreeSet<String>,
+    /// Set while an adopted container has volumes that are still to be copied.
+    pub(super) origin: Option<Origin>,
     /// Whether the scheduler no longer has it.
     #[serde(skip)]
     pub(super) is_released: bool,
@@ -87,6 +91,7 @@ impl Record {
             !name.starts_with('.') && self.checksum(&entry.path()).ok() != Some(baseline)
         };
         self.launch.status.has_data
+            || self.origin.as_ref().is_some_and(|it| it.has_data(self, parent))
             || match parent.read_dir() {
                 Ok(mut entries) => entries.any(differs),
                 Err(error) => error.kind() != ErrorKind::NotFound,

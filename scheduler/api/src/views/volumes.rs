@@ -84,8 +84,7 @@ pub(crate) fn unkept(
     context: Context<'_>,
     service: &scheduler_core::model::Service,
 ) -> Option<String> {
-    service.dormant.as_ref()?;
-    let mut instances = service.instances.values();
+    let mut instances = service.instances.values().take_while(|_| service.needs_replicas());
     let instance =
         instances.find(|it| !scheduler_core::services::keeps_containers(context.view, it.agent))?;
     let host = context.hostname(instance.agent);
