@@ -12,10 +12,10 @@ use backup::orders;
 use backup::restic::{Repository, Snapshot};
 use tokio::sync::Semaphore;
 
-use super::host::{Host, RECORDS, component, flush, optional};
+use super::host::{Host, RECORDS, SPARSE_FILES, component, flush, optional};
 use super::rsync::Pass;
 use super::work::Work;
-use super::{changes, rsync, users};
+use super::{allocation, changes, rsync, users};
 
 const REPLACED: &str = ".replaced";
 /// How long replaced data is retained.
@@ -103,6 +103,8 @@ pub(super) fn restore(
         let renamed = fs::rename(extracted.join(component(saved)?), arrival.volume(&volume.id)?);
         renamed.map_err(|error| io::Error::other(format!("the backup lacks {saved}: {error}")))?;
         optional(fs::rename(extracted.join(RECORDS).join(saved), arrival.record(&volume.id)?))?;
+        let sparse = optional(fs::read(extracted.join(RECORDS).join(SPARSE_FILES).join(saved)))?;
+        allocation::fill_holes(&arrival.volume(&volume.id)?, &sparse.unwrap_or_default())?;
     }
     arrival.seal()
 }
@@ -151,6 +153,7 @@ pub(super) fn install(
         work.say("copying the data to its disk");
         agent_sys::remove::clear(&directory)?;
         rsync::copy(&data, &directory, Pass::FINAL, &mut || work.check())?;
+        allocation::fill_holes(&directory, &allocation::sparse_files(&data)?)?;
         flush(&directory)?;
         fs::rename(data, notes.join("installed"))?;
         flush(&notes)?;

@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use agent_sys::file::proc_fd_path;
 use agent_sys::walk::{is_directory, walk};
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, utimensat};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -16,11 +17,14 @@ use super::host::{flush, optional};
 
 /// Covers the resolution of the filesystem's times.
 const MARGIN_SECS: i64 = 1;
-const HOLE_BYTES_MIN: u64 = 1 << 20;
 
 /// Flushes the filesystem, so that the next write to a mapped page changes its file's times again. Returns the time, in
 /// seconds, from which changes count.
 pub(super) fn begin(directory: &Path) -> io::Result<i64> {
+    // A tmpfs is never flushed, so a mapped file can change without its times.
+    if statfs(directory)?.filesystem_type() == TMPFS_MAGIC {
+        return Ok(0);
+    }
     let since = clock_gettime(ClockId::Realtime).tv_sec - MARGIN_SECS;
     flush(directory).map(|()| since)
 }
@@ -33,20 +37,6 @@ pub(super) fn bytes(root: &Path) -> io::Result<u64> {
             / if is_directory(it) { 1.0 } else { it.st_nlink.max(1) as f64 };
     })?;
     Ok(sum as u64)
-}
-
-/// Returns whether a file has holes that are worth keeping.
-pub(super) fn is_sparse(bytes: u64, blocks: u64) -> bool {
-    blocks * 512 + HOLE_BYTES_MIN <= bytes
-}
-
-/// Returns whether a directory has such a file.
-pub(super) fn has_sparse_file(root: &Path) -> io::Result<bool> {
-    let mut found = false;
-    walk(root, |_, _, it| {
-        found |= is_sparse(it.st_size.unsigned_abs(), it.st_blocks.unsigned_abs());
-    })?;
-    Ok(found)
 }
 
 /// Visits the files that have changed, whose directory was renamed, or whose inode is `mapped`. Unlike [`walk`], it skips

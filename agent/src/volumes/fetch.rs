@@ -26,7 +26,7 @@ use super::host::{Host, flush, optional};
 use super::rsync::Pass;
 use super::source::{Body, HUGE, SPARSE, body_of, forward};
 use super::work::Work;
-use super::{changes, rsync};
+use super::{allocation, changes, rsync};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of connections to the port of one copy. rsync needs one.
@@ -141,6 +141,11 @@ pub(super) fn fetch(
             fs::write(note, if target.exists() { "0" } else { time })?;
         }
         remote.copy(host, (&target, pass), work)?;
+        if is_final {
+            let mut sparse = Vec::new();
+            work.wait(remote.read("sparse", &mut sparse))?;
+            allocation::fill_holes(&target, &sparse)?;
+        }
     }
     // The first flush shortens the one during which the service is down.
     if is_final { arrival.seal() } else { flush(&arrival.0) }

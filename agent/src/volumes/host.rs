@@ -19,6 +19,8 @@ use crate::runtime::event_loop::SharedData;
 
 /// The directory, beside the copies of volumes, with their records of uploaded files.
 pub(super) const RECORDS: &str = ".merges";
+/// The directory, in a backup's [`RECORDS`], with the lists of sparse files.
+pub(super) const SPARSE_FILES: &str = ".sparse";
 const TRASH: &str = ".trash";
 
 /// An agent's volumes and containers.
@@ -120,7 +122,7 @@ impl Host {
 
 /// Rejects an id that is not a single path component.
 pub(super) fn component(id: &str) -> io::Result<&str> {
-    let is_name = agent_model::container_id::is_name(id) && id != RECORDS;
+    let is_name = agent_model::container_id::is_name(id) && id != RECORDS && id != SPARSE_FILES;
     is_name.then_some(id).ok_or_else(|| io::Error::other(format!("{id:?} is not a valid name")))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Each order has a blocking thread. rsync, cp and restic copy the data, so it never passes through the agent's memory as a whole.
 
+mod allocation;
 mod arrivals;
 mod changes;
 mod fetch;

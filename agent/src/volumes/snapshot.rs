@@ -14,11 +14,11 @@ use backup::program::{Running, Watch};
 use backup::restic::{Repository, Snapshot};
 use task_checks::Hook;
 
-use super::host::{Host, RECORDS, component, flush, optional};
+use super::host::{Host, RECORDS, SPARSE_FILES, component, flush, optional};
 use super::pause::{Pause, thaw_all};
 use super::rsync::Pass;
 use super::work::Work;
-use super::{changes, rsync, users};
+use super::{allocation, changes, rsync, users};
 
 const SNAPSHOTS: &str = ".snapshots";
 /// How often a pause is tried while containers start or stop, and the delay between the attempts.
@@ -51,9 +51,9 @@ pub(super) fn back_up(
         repository.open()
     })?;
     let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
-    let is_sparse = directories.iter().any(|it| changes::has_sparse_file(it).unwrap_or(true));
-    let copy = Copy { host, work, volumes, directories, target, is_sparse };
+    let mut copy = Copy { host, work, volumes, directories, target, is_sparse: false };
     copy.dump(dumps)?;
+    copy.record_sparse_files()?;
     let delay_ms = copy.take()?.duration_since(began).as_millis() as u64;
     let mut names =
         copy.volumes.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
@@ -106,6 +106,19 @@ impl Copy<'_> {
                 tokio::time::timeout(DUMP_TIMEOUT, hooks::run_in(&directory, &hook)).await?
             });
             dumped.map_err(|error| io::Error::other(format!("the dump has failed: {error}")))?;
+        }
+        Ok(())
+    }
+
+    fn record_sparse_files(&mut self) -> io::Result<()> {
+        let lists = self.target.join(RECORDS).join(SPARSE_FILES);
+        for (volume, directory) in self.volumes.iter().zip(&self.directories) {
+            let list = allocation::sparse_files(directory)?;
+            if !list.is_empty() {
+                self.is_sparse = true;
+                fs::create_dir_all(&lists)?;
+                fs::write(lists.join(component(&volume.id)?), list)?;
+            }
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! `begin` returns the time from which changes count and the size. `changes&since=TIME` returns the changed paths, each
 //! after a byte with [`SPARSE`] and [`HUGE`] and before a zero byte, and requires that no task uses the volume.
-//! `record` returns its record of uploaded files.
+//! `record` returns its record of uploaded files, and `sparse` its sparse files.
 //! With `rsync`, the two bodies are the connection to an rsync daemon.
 
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ use tokio_util::codec::{BytesCodec, FramedRead};
 
 use super::host::{Host, optional};
 use super::rsync::Daemon;
-use super::{changes, users};
+use super::{allocation, changes, users};
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// The flags of a changed file. The first is always set.
@@ -59,13 +59,14 @@ pub(crate) fn respond(
             format!("{} {}", changes::begin(&directory)?, changes::bytes(&directory)?).into_bytes()
         }
         "record" => optional(fs::read(host.directories.merge_record(&volume)))?.unwrap_or_default(),
+        "sparse" => allocation::sparse_files(&directory)?,
         "changes" if users::is_used(&host.data.read().state, &host.replicas, &volume) => {
             return Err(io::Error::other("a task still uses the volume"));
         }
         "changes" => {
             let mut paths = BufWriter::new(tempfile::tempfile_in(&host.work_dir)?);
             changes::each(&directory, (since, &BTreeSet::new()), |path, it| {
-                let sparse = if changes::is_sparse(it.len(), it.blocks()) { SPARSE } else { 0 };
+                let sparse = if allocation::is_sparse(it.len(), it.blocks()) { SPARSE } else { 0 };
                 let flags = CHANGED | sparse | if it.len() > HUGE_BYTES { HUGE } else { 0 };
                 paths.write_all(&[&[flags][..], path.as_os_str().as_bytes(), b"\0"].concat())
             })?;

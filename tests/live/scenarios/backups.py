@@ -23,8 +23,9 @@ while :; do
   n=$$((n + 1)); printf %09d $$n 1<>/a/last; touch -d 2001-01-01 /a/last; echo $$n >>/a/rows; echo $$n >>/b/rows; sleep 0.02
 done"""
 ODD_FILES = """cd /a; echo x >one; ln one two; ln -s /etc/passwd link; dd of=sparse bs=1M seek=8 count=0; mkdir empty
-chown 7:8 . one; chmod 750 ."""
+dd if=/dev/zero of=allocated bs=1M count=4; chown 7:8 . one; chmod 750 ."""
 DESCRIBE = "cd /a; stat -c '%n %u %g %a %F' . empty; stat -c '%N %u %g %a %h %s' one two link sparse; cat /anonymous/note"
+DESCRIBE += "; echo $(($(stat -c %b allocated) / 2048)) MB"
 
 
 class Shop:

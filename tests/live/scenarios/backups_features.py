@@ -75,6 +75,7 @@ def cycle(site: Site, service: str, *patterns: str) -> None:
     await_serving(site, service)
     for pattern in patterns:
         (directory(site, pattern) / "mark").write_text(pattern)
+        (directory(site, pattern) / "allocated").write_bytes(bytes(1 << 20))
     before = [describe(directory(site, it)) for it in patterns]
     site.admin("backup", "now", service)
     for pattern in patterns:
@@ -84,6 +85,7 @@ def cycle(site: Site, service: str, *patterns: str) -> None:
         await_serving(site, service)
         after = [describe(directory(site, it)) for it in patterns]
         assert after == before, (step, before, after)
+        assert all((directory(site, it) / "allocated").stat().st_blocks >= 2048 for it in patterns), step
         if step == "restore":
             site.drain(source := directories(site, patterns[0]).popitem()[1])
             wait("the move", lambda source=source: source not in directories(site, patterns[0]).values())

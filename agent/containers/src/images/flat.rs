@@ -95,7 +95,8 @@ pub(crate) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io:
 
 /// Copies a file and preserves its holes. Uses reflinks where the filesystem supports them.
 fn copy_file(mut from: &File, mut to: &File, cancelled: &CancellationToken) -> io::Result<()> {
-    to.set_len(from.metadata()?.len())?;
+    let original = from.metadata()?;
+    to.set_len(original.len())?;
     let mut next = 0;
     while let Some(begin) = find_data(from, next)? {
         cancellable::check(cancelled)?;
@@ -105,6 +106,14 @@ fn copy_file(mut from: &File, mut to: &File, cancelled: &CancellationToken) -> i
         from.seek(io::SeekFrom::Start(begin))?;
         to.seek(io::SeekFrom::Start(begin))?;
         io::copy(&mut from.take(next - begin), &mut to)?;
+    }
+    // Space that was allocated in advance looks like a hole.
+    let is_dense = |it: &Metadata| it.blocks() * 512 >= it.len();
+    if is_dense(&original) && !is_dense(&to.metadata()?) {
+        match rustix::fs::fallocate(to, rustix::fs::FallocateFlags::empty(), 0, original.len()) {
+            Err(Errno::OPNOTSUPP) => {}
+            result => result?,
+        }
     }
     Ok(())
 }
