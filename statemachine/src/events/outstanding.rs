@@ -177,6 +177,7 @@ pub(crate) fn missing(
 mod tests {
     use super::*;
     use crate::agent::MarkGone;
+    use crate::cluster::{FeatureLevel, RaiseFeatureLevel};
     use crate::framework::Disconnect;
     use crate::offer::{Decline, Operation};
     use crate::operation::{OperationState, Request};
@@ -257,6 +258,16 @@ mod tests {
         world.must(Decline { framework, offers, refuse_seconds: None });
         disconnect(&mut world, framework);
         assert_eq!(resubscribe(&mut world), NOTHING);
+    }
+
+    #[test]
+    fn the_operations_of_a_pruned_agent_are_gone() {
+        let (mut world, _) = busy();
+        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        lose_agent(&mut world);
+        world.pass_ms(world.settings.agent_memory_ms);
+        assert!(world.state.operations.is_empty());
+        assert_eq!(resubscribe(&mut world).1, [OperationState::GoneByOperator]);
     }
 
     /// The master cannot know when a hung scheduler stopped reading.

@@ -8,6 +8,7 @@ use crate::model::effect::{Directive, Effect, FrameworkMessage, OperatorMessage}
 use crate::model::state::State;
 use crate::types::connection::Connection;
 use crate::types::deadline::Deadline;
+use crate::types::feature_level::FeatureLevel;
 use crate::types::id::AgentId;
 use crate::types::rejection::Rejection;
 use crate::types::time::Time;
@@ -98,7 +99,7 @@ pub struct AgentForgotten {
 }
 
 impl Apply for AgentForgotten {
-    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         if let Some(gone) = state.gone_agents.remove(&self.id) {
             state.deadlines.remove(&(gone.until, Deadline::AgentForgotten(self.id)));
             return;
@@ -116,6 +117,10 @@ impl Apply for AgentForgotten {
             state.end_executor(&key);
         }
         state.drop_lingering(self.id);
+        // Masters of earlier releases keep the operations, and all replicas must agree.
+        if state.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH {
+            state.lose_operations(self.id, effects);
+        }
         // Its offers, filters and connection were removed when it became unreachable.
         state.remove_agent_record(self.id);
     }
