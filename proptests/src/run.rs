@@ -36,13 +36,11 @@ pub struct Outcome {
     pub launches: usize,
     /// Lines of the trace.
     pub lines: u64,
-    /// Fingerprint of the trace: equal for equal plans.
-    pub fingerprint: u64,
     /// The trace, if it was kept.
     pub trace: Vec<String>,
 }
 
-/// Runs `plan`, with a planted bug if there is one. `keep` retains the trace rather than only its fingerprint.
+/// Runs `plan`, with a planted bug if there is one. `keep` retains the trace.
 pub fn run(plan: &Plan, bug: Option<Bug>, keep: bool) -> Outcome {
     run_until(plan, bug, keep, u64::MAX)
 }
@@ -254,7 +252,6 @@ fn outcome(world: World) -> Outcome {
         events: env.oracle.events,
         launches: env.oracle.launches.count(),
         lines: env.trace.count(),
-        fingerprint: env.trace.fingerprint(),
         violation: env.oracle.violation,
         trace: env.trace.into_lines(),
     }

@@ -1,4 +1,4 @@
-//! Records a run's trace, and a fingerprint of it for determinism checks.
+//! Records a run's trace.
 
 use std::fmt;
 
@@ -6,29 +6,24 @@ use std::fmt;
 #[derive(Debug)]
 pub struct Trace {
     lines: Option<Vec<String>>,
-    fingerprint: u64,
     count: u64,
 }
 
 impl Trace {
-    /// Creates an empty trace. `keep` retains its lines rather than only their fingerprint.
+    /// Creates an empty trace. Without `keep`, it only counts its lines, because formatting is slow.
     pub fn new(keep: bool) -> Self {
-        Self { lines: keep.then(Vec::new), fingerprint: 0xcbf2_9ce4_8422_2325, count: 0 }
+        Self { lines: keep.then(Vec::new), count: 0 }
     }
 
     /// Records one line at a virtual time.
     pub fn note(&mut self, at_ms: u64, what: fmt::Arguments<'_>) {
-        let line = format!("{:>9}.{:03} {what}", at_ms / 1000, at_ms % 1000);
-        for byte in line.bytes().chain([b'\n']) {
-            self.fingerprint = (self.fingerprint ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
         self.count += 1;
         if let Some(lines) = &mut self.lines {
-            lines.push(line);
+            lines.push(format!("{:>9}.{:03} {what}", at_ms / 1000, at_ms % 1000));
         }
     }
 
-    /// Adds the fields of an entry's events to the kept lines. They are no part of the fingerprint.
+    /// Adds the fields of an entry's events to the kept lines.
     pub fn detail(&mut self, payload: &bytes::Bytes) {
         let Some(lines) = self.lines.as_mut() else { return };
         let Ok(entry) = scheduler::stored::entry(payload) else { return };
@@ -36,11 +31,6 @@ impl Trace {
         lines.extend(cluster.map(|it| format!("{:16}{it:?}", "")));
         let scheduled = entry.scheduler.iter().flat_map(|it| &it.events);
         lines.extend(scheduled.map(|it| format!("{:16}{it:?}", "")));
-    }
-
-    /// Returns the FNV-1a hash of all lines.
-    pub fn fingerprint(&self) -> u64 {
-        self.fingerprint
     }
 
     /// Returns the number of lines.

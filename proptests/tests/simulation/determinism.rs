@@ -10,12 +10,11 @@ fn a_seed_gives_the_same_trace_every_time() {
     let [first, second] = [run(&plan, None, true), run(&plan, None, true)];
     assert!(first.trace.len() > 1000, "something happened: {} lines", first.trace.len());
     assert_eq!(first.trace, second.trace);
-    assert_eq!(first.fingerprint, second.fingerprint);
 }
 
 #[test]
 fn another_seed_gives_another_trace() {
-    let one = run(&Plan::generate(11, SHAPE).until(0), None, false);
-    let other = run(&Plan::generate(12, SHAPE).until(0), None, false);
-    assert_ne!(one.fingerprint, other.fingerprint);
+    let one = run(&Plan::generate(11, SHAPE).until(0), None, true);
+    let other = run(&Plan::generate(12, SHAPE).until(0), None, true);
+    assert_ne!(one.trace, other.trace);
 }
