@@ -87,7 +87,8 @@ def await_commits(team: Site, ledger: Ledger) -> None:
     try:
         ledger.await_commits(RECOVERY_SECONDS)
     except AssertionError:
-        print(ledger.acknowledged, team.compose(f"{team.namespace}-bank", "logs", "--tail=40", check=False).stdout)
+        logs = team.compose(f"{team.namespace}-bank", "logs", "--tail=40", check=False)
+        print(ledger.acknowledged, logs.stdout, logs.stderr)
         raise
 
 
