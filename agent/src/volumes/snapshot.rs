@@ -59,7 +59,9 @@ pub(super) fn back_up(
         copy.volumes.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
     names.push(RECORDS);
     work.say(format!("storing {}MB", changes::bytes(&copy.target)? >> 20));
-    Ok(Snapshot { delay_ms, ..repository.backup(&copy.target, &names, &mut || work.check())? })
+    // While a reflink exists, even an overwrite needs space, so the copy must not outlast that space.
+    let mut watch = || work.check().and_then(|()| host.check_space(0));
+    Ok(Snapshot { delay_ms, ..repository.backup(&copy.target, &names, &mut watch)? })
 }
 
 /// A copy of volumes, which is deleted when it is dropped.
