@@ -5,20 +5,18 @@ import io
 import json
 import os
 import random
-import signal
 import subprocess
 import tarfile
 import urllib.parse
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster import descendants, is_running, kill
 from daemons import require, wait
 from docker_run.images import add, build_layer, save
 from managed import Host, Hosts
 
 from scenarios.compose import TOOLS, Project
-from scenarios.compose_containers import IMAGE, owners, shell
+from scenarios.compose_containers import IMAGE, cut_power, owners, shell
 
 COMMAND = ["sh", "-c", "trap 'exit 1' USR1 TERM; while :; do sleep 1000 & wait; done"]
 # Each service is named after the way in which its first container ends.
@@ -88,11 +86,7 @@ def adopt(project: Project, user: str) -> dict[str, dict]:
 
 
 def lose_power(host: Host) -> None:
-    host.stop(signal.SIGKILL)
-    victims = [pid for pid in descendants() if host.netns != f"/proc/{pid}/ns/net"]
-    for pid in victims:
-        kill(pid)
-    wait("the containers to die", lambda: not any(map(is_running, victims)))
+    cut_power(host.hosts)
     host.assign_boot_id()
     host.start()
 

@@ -83,15 +83,19 @@ def check_restarts(project: Project) -> None:
     assert project.read("web", "/signals") == "huptermterm"
 
 
-def check_power_loss(project: Project) -> None:
-    before, (name, starts, _) = project.instances("blog"), files(project, "blog")
-    for host in project.hosts:
+def cut_power(hosts: Hosts) -> None:
+    for host in hosts:
         host.stop(signal.SIGKILL)
     # Only the holders of the hosts' network namespaces survive.
-    victims = [pid for pid in descendants() if all(host.netns != f"/proc/{pid}/ns/net" for host in project.hosts)]
+    victims = [pid for pid in descendants() if all(host.netns != f"/proc/{pid}/ns/net" for host in hosts)]
     for pid in victims:
         kill(pid)
     wait("the containers to die", lambda: not any(map(is_running, victims)))
+
+
+def check_power_loss(project: Project) -> None:
+    before, (name, starts, _) = project.instances("blog"), files(project, "blog")
+    cut_power(project.hosts)
     for host in project.hosts:
         host.start()
     wait_for_restart(project, "blog", before)
