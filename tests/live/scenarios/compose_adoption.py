@@ -22,6 +22,7 @@ COMMAND = ["sh", "-c", "trap 'exit 1' USR1 TERM; while :; do sleep 1000 & wait; 
 # Each service is named after the way in which its first container ends.
 SERVICES = ["crash", "update", "power"]
 WRITE = "cd /data; rm stale; head -c 300000 /dev/urandom >rows; ln rows link; mkfifo pipe; touch .wh.seed; ln -s /etc/passwd away"
+WRITE += "; touch /layer/mark"
 READ = "cd /data; stat -c '%N %F %a %u %h %Y' * .wh.seed; md5sum rows seed"
 
 
@@ -29,6 +30,7 @@ def layer() -> bytes:
     output = io.BytesIO(build_layer())
     with tarfile.open(fileobj=output, mode="a") as tar:
         add(tar, "data", type=tarfile.DIRTYPE, mode=0o777)
+        add(tar, "layer", type=tarfile.DIRTYPE, mode=0o777)
         add(tar, "data/seed", b"seed\n")
         add(tar, "data/stale", b"stale\n")
     return output.getvalue()
@@ -123,7 +125,10 @@ def check(mesolith: str, *flags: str, user: str = "root", mounted: str = "") -> 
                 lose_power(host)
             wait_for_successor(project, name, before[name])
             assert (found := shell(project, name, READ)) == expected[name], (name, found, expected[name])
+            assert shell(project, name, "ls /layer") == ("" if name == "update" else "mark")
         assert [status == 200 and "data/rows" in text for status, text in exports(hosts)] == [True] * 3
+        project.run("compose", "down")
+        wait("the containers to be deleted", lambda: not list(host.work_dir.glob("agent/replicas/*")))
         assert not list(host.work_dir.glob("agent/run/replica-*"))
 
 

@@ -75,11 +75,11 @@ impl Replicas {
                 .as_ref()
                 .map_or(Ok(false), |it| try_rename(&changes.join(it), &target))?;
         }
-        if try_rename(changes, &origin.layer)? {
-            image_root::keep(&origin.layer)?;
-        } else if !is_complete {
+        if !try_rename(changes, &origin.layer)? {
             fs::rename(changes, &origin.fallback)?;
+            std::os::unix::fs::symlink(&origin.fallback, &origin.layer)?;
         }
+        image_root::keep(&origin.layer)?;
         if is_complete { self.clear_origin(&record.launch.status.id) } else { Ok(()) }
     }
 

@@ -62,6 +62,12 @@ pub(crate) fn layer(work_dir: &Path, launch: &ReplicaLaunch) -> PathBuf {
     work_dir.join(REPLICAS).join(&launch.status.id).join(LAYER)
 }
 
+/// Deletes a writable layer. An adopted one can be a symlink to another filesystem.
+fn remove_layer(layer: &Path) -> io::Result<()> {
+    let Ok(target) = fs::read_link(layer) else { return remove(layer) };
+    remove(&target).and_then(|()| fs::remove_file(layer))
+}
+
 fn check_names(launch: &ReplicaLaunch) -> io::Result<()> {
     let ReplicaLaunch { status, role, volume, .. } = launch;
     let is_valid = is_name(&status.id)
@@ -142,7 +148,7 @@ impl Replicas {
         if is_same && image_root::is_kept(&layer) {
             image_root::reset(&layer)?;
         } else {
-            remove(&layer)?;
+            remove_layer(&layer)?;
         }
         if !is_same && !record.has_data(&volumes) {
             remove(&self.directory.join(&launch.status.id).join(MERGES))?;
@@ -251,8 +257,10 @@ impl Replicas {
                 lock(&self.records).insert(id, Record { user: None, is_released: false, ..record });
                 continue;
             }
-            let removed =
-                self.remove_volumes(&record).and_then(|()| remove(&self.directory.join(&id)));
+            let removed = self
+                .remove_volumes(&record)
+                .and_then(|()| remove_layer(&self.directory.join(&id).join(LAYER)))
+                .and_then(|()| remove(&self.directory.join(&id)));
             if let Err(error) = removed {
                 tracing::warn!(replica = id.as_str(), %error, "cannot remove replica");
             }

@@ -26,7 +26,7 @@ pub(super) struct Origin {
     pub(super) root: ImageRoot,
     /// The directory that the writable layer is renamed to.
     pub(super) layer: PathBuf,
-    /// The same, if `layer` is on another filesystem.
+    /// The same, if `layer` is on another filesystem. That is then a symlink to it.
     pub(super) fallback: PathBuf,
     /// The directory of each volume, relative to the layer's. Without one, the volume is part of the root filesystem.
     pub(super) volumes: BTreeMap<PathBuf, Option<PathBuf>>,
@@ -99,8 +99,7 @@ impl Origin {
                 root.inspect(copy_from).map_err(io::Error::other)??;
             }
         }
-        File::open(parent)?.sync_all()?;
-        remove(&self.fallback)
+        File::open(parent)?.sync_all()
     }
 }
 
