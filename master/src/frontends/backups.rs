@@ -10,6 +10,7 @@ use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
 use scheduler_core::model::Path;
+use scheduler_core::volumes::matching::complete_name;
 use scheduler_core::volumes::transfers::{plan_move, plan_restore, plan_return};
 use scheduler_core::volumes::units::{Part, units};
 use statemachine::Time;
@@ -154,7 +155,12 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
         let (period, all) = (first..=last, units(state, cluster));
         let (mut transfers, mut skipped) =
             plan_restore(state, cluster, &all, (&path, period.clone()));
-        if let Some(name) = selection.volume.as_ref().filter(|_| path.is_empty()) {
+        let volume = selection.volume.as_ref().map(|it| match path.as_str() {
+            "" => complete_name(state, &all, it).map_err(ApiError::BadRequest),
+            _ => Ok(it.clone()),
+        });
+        let volume = volume.transpose()?;
+        if let Some(name) = volume.as_ref().filter(|_| path.is_empty()) {
             transfers.extend(plan_return(state, &all, &period, |it| it.describe() == *name));
         }
         let had_backups = !transfers.is_empty();
@@ -165,7 +171,7 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
                 "{path} has no lost volume with a backup; if its host has just failed, retry when `mesolith status` shows that"
             )));
         }
-        if let Some(name) = &selection.volume {
+        if let Some(name) = &volume {
             // On another host, volumes that are used together must arrive together.
             transfers.retain_mut(|transfer| {
                 let is_named = transfer.volumes.iter().any(|(it, _)| it.describe() == *name);
@@ -180,7 +186,7 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
             check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
         }
         if transfers.is_empty() {
-            let path = selection.volume.unwrap_or(path);
+            let path = volume.unwrap_or(path);
             let period = match (selection.before_release, selection.at_ms) {
                 (true, _) => " from the hour before its latest release",
                 (false, Some(_)) => " up to that time",

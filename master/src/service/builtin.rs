@@ -202,6 +202,19 @@ pub(crate) async fn decide_platform(
     caller: Caller,
     command: platform_state::Command,
 ) -> Result<Result<(), Rejection>, SubmitError> {
-    let command = Command::Platform(command);
-    master.inbox.transact(term, 0, caller, move |it| it.decide(&command).map(drop)).await
+    decide_together(master, term, caller, vec![command]).await
+}
+
+/// Like [`decide_platform`], for commands that must be in one journal entry. It stops at the first rejection.
+pub(crate) async fn decide_together(
+    master: &Master,
+    term: u64,
+    caller: Caller,
+    commands: Vec<platform_state::Command>,
+) -> Result<Result<(), Rejection>, SubmitError> {
+    let mut commands = commands.into_iter().map(Command::Platform);
+    let decided = master.inbox.transact(term, 0, caller, move |transaction| {
+        commands.try_for_each(|it| transaction.decide(&it).map(drop))
+    });
+    decided.await
 }

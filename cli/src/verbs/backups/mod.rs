@@ -215,8 +215,11 @@ async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
         ensure!(!subjects.is_empty(), "its volumes have opted out of backups");
         // The cluster's backup counts once it lists those of the volumes.
         let newest = subjects.iter().filter_map(|it| it.last_ms).max().max(since);
-        let is_done =
-            |it: &Subject| it.last_ms >= if it.name == api::CLUSTER { newest } else { since };
+        let is_done = |it: &Subject| match it.name.as_str() {
+            // The journal is saved even if an image is not.
+            api::CLUSTER => it.last_ms >= newest && it.failure.is_none(),
+            _ => it.last_ms >= since,
+        };
         let has_failed = |it: &Subject| {
             !is_done(it)
                 && it.failure.is_some()

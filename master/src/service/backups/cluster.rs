@@ -18,7 +18,7 @@ use super::round::Round;
 use super::settings::{self, Repositories};
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
-use crate::service::builtin::decide_platform;
+use crate::service::builtin::decide_together;
 use crate::service::images::wanted;
 use crate::service::master::Master;
 
@@ -94,11 +94,8 @@ impl Job {
             if subject == CLUSTER { self.back_up(&it.cluster) } else { self.maintain(&it) }
         });
         if let Err(error) = result {
-            tracing::warn!(subject, %error, "a backup or its verification has failed");
-            let failure = Failure { at: self.at, cause: error.to_string().into() };
             // The next leader tries again.
-            let _ = self
-                .commit(Command::RecordBackupFailure { subjects: vec![subject.into()], failure });
+            let _ = self.commit([self.failure(subject, &error)]);
         }
         self.master.feed.assignments_due.notify_one();
     }
@@ -126,24 +123,27 @@ impl Job {
         }
     }
 
-    fn commit(&self, command: Command) -> io::Result<()> {
-        let decided = Handle::current().block_on(decide_platform(
-            &self.master,
-            self.term,
-            Caller::default(),
-            command.into(),
-        ));
+    fn commit(&self, commands: impl IntoIterator<Item = Command>) -> io::Result<()> {
+        let commands = commands.into_iter().map(Into::into).collect();
+        let deciding = decide_together(&self.master, self.term, Caller::default(), commands);
+        let decided = Handle::current().block_on(deciding);
         decided.map_err(|_| io::Error::other("the leader has changed"))?.map_err(io::Error::other)
     }
 
-    fn record(&self, snapshot: restic::Snapshot, content: Content) -> io::Result<()> {
+    fn success(&self, snapshot: restic::Snapshot, content: Content) -> Command {
         let backup = Arc::new(Backup {
             at: self.at,
             snapshot: snapshot.id.into(),
             bytes: snapshot.bytes,
             content,
         });
-        self.commit(Command::RecordBackup { backup })
+        Command::RecordBackup { backup }
+    }
+
+    fn failure(&self, subject: &str, error: &io::Error) -> Command {
+        tracing::warn!(subject, %error, "a backup or its verification has failed");
+        let failure = Failure { at: self.at, cause: error.to_string().into() };
+        Command::RecordBackupFailure { subjects: vec![subject.into()], failure }
     }
 
     fn back_up(&self, repository: &Repository) -> io::Result<()> {
@@ -153,8 +153,8 @@ impl Job {
         let mut images = Ok(());
         for key in wanted(master).into_iter().filter(|it| !saved.contains_key(&it.to_string())) {
             let stored = super::images::store(master, repository, &key, watch);
-            images = images
-                .and(stored.and_then(|it| self.record(it, Content::Blob(key.to_string().into()))));
+            let content = Content::Blob(key.to_string().into());
+            images = images.and(stored.and_then(|it| self.commit([self.success(it, content)])));
         }
         // The keys are read after the journal and stored before it, so the latest keys open every journal.
         let open = || {
@@ -179,8 +179,9 @@ impl Job {
             source.take().map_or_else(open, Ok)?.write_to(BufWriter::with_capacity(1 << 20, it))
         })?;
         watch()?;
-        self.record(keys, Content::Keys)?;
-        images.and_then(|()| self.record(journal, Content::Journal))
+        // Only what is in the catalog expires, so the journal is recorded beside a failure too.
+        let stored = [self.success(keys, Content::Keys), self.success(journal, Content::Journal)];
+        self.commit(images.err().map(|it| self.failure(CLUSTER, &it)).into_iter().chain(stored))
     }
 
     /// Nothing expires unless both repositories are intact.
@@ -208,7 +209,7 @@ impl Job {
         let parts: Vec<&Part> = units.iter().flat_map(|it| &it.parts).collect();
         let mut existing: BTreeSet<String> =
             wanted(&self.master).iter().map(ToString::to_string).collect();
-        existing.extend(parts.iter().flat_map(|it| it.volumes()).map(|it| it.id().to_owned()));
+        existing.extend(parts.iter().flat_map(|it| it.volumes()).map(|it| it.key().into_owned()));
         // A volume whose host is lost needs its backup most.
         let lost: BTreeSet<&[u8]> =
             parts.iter().filter(|it| it.agent.is_none()).map(|it| &*it.labels).collect();
@@ -218,7 +219,7 @@ impl Job {
                 .values()
                 .flat_map(|it| it.volumes())
                 .filter(|it| lost.contains(it.labels()))
-                .map(|it| it.id().to_owned()),
+                .map(|it| it.key().into_owned()),
         );
         let expired = if state.active().next().is_some() {
             Vec::new()
@@ -232,6 +233,6 @@ impl Job {
                 .filter(|it| it.volumes().is_empty() != has_volumes);
             repository.forget(&own.map(|it| &*it.snapshot).collect::<Vec<_>>(), watch)?;
         }
-        self.commit(Command::RecordVerification { at: self.at, expired })
+        self.commit([Command::RecordVerification { at: self.at, expired }])
     }
 }

@@ -82,8 +82,8 @@ pub(crate) fn subjects(
     let mut add = |unit: &Unit, part: &Part| {
         let is_excluded = unit.is_excluded(part);
         for volume in part.volumes() {
-            let subject =
-                all.describe((volume.id(), volume.describe()), latest.get(volume.id()).copied());
+            let key = volume.key();
+            let subject = all.describe((&key, volume.describe()), latest.get(&*key).copied());
             subjects.push(Subject {
                 host: hostname(view.cluster, part.agent),
                 is_excluded,

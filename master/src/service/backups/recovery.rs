@@ -9,13 +9,11 @@ use backup::api::{RECOVERY_FILE, Recovery};
 use pki::{Leaf, NodeDir};
 use platform_state::backups::{Command, Policy};
 use platform_state::nodes;
-use scheduler_core::volumes::transfers::plan_restore;
-use scheduler_core::volumes::units::units;
-use statemachine::Time;
+use scheduler_core::volumes::recovery::plan_recovery;
 
 use super::settings;
 use crate::leader::Caller;
-use crate::service::builtin::decide_platform;
+use crate::service::builtin::decide_together;
 use crate::service::master::Master;
 
 fn file(master: &Master) -> Option<PathBuf> {
@@ -44,36 +42,19 @@ pub(super) async fn complete(master: &Master, term: u64) -> io::Result<()> {
         return Ok(());
     };
     let Recovery { settings, is_rehearsal } = serde_json::from_slice(&fs::read(&file)?)?;
-    let commit = async |command: platform_state::Command| {
-        let decided = decide_platform(master, term, Caller::default(), command).await;
+    let commit = async |commands: Vec<platform_state::Command>| {
+        let decided = decide_together(master, term, Caller::default(), commands).await;
         decided.map_err(|_| io::Error::other("the leader has changed"))?.map_err(io::Error::other)
     };
     let (policy, _) = settings::seal(master, term, &settings).await.map_err(io::Error::other)?;
-    commit(
-        Command::ConfigureBackups {
-            policy: Arc::new(Policy { is_rehearsal, ..policy }),
-            is_copy: true,
-        }
-        .into(),
-    )
-    .await?;
-    // The volumes of frameworks are known only while their agents are.
+    let policy = Arc::new(Policy { is_rehearsal, ..policy });
+    commit(vec![Command::ConfigureBackups { policy, is_copy: true }.into()]).await?;
     let machines = master.committed.machines();
-    let (scheduler, cluster) = (&machines.scheduler, &machines.cluster.state);
-    let (transfers, skipped) = plan_restore(
-        scheduler,
-        cluster,
-        &units(scheduler, cluster),
-        ("", Time(0)..=Time(u64::MAX)),
-    );
-    for cause in skipped {
-        tracing::warn!(cause, "a volume is not restored");
-    }
-    commit(Command::AbandonAgents {}.into()).await?;
-    commit(Command::StartTransfers { transfers }.into()).await?;
+    let commands = plan_recovery(&machines.scheduler, &machines.cluster.state);
+    commit(commands.into_iter().map(Into::into).collect()).await?;
     let own = Leaf::from_pem(&NodeDir::new(dir).certificate().map_err(io::Error::other)?)
         .ok_or(io::ErrorKind::InvalidData)?;
-    commit(nodes::Command::RemoveOtherNodes { key: own.key }.into()).await?;
+    commit(vec![nodes::Command::RemoveOtherNodes { key: own.key }.into()]).await?;
     fs::remove_file(file)?;
     fs::File::open(dir)?.sync_all()
 }

@@ -1,11 +1,12 @@
 //! Has agents back up the volumes that are due, one unit at a time on each.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use backup::orders::{Order, Status};
 use backup::restic::Repository;
-use platform_state::backups::{Backup, Command, Content, State, Volume};
+use platform_state::backups::{Backup, Command, Content, State, Transfer, Volume};
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::units::Unit;
 use statemachine::{AgentId, Time};
@@ -32,17 +33,22 @@ pub(super) struct Attempts {
     leading_since: Option<Time>,
 }
 
-/// Returns the time of the latest backup of each volume.
-pub(super) fn latest(state: &State) -> BTreeMap<&str, Time> {
+/// Returns the time of the latest backup of each volume, by its key.
+pub(super) fn latest(state: &State) -> BTreeMap<Cow<'_, str>, Time> {
     state
         .catalog
         .values()
-        .flat_map(|backup| backup.volumes().iter().map(|it| (it.id(), backup.at)))
+        .flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.at)))
         .collect()
 }
 
 fn subjects(volumes: &[Volume]) -> Vec<Arc<str>> {
-    volumes.iter().map(|it| it.id().into()).collect()
+    volumes.iter().map(|it| it.key().into()).collect()
+}
+
+/// Returns whether a transfer takes or replaces any of an agent's volumes.
+fn affects(transfer: &Transfer, agent: AgentId, volumes: &[Volume]) -> bool {
+    volumes.iter().any(|it| transfer.has(it) || transfer.writes(agent, it))
 }
 
 impl Attempts {
@@ -56,12 +62,15 @@ impl Attempts {
             round.now.since_ms(*self.leading_since.get_or_insert(round.now)) < SILENCE_MAX_MS;
         let repository = settings::repositories(round.master, state).map(|it| it.volumes);
         let is_current = |it: &Attempt| matches!(&it.order, Order::Backup { repository: own, .. } if repository.as_ref() == Ok(own));
-        self.running.retain(|_, it| {
+        self.running.retain(|agent, it| {
             // A transfer is about to replace or remove the directories that it copies.
-            let is_held = it.volumes.iter().any(|volume| state.holds(volume.labels()));
+            let is_held = state.active().any(|(_, transfer)| {
+                transfer.phase.is_holding() && affects(transfer, *agent, &it.volumes)
+            });
             is_current(it) && !is_held && state.policy.as_ref().is_some_and(|it| !it.is_paused)
         });
         self.has_waiting = false;
+        let saved_at = |volume: &Volume| latest.get(&*volume.key()).copied();
         let units = round.units.clone();
         let mut queue: Vec<(&Unit, AgentId, Vec<Volume>)> = Vec::new();
         for unit in units.iter() {
@@ -71,8 +80,7 @@ impl Attempts {
         // A unit that is slow or keeps failing is always due, so the one with the oldest attempt is first.
         queue.sort_by_cached_key(|(_, _, volumes)| {
             let attempted = |volume: &Volume| {
-                let failed = state.failures.get(volume.id()).map(|it| it.at);
-                failed.max(latest.get(volume.id()).copied())
+                state.failures.get(&*volume.key()).map(|it| it.at).max(saved_at(volume))
             };
             volumes.iter().map(attempted).min()
         });
@@ -84,19 +92,16 @@ impl Attempts {
                 .map(|it| *it.1)
                 .max();
             let is_due = |requested| {
-                volumes.iter().any(|it| {
-                    state.is_due(it.id(), (latest.get(it.id()).copied(), requested), round.now)
-                })
+                volumes
+                    .iter()
+                    .any(|it| state.is_due(&it.key(), (saved_at(it), requested), round.now))
             };
             // A first backup of a service that is still starting would protect nothing for a whole interval.
-            let is_new_request = volumes.iter().any(|it| requested > latest.get(it.id()).copied());
+            let is_new_request = volumes.iter().any(|it| requested > saved_at(it));
             if !is_due(requested) || !is_new_request && is_rolling_out(round, unit) {
                 continue;
             }
-            let is_transferred = state
-                .active()
-                .flat_map(|it| &it.1.volumes)
-                .any(|(it, _)| volumes.iter().any(|own| own.id() == it.id()));
+            let is_transferred = state.active().any(|(_, it)| affects(it, agent, &volumes));
             match (&repository, round.connected(agent)) {
                 _ if is_transferred => show(round, &volumes, "waiting for its move or restore"),
                 (Err(cause), _) => round.fail(subjects(&volumes), round.now, cause),
@@ -135,7 +140,7 @@ fn is_rolling_out(round: &Round<'_>, unit: &Unit) -> bool {
 }
 
 fn show(round: &mut Round<'_>, volumes: &[Volume], progress: &str) {
-    round.progress.extend(volumes.iter().map(|it| (it.id().to_owned(), progress.to_owned())));
+    round.progress.extend(volumes.iter().map(|it| (it.key().into_owned(), progress.to_owned())));
 }
 
 impl Attempt {

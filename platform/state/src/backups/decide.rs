@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
 
-use super::{Backup, Event, Failure, Phase, Policy, State, Transfer};
+use super::{Backup, Event, Failure, Phase, Policy, State, Transfer, Volume};
 use crate::Rejection;
 
 const INTERVAL_MIN_MS: u64 = 60_000;
@@ -117,15 +117,14 @@ fn start(state: &State, now: Time, transfers: &[Transfer]) -> Result<Vec<Event>,
     let mut events = Vec::new();
     for (number, transfer) in (state.latest + 1..).zip(transfers) {
         for (earlier, other) in state.active() {
-            let is_shared = |id: &str| other.volumes.iter().any(|(it, _)| it.id() == id);
-            let Some((volume, _)) = transfer.volumes.iter().find(|(it, _)| is_shared(it.id()))
-            else {
+            let is_shared = |it: &Volume| {
+                other.has(it)
+                    || transfer.phase.target().is_some_and(|agent| other.writes(agent, it))
+            };
+            let Some((volume, _)) = transfer.volumes.iter().find(|(it, _)| is_shared(it)) else {
                 continue;
             };
-            let is_covered = other
-                .volumes
-                .iter()
-                .all(|(it, _)| transfer.volumes.iter().any(|(own, _)| own.id() == it.id()));
+            let is_covered = other.volumes.iter().all(|(it, _)| transfer.has(it));
             if matches!(transfer.source, super::Source::Agent(_)) || !is_covered {
                 return Err(Rejection::Conflict(format!(
                     "{} is being moved or restored; see `mesolith backup status`",

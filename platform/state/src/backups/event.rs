@@ -49,9 +49,12 @@ impl State {
                     .collect();
             }
             Event::BackupTaken { number, backup } => {
-                let cluster = (backup.content == Content::Journal).then_some(CLUSTER);
-                for subject in backup.volumes().iter().map(Volume::id).chain(cluster) {
-                    self.failures.remove(subject);
+                // One attempt can save the journal, and fail to save an image.
+                let is_complete = backup.content == Content::Journal
+                    && self.failures.get(CLUSTER).is_none_or(|it| it.at != backup.at);
+                let cluster = is_complete.then_some(CLUSTER.into());
+                for subject in backup.volumes().iter().map(Volume::key).chain(cluster) {
+                    self.failures.remove(&*subject);
                 }
                 self.catalog.insert(*number, backup.clone());
                 self.latest = *number;

@@ -8,6 +8,7 @@ mod retention;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -37,7 +38,7 @@ pub struct State {
     pub catalog: OrdMap<u64, Arc<Backup>>,
     /// The time of the latest request for each path. The empty path stands for everything.
     pub requests: OrdMap<Arc<str>, Time>,
-    /// The latest failure since a success, by the id of a volume, [`CLUSTER`] or [`REPOSITORY`].
+    /// The latest failure since a success, by the [key](Volume::key) of a volume, [`CLUSTER`] or [`REPOSITORY`].
     pub failures: OrdMap<Arc<str>, Failure>,
     pub verified_at: Time,
     /// The active transfers and the latest ended ones, by number.
@@ -92,6 +93,9 @@ pub struct Volume {
     pub index: Option<u32>,
     /// The services that mount it.
     pub users: Vec<Arc<str>>,
+    /// The host of another framework's volume, whose id is unique only within its role and agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<Arc<str>>,
 }
 
 /// Why something has no new backup.
@@ -140,6 +144,11 @@ impl Phase {
         !matches!(self, Self::Done(_) | Self::Failed(_))
     }
 
+    /// Returns whether no task may use the volumes.
+    pub fn is_holding(&self) -> bool {
+        matches!(self, Self::Stopping(_) | Self::Installing(_))
+    }
+
     pub fn target(&self) -> Option<AgentId> {
         match self {
             Self::Copying(it) | Self::Stopping(it) | Self::Installing(it) | Self::Done(it) => {
@@ -167,16 +176,22 @@ impl Volume {
         self.resource.volume_id().map_or("", |(_, id)| id)
     }
 
+    /// Returns what distinguishes it from all other volumes of the cluster.
+    pub fn key(&self) -> Cow<'_, str> {
+        if self.owner.is_empty() { self.describe().into() } else { self.id().into() }
+    }
+
     /// Returns the encoded labels of its reservation.
     pub fn labels(&self) -> &[u8] {
         self.resource.dynamic_reservation().map_or(&[], |it| &it.labels)
     }
 
-    /// Names it as `OWNER/NAME`, with the index of an instance.
+    /// Names it as `OWNER/NAME`, with the index of an instance, or a framework's as `ROLE:ID@HOST`.
     pub fn describe(&self) -> String {
         let index = self.index.map(|it| format!("#{it}")).unwrap_or_default();
+        let host = self.host.as_ref().map(|it| format!("@{it}")).unwrap_or_default();
         match (&*self.owner, self.resource.role()) {
-            ("", Some(role)) => format!("{role}:{}", self.name),
+            ("", Some(role)) => format!("{role}:{}{host}", self.name),
             (owner, _) => format!("{}/{}{index}", owner.trim_end_matches('/'), self.name),
         }
     }
@@ -196,6 +211,20 @@ impl Transfer {
     /// Returns whether it has a volume of the reservation with these labels.
     pub fn includes(&self, labels: &[u8]) -> bool {
         self.volumes.iter().any(|(it, _)| it.labels() == labels)
+    }
+
+    /// Returns whether it moves or restores this volume.
+    pub fn has(&self, volume: &Volume) -> bool {
+        self.volumes.iter().any(|(it, _)| it.key() == volume.key())
+    }
+
+    /// Returns whether it puts a volume with this role and id on an agent.
+    pub fn writes(&self, agent: AgentId, volume: &Volume) -> bool {
+        self.phase.target() == Some(agent)
+            && self
+                .volumes
+                .iter()
+                .any(|(it, _)| it.resource.volume_id() == volume.resource.volume_id())
     }
 }
 
@@ -219,11 +248,7 @@ impl State {
 
     /// Returns whether a transfer keeps all tasks from the volumes of a reservation.
     pub fn holds(&self, labels: &[u8]) -> bool {
-        let mut holding = self
-            .transfers
-            .values()
-            .filter(|it| matches!(it.phase, Phase::Stopping(_) | Phase::Installing(_)));
-        holding.any(|transfer| transfer.includes(labels))
+        self.transfers.values().any(|it| it.phase.is_holding() && it.includes(labels))
     }
 
     /// Returns whether this cluster is a trial restore, which must not act on the world outside by itself.

@@ -1,5 +1,6 @@
 //! Chooses the backups that expire.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use statemachine::Time;
@@ -10,25 +11,25 @@ const DAY_MS: u64 = 86_400_000;
 
 impl State {
     /// Lists the backups beyond the policy. All of the last day stay, the last of each earlier day for the retention period,
-    /// and the newest of everything that `exists`: the id of a volume, or the key of a blob.
+    /// and the newest of everything that `exists`: the key of a volume or a blob.
     pub fn expired(&self, now: Time, exists: impl Fn(&str) -> bool) -> Vec<u64> {
         let Some(policy) = &self.policy else { return Vec::new() };
         let (mut newest, mut days, mut expired) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for (number, backup) in self.catalog.iter().rev() {
-            let subjects = match &backup.content {
+            let subjects: Vec<(Cow<'_, str>, bool)> = match &backup.content {
                 Content::Volumes(volumes) => {
-                    volumes.iter().map(|it| (it.id(), exists(it.id()))).collect()
+                    volumes.iter().map(|it| (it.key(), exists(&it.key()))).collect()
                 }
-                Content::Journal => vec![("/journal", true)],
-                Content::Keys => vec![("/keys", true)],
-                Content::Blob(key) => vec![(&**key, exists(key))],
+                Content::Journal => vec![("/journal".into(), true)],
+                Content::Keys => vec![("/keys".into(), true)],
+                Content::Blob(key) => vec![(Cow::Borrowed(key), exists(key))],
             };
             let age = now.since_ms(backup.at);
             let is_read = |source: &Source| matches!(source, Source::Backup { snapshot, .. } if *snapshot == backup.snapshot);
             let mut is_kept = age < DAY_MS.min(policy.retention_ms)
                 || self.active().any(|(_, it)| is_read(&it.source));
             for (subject, exists) in subjects {
-                is_kept |= newest.insert(subject) && exists;
+                is_kept |= newest.insert(subject.clone()) && exists;
                 is_kept |=
                     days.insert((subject, backup.at.0 / DAY_MS)) && age < policy.retention_ms;
             }

@@ -56,6 +56,7 @@ fn volume(id: &str) -> Volume {
         name: id.into(),
         index: None,
         users: vec!["/shop/db".into()],
+        host: None,
     }
 }
 
@@ -102,6 +103,39 @@ fn the_last_backup_of_an_existing_volume_never_expires() {
         run(&mut state, at, &Command::RecordBackup { backup: Arc::new(backup) }).expect("recorded");
     }
     assert_eq!(state.backups.expired(Time(10 * DAY + HOUR), |it| it != "deleted"), [4, 3, 2]);
+}
+
+#[test]
+fn a_journal_clears_only_the_failures_of_earlier_attempts() {
+    let mut state = enabled();
+    let (subjects, failure) = (vec![CLUSTER.into()], Failure { at: Time(1), cause: "x".into() });
+    run(&mut state, 1, &Command::RecordBackupFailure { subjects, failure }).expect("recorded");
+    for (at, has_failed) in [(1, true), (2, false)] {
+        let (snapshot, content) = (at.to_string().into(), Content::Journal);
+        let backup = Arc::new(Backup { at: Time(at), snapshot, bytes: 1, content });
+        run(&mut state, at, &Command::RecordBackup { backup }).expect("recorded");
+        assert_eq!(state.backups.failures.contains_key(CLUSTER), has_failed);
+    }
+}
+
+#[test]
+fn volumes_of_frameworks_with_one_id_are_tracked_by_host() {
+    let mut state = enabled();
+    let on = |host: &str| Volume { owner: "".into(), host: Some(host.into()), ..volume("data") };
+    let (subjects, failure) =
+        (vec![on("b").key().into()], Failure { at: Time(0), cause: "x".into() });
+    for host in ["b", "a"] {
+        let content = Content::Volumes(vec![on(host)]);
+        let backup = Arc::new(Backup { at: Time(0), snapshot: host.into(), bytes: 1, content });
+        run(&mut state, 0, &Command::RecordBackup { backup }).expect("recorded");
+        if host == "b" {
+            let (subjects, failure) = (subjects.clone(), failure.clone());
+            run(&mut state, 0, &Command::RecordBackupFailure { subjects, failure })
+                .expect("recorded");
+        }
+    }
+    assert!(state.backups.failures.contains_key("r:data@b"));
+    assert_eq!(state.backups.expired(Time(10 * DAY), |_| true), [0_u64; 0]);
 }
 
 #[test]

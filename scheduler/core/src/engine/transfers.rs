@@ -1,5 +1,7 @@
 //! Changes the owner of volumes for a move or a restore, in the entry that records it.
 
+use std::sync::Arc;
+
 use platform_state::backups::{Command, Phase, Source, Transfer};
 use statemachine::AgentId;
 use statemachine::operation::{Operate, Request};
@@ -11,10 +13,10 @@ use crate::event::Event;
 use crate::model::{Instance, Release, Workload};
 use crate::placement::available;
 use crate::services::Rejection;
-use crate::volumes::Holding;
 use crate::volumes::targets::take_space;
 use crate::volumes::transfers::{blocker, former_copies, instances, is_connected};
-use crate::volumes::units::owners;
+use crate::volumes::units::{Part, Unit, owners, units};
+use crate::volumes::{Holding, is_lost};
 
 impl Step<'_> {
     /// Does what a valid command means for reservations and instances. A rejection leaves both as they were.
@@ -79,8 +81,13 @@ impl Step<'_> {
                 it.volume_id().is_some()
                     && resources().any(|own| own.dynamic_reservation() == it.dynamic_reservation())
             };
+            let is_split = |unit: &Unit| {
+                let is_moved = |it: &Part| transfer.includes(&it.labels);
+                unit.parts.iter().any(is_moved) && !unit.parts.iter().all(is_moved)
+            };
             if source.total.iter().filter(is_own).cloned().collect::<Resources>()
                 != resources().cloned().collect()
+                || units(state, cluster).iter().any(is_split)
             {
                 return Err(Rejection::Conflict("the volumes were changed during the move".into()));
             }
@@ -132,8 +139,26 @@ impl Step<'_> {
                 self.operate(agent, Request::Unreserve(Ok(rest)));
             }
         }
+        if matches!(transfer.source, Source::Backup { .. }) {
+            self.adopt_incomplete(is_own);
+        }
         self.scheduler.agenda.survey.agents.insert(target);
         Ok(())
+    }
+
+    /// Lets restored instances start although their backup is older than some of their volumes, which are created again.
+    fn adopt_incomplete(&mut self, is_restored: impl Fn(&Instance) -> bool) {
+        let (cluster, mut events) = (self.host.view().cluster, Vec::new());
+        for service in self.scheduler.state.services.values() {
+            let instances = service.instances.values();
+            for it in instances.filter(|it| is_restored(it) && is_lost(cluster, service, it)) {
+                let instance = Arc::new(Instance { is_adopted: true, ..Instance::clone(it) });
+                events.push(Event::InstanceAdopted { service: service.id.clone(), instance });
+            }
+        }
+        for event in &events {
+            self.record(event);
+        }
     }
 
     fn create_volumes_on(&mut self, agent: AgentId, volumes: &Resources) -> Result<(), Rejection> {
@@ -180,11 +205,7 @@ impl Step<'_> {
         for (_, transfer) in self.scheduler.state.platform.backups.active() {
             let Phase::Installing(target) = transfer.phase else { continue };
             let mut wanted = later.iter().flat_map(|it| &it.volumes).map(|it| &it.0);
-            let Some(volume) =
-                wanted.find(|it| transfer.volumes.iter().any(|own| own.0.id() == it.id()))
-            else {
-                continue;
-            };
+            let Some(volume) = wanted.find(|it| transfer.has(it)) else { continue };
             // Nothing would keep a framework from the empty volume of a target that returns.
             if volume.owner.is_empty()
                 || crate::planted("InstallationBlocksRestore")

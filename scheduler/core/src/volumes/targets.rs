@@ -85,18 +85,42 @@ fn substitute(state: &State, volume: &Volume, source: &Source) -> Option<model::
 }
 
 /// Returns an agent on which a restore can replace a copy of all volumes: their owner, or any while they have none.
-fn keeper(view: View<'_>, unit: Option<&Unit>, transfer: &Transfer) -> Option<AgentId> {
+/// A framework's volume with the same id has other data if it is on another host, or has come from one.
+fn keeper(
+    (state, view): (&State, View<'_>),
+    unit: Option<&Unit>,
+    transfer: &Transfer,
+) -> Option<AgentId> {
     let owner = unit.and_then(Unit::agent);
     let found = view.cluster.agents.values().find(|agent| {
         agent.is_active()
             && owner.is_none_or(|it| it == agent.id)
-            && transfer.volumes.iter().all(|(it, _)| has_volume(agent, &it.resource))
+            && transfer.volumes.iter().all(|(it, _)| {
+                has_volume(agent, &it.resource)
+                    && it.host.as_ref().is_none_or(|host| *host == agent.description.hostname)
+                    && !state
+                        .platform
+                        .backups
+                        .transfers
+                        .values()
+                        .any(|other| !other.has(it) && other.writes(agent.id, it))
+            })
             && unit
                 .iter()
                 .flat_map(|it| it.users.values())
                 .all(|it| is_eligible(view, &it.needs.constraints, agent))
     });
     found.map(|it| it.id).filter(|_| matches!(transfer.source, Source::Backup { .. }))
+}
+
+/// Returns whether another volume with this role and id is on its way to an agent, or belongs to a host of that name.
+fn awaits_namesake(state: &State, agent: &Agent, volume: &Volume) -> bool {
+    let belongs = |(it, _): &(Volume, Arc<str>)| {
+        it.host.as_ref() == Some(&agent.description.hostname)
+            && it.resource.volume_id() == volume.resource.volume_id()
+    };
+    let mut others = state.platform.backups.active().map(|it| it.1).filter(|it| !it.has(volume));
+    others.any(|it| it.writes(agent.id, volume) || it.volumes.iter().any(belongs))
 }
 
 /// Returns the target of a restore that has started with this one, for other volumes of its unit.
@@ -122,7 +146,7 @@ pub(crate) fn choose_target(
     transfer: &Transfer,
 ) -> Result<AgentId, String> {
     let (silent, unit) = (silent_agents(state), unit_of(units, transfer));
-    let kept = keeper(view, unit, transfer).filter(|it| !silent.contains(it));
+    let kept = keeper((state, view), unit, transfer).filter(|it| !silent.contains(it));
     if let Some(agent) = companion(state, units, transfer).or(kept) {
         return Ok(agent);
     }
@@ -149,8 +173,12 @@ pub(crate) fn choose_target(
             .filter(|it| is_peer(it))
             .count()
     };
-    let has_copy =
-        |agent: &Agent| transfer.volumes.iter().any(|(it, _)| has_volume(agent, &it.resource));
+    let has_copy = |agent: &Agent| {
+        transfer
+            .volumes
+            .iter()
+            .any(|(it, _)| has_volume(agent, &it.resource) || awaits_namesake(state, agent, it))
+    };
     let ports: Vec<u16> =
         users(transfer).flat_map(|(_, it)| &it.needs.ports).filter_map(|it| it.fixed).collect();
     // A peer that has just arrived has not taken its ports yet.

@@ -1,6 +1,6 @@
 //! Plans moves and restores, and finds what they wait for and leave behind.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use bytes::Bytes;
 use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
-use task_preparation::replica::is_anonymous;
 
 use super::group::writers;
 use super::holding::locate;
+use super::matching::{Pairs, is_present, newest};
 use super::targets::{choose_target, silent_agents};
 use super::units::{Part, Unit, owners};
 use super::users::reservations;
@@ -49,56 +49,6 @@ pub fn plan_move(
     Ok(transfer)
 }
 
-/// Returns whether a saved volume is an earlier state of a part's volume, or of the one that it has replaced.
-fn precedes(saved: &Volume, part: &Part, name: &str) -> bool {
-    // The name of an anonymous volume ends with the id of its replica.
-    fn stem(name: &str) -> &str {
-        name.rsplit_once('-').filter(|_| is_anonymous(name)).map_or(name, |it| it.0)
-    }
-    let is_own = !part.labels.is_empty() && saved.labels() == part.labels;
-    let is_namesake = (&saved.owner, saved.index) == (&part.owner, part.index)
-        && (!part.owner.is_empty()
-            || part.resources.iter().any(|it| it.role() == saved.resource.role()));
-    (is_own || is_namesake) && stem(&saved.name) == stem(name)
-}
-
-/// Volumes, each with its id in a backup.
-type Pairs = Vec<(Volume, Arc<str>)>;
-
-/// Pairs the volumes of some parts with their content in a backup.
-fn pair(parts: &[&Part], backup: &Backup) -> Pairs {
-    let mut pairs = Vec::new();
-    for part in parts {
-        for saved in backup.volumes() {
-            let current = part.volumes().find(|it| precedes(saved, part, &it.name));
-            let lost = || {
-                (part.agent.is_none() && saved.labels() == part.labels)
-                    .then(|| part.describe(saved.resource.clone()))
-            };
-            pairs.extend(current.or_else(lost).map(|it| (it, saved.id().into())));
-        }
-    }
-    pairs
-}
-
-/// Selects the first backups that have some of the parts. There are several if a release has joined volumes that were
-/// saved separately. A backup that overlaps an earlier one is passed over, so no instant is restored in part.
-fn newest<'a>(
-    parts: &[&Part],
-    catalog: impl Iterator<Item = &'a Arc<Backup>>,
-) -> Vec<(&'a Backup, Pairs)> {
-    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
-    for backup in catalog {
-        let pairs = pair(parts, backup);
-        let saved: BTreeSet<_> = pairs.iter().map(|(it, _)| it.labels().to_vec()).collect();
-        if !saved.is_empty() && seen.is_disjoint(&saved) {
-            found.push((&**backup, pairs));
-        }
-        seen.extend(saved);
-    }
-    found
-}
-
 fn restore_of(backup: &Backup, volumes: Pairs, phase: Phase) -> Transfer {
     let source =
         Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes: backup.bytes };
@@ -113,8 +63,8 @@ pub fn plan_restore(
     units: &[Unit],
     (path, period): (&str, RangeInclusive<Time>),
 ) -> (Vec<Transfer>, Vec<String>) {
-    let catalog =
-        || state.platform.backups.catalog.values().rev().filter(|it| period.contains(&it.at));
+    let catalog = state.platform.backups.catalog.values().rev().map(AsRef::as_ref);
+    let catalog: Vec<&Backup> = catalog.filter(|it: &&Backup| period.contains(&it.at)).collect();
     let (mut transfers, mut skipped) = (Vec::new(), Vec::new());
     let selected: Vec<_> =
         units.iter().filter(|unit| unit.parts.iter().any(|it| it.is_under(path))).collect();
@@ -123,7 +73,7 @@ pub fn plan_restore(
         let home = unit.agent().filter(|it| is_connected(cluster, *it) && !silent.contains(it));
         let parts: Vec<&Part> =
             unit.parts.iter().filter(|it| home.is_none() || it.is_under(path)).collect();
-        let found = newest(&parts, catalog());
+        let found = newest(units, &parts, &catalog);
         for part in &parts {
             let is_paired = |name: &&Arc<str>| {
                 found
@@ -165,10 +115,7 @@ pub fn plan_return(
                 transfers.iter().flat_map(|it: &Transfer| &it.volumes).map(|it| &it.0);
             planned.any(|it| {
                 (&it.owner, it.index, &it.name) == (&saved.owner, saved.index, &saved.name)
-            }) || units
-                .iter()
-                .flat_map(|it| &it.parts)
-                .any(|part| part.names.iter().any(|name| precedes(saved, part, name)))
+            }) || is_present(saved, units)
         };
         let absent = backup.volumes().iter().filter(|it| is_wanted(it) && !is_known(it));
         let pairs: Vec<_> = absent.map(|it| (it.clone(), it.id().into())).collect();

@@ -31,6 +31,8 @@ pub struct Part {
     pub resources: Vec<Resource>,
     /// The services that mount it.
     pub users: BTreeSet<Arc<str>>,
+    /// The host of another framework's volume.
+    pub host: Option<Arc<str>>,
 }
 
 /// Volumes that are connected through the workloads that mount them.
@@ -60,6 +62,7 @@ impl Part {
             name,
             index: self.index,
             users: self.users.iter().cloned().collect(),
+            host: self.host.clone(),
         }
     }
 
@@ -206,6 +209,7 @@ fn of_frameworks(
                     names: vec![id.clone()],
                     agent: Some(agent.id),
                     resources: vec![resource.clone()],
+                    host: Some(agent.description.hostname.clone()),
                     ..Part::default()
                 };
                 found.entry((agent.id, role.clone())).or_default().parts.push(part);
