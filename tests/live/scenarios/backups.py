@@ -45,7 +45,8 @@ class Shop:
         db = {"image": "mesolith.internal/team/plain:1", "init": True, "restart": "always", "stop_grace_period": "0s"}
         db |= {"command": ["sh", "-c", WRITER], "volumes": ["data:/a", "log:/b", "/anonymous"]}
         db |= {"labels": {"mesolith.backup.dump": "date >/b/dump"}}
-        project = {"name": "shop", "services": {"db": db | keys}, "volumes": {"data": {}, "log": {}}}
+        idle = {key: db[key] for key in ("image", "restart", "stop_grace_period")} | {"command": ["sleep", "1000000"]}
+        project = {"name": "shop", "services": {"db": db | keys, "idle": idle}, "volumes": {"data": {}, "log": {}}}
         (self.directory / "compose.yaml").write_text(json.dumps(project))
         self.compose("up", "--wait", *flags)
 
@@ -128,11 +129,16 @@ def check_restore(shop: Shop) -> None:
 
 
 def check_release(shop: Shop) -> None:
+    """The second rollback finds the project as a failed attempt leaves it."""
     shop.sh("echo 1 >/a/schema")
-    shop.up("--snapshot", environment={"RELEASE": "2"})
-    shop.sh("echo 2 >/a/schema")
-    shop.compose("rollback", "--with-data")
-    assert shop.sh("cat /a/schema; echo ${RELEASE:-1}").split() == ["1", "1"]
+    for is_stopped in (False, True):
+        shop.up("--snapshot", environment={"RELEASE": "2"})
+        shop.sh("echo 2 >/a/schema")
+        if is_stopped:
+            shop.compose("stop")
+        shop.compose("rollback", "--with-data")
+        assert [it["serving"] for it in json.loads(shop.run("service", "list", "--json"))] == [1, 1]
+        assert shop.sh("cat /a/schema; echo ${RELEASE:-1}").split() == ["1", "1"]
 
 
 def check_move(shop: Shop) -> None:

@@ -227,15 +227,17 @@ impl Rollback {
             return Ok(predicted);
         }
         // Neither release may run on the other's data.
-        let running = flags
-            .deployed(leader)
-            .await?
-            .services
-            .into_iter()
-            .filter(|it| !it.step && it.desired > 0);
-        let mut running: Vec<String> = running.map(|it| it.id).collect();
         let all = Selection { services: Vec::new(), timeout: self.timeout };
         let (_, stop) = all.request(leader, flags, ControlAction::Stop).await?;
+        let mut services = flags.deployed(leader).await?.services;
+        services.retain(|it| !it.step && stop.services.contains(&it.id));
+        // An earlier attempt leaves the whole project stopped.
+        let is_stopped = services.iter().all(|it| it.desired == 0);
+        if is_stopped {
+            say("the project is stopped, so all of its services start after the rollback");
+        }
+        let running = services.into_iter().filter(|it| is_stopped || it.desired > 0);
+        let mut running: Vec<String> = running.map(|it| it.id).collect();
         ensure!(
             control(leader, &group, &stop, self.timeout).await? == ExitCode::SUCCESS,
             "the project has not stopped"
