@@ -229,7 +229,15 @@ impl<'a> Context<'a> {
         let author = deployment.author.as_deref();
         let sees_deleted =
             || self.may_view_all() || author.is_some() && author == self.permissions.principal();
-        deployment.actions().filter(|it| !self.is_member_at(&it.service)).all(|action| {
+        // A namespace takes over the existing services, but not the deployments of those that were removed before.
+        let is_of_team = |id: &Path| {
+            let created_at = self.state.platform.namespaces.created_at(prefix_of(id.as_str()));
+            let first = self.state.services.get(id).and_then(|it| it.versions.get_min());
+            self.is_member_at(id)
+                && (deployment.outcome.as_ref().is_none_or(|(at, _)| Some(*at) >= created_at)
+                    || first.is_some_and(|(at, _)| *at <= deployment.version))
+        };
+        deployment.actions().filter(|it| !is_of_team(&it.service)).all(|action| {
             let service = self.state.services.get(&action.service).filter(is_own);
             service.map_or_else(sees_deleted, |it| self.may_view(&it.current.spec))
         })

@@ -76,7 +76,7 @@ def existing_group(site: Site) -> None:
 
 
 def former_team(site: Site) -> None:
-    """A namespace that is created again shows neither the tasks nor the logs of its predecessor, also in past states."""
+    """A namespace that is created again shows no task, log, definition or deployment of its predecessor, also in past states."""
     site.admin.run("namespace", "create", "lab", "--operator", "bob")
     site.bob.run("service", "run", "lab/web", "--image", "plain", "--", "echo confidential; exec sleep 1000")
     wait("the log", lambda: "confidential" in site.bob.run("service", "logs", "lab/web").stdout)
@@ -85,10 +85,14 @@ def former_team(site: Site) -> None:
     index = site.admin.call("GET", "/ui/api/summary")["index"]
     site.bob.run("service", "remove", "lab")
     paths = [read, f"{read}&at={index}", f"/api/tasks/{task['framework_id']}/{task['id']}"]
-    assert [site.bob.send("GET", it)[0] for it in paths] == [200] * 3
+    deployment = site.bob.call("GET", "/api/workloads/deployments")["deployments"][0]["id"]
+    paths += [f"/ui/api/workloads/services/lab/web?at={index}", f"/api/workloads/deployments/{deployment}"]
+    assert [site.bob.send("GET", it)[0] for it in paths] == [200] * 5
     site.admin.run("namespace", "remove", "lab")
-    site.admin.run("namespace", "create", "lab", "--operator", "bob")
-    assert [site.bob.send("GET", it)[0] for it in paths] == [404] * 3
+    site.admin.run("namespace", "create", "lab", "--operator", "bob", "--viewer", "vic")
+    # Its author may still view a deployment.
+    assert (found := [site.bob.send("GET", it)[0] for it in paths]) == [404] * 4 + [200], found
+    assert (found := [site.vic.send("GET", it)[0] for it in paths]) == [404] * 5, found
     assert task["id"] not in site.bob.send("GET", "/state")[1] and site.admin.send("GET", read)[0] == 200
 
 

@@ -76,10 +76,16 @@ fn render(
 ) -> Result<Response<Body>, query::Error> {
     let states = engine.states(request)?;
     let view = View { cluster: &states.cluster, settings, now: states.time, wire: &BuiltinWire };
+    // A namespace of the same name may have been another team's.
+    let same = permissions.namespaces().filter(|(name, _)| {
+        let created_at = states.scheduler.platform.namespaces.created_at(name);
+        created_at.is_some_and(|it| it.0 == permissions.creation_time(name))
+    });
+    let same = same.map(|(name, is_operator)| (name.into(), is_operator));
     let context = Context {
         state: &states.scheduler,
         view,
-        permissions,
+        permissions: &permissions.clone().with_namespaces(same),
         options: &Options::default(),
         failing_requests: None,
     };
