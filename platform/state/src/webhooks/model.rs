@@ -118,7 +118,10 @@ impl State {
     /// Lists the webhooks that receive a notification. One named `NAMESPACE.NAME` receives only that namespace's.
     pub fn recipients(&self, kind: Kind, workload: &str) -> Vec<Arc<str>> {
         let namespace = match workload.strip_prefix('/') {
-            Some(path) => path.contains('/').then(|| prefix_of(path)),
+            // The owner of a volume can be the namespace's own group.
+            Some(path) => {
+                (path.contains('/') || kind == Kind::BackupFailed).then(|| prefix_of(path))
+            }
             None => prefix_of_job(workload),
         };
         let matches = |pattern: &Arc<str>| match pattern.strip_suffix('*') {

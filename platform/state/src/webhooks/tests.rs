@@ -102,6 +102,7 @@ fn a_webhook_receives_its_selection_within_its_namespace() {
     ] {
         assert_eq!(state.webhooks.recipients(Kind::RunFailed, workload).join(" "), expected);
     }
+    assert_eq!(state.webhooks.recipients(Kind::BackupFailed, "/shop").join(" "), "all shop.own");
 }
 
 #[test]
