@@ -21,6 +21,11 @@ impl ForcedStops {
         self.0.send_if_modified(|all| all.remove(container_id).is_some());
     }
 
+    /// Returns whether the container or an ancestor is to be killed.
+    pub(super) fn contains(&self, container_id: &str) -> bool {
+        self.0.borrow().keys().any(|stopped| container_id::belongs(container_id, stopped))
+    }
+
     /// Waits until the container or an ancestor is to be killed.
     pub(crate) fn watch(&self, container_id: &str) -> BoxFuture<'static, Limitation> {
         let (mut failed, id) = (self.0.subscribe(), container_id.to_owned());

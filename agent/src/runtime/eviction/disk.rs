@@ -139,7 +139,7 @@ impl DiskMonitor {
             self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
             self.relieve_host(&users, free_mb, &mut relief);
             self.stop_largest_results(&users, &mut relief);
-            self.scanner.note_relief(&relief.evicted, &relief.deleted);
+            self.scanner.note_deleted(&relief.deleted);
             self.workloads.containerizer.set_full_volumes(relief.full_volumes);
             for (owner, cause) in &relief.full_results {
                 if self.last.as_ref().and_then(|last| last.full_results.get(owner)) != Some(cause) {

@@ -91,9 +91,8 @@ impl Scanner {
         }
     }
 
-    /// Notes the workloads that were evicted, and the sandboxes that were deleted, after a scan.
-    pub(super) fn note_relief(&mut self, evicted: &[&Workload], deleted: &[&Path]) {
-        self.evicted.extend(evicted.iter().map(|workload| workload.id.clone()));
+    /// Notes the sandboxes that were deleted after a scan.
+    pub(super) fn note_deleted(&mut self, deleted: &[&Path]) {
         for sandbox in deleted {
             self.terminated.remove(*sandbox);
         }
@@ -145,6 +144,7 @@ impl Scanner {
                 });
             }
         }
+        self.evicted.extend(workloads.containerizer.take_disk_victims());
         for (id, mut own) in sandboxes {
             if self.evicted.contains(&id) {
                 finished

@@ -34,6 +34,11 @@ impl MesosContainerizer {
         }
     }
 
+    /// Returns the top-level containers whose program an eviction for disk space has killed since the last call.
+    pub fn take_disk_victims(&self) -> Vec<String> {
+        std::mem::take(&mut self.parts.disk_victims.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Returns whether a container is not completely removed yet.
     pub fn exists(&self, container_id: &str) -> bool {
         self.parts.containers().contains_key(container_id)

@@ -86,6 +86,8 @@ struct Components {
     network_joins: Semaphore,
     containers: Mutex<HashMap<String, TrackedContainer>>,
     forced_stops: ForcedStops,
+    /// The top-level containers whose program an eviction for disk space has killed.
+    disk_victims: Mutex<Vec<String>>,
     pending_cleanups: PendingCleanups,
     /// Number of containers whose cleanup failed.
     destroy_errors: AtomicU64,
@@ -127,6 +129,7 @@ impl MesosContainerizer {
                 network_joins,
                 containers,
                 forced_stops: ForcedStops::default(),
+                disk_victims: Mutex::default(),
                 pending_cleanups: PendingCleanups::default(),
                 destroy_errors,
             }),

@@ -1,5 +1,6 @@
 //! Waits for a container to terminate, and determines the cause.
 
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use agent_model::container_id;
@@ -12,6 +13,13 @@ use super::Components;
 
 const TASK_USER_HINT: &str =
     "it ran as the task's user, not the image's (see the agent's --docker-user)";
+
+/// Returns whether a limit of disk space has ended a program. A task, or a slot's latest index, may have succeeded first.
+fn is_disk_victim(exit: &Exit, observed: Option<&Limitation>) -> bool {
+    use LimitedResource::{Disk, Volume};
+    exit.status != Some(0)
+        && observed.is_some_and(|it| matches!(it.resource, Disk { .. } | Volume { .. }))
+}
 
 impl Components {
     /// Waits for the container's exit, and kills it if it exceeds a limit.
@@ -43,6 +51,10 @@ impl Components {
             }
         };
         agent_shim::progress_file::complete_exit(&directory, &mut exit);
+        if is_disk_victim(&exit, observed.as_ref()) && self.forced_stops.contains(container_id) {
+            let mut victims = self.disk_victims.lock().unwrap_or_else(PoisonError::into_inner);
+            victims.push(container_id::outermost(container_id).to_owned());
+        }
         let has_failed = exit.killed.is_none() && exit.status != Some(0);
         // A limit may have been exceeded unobserved, while the agent was down or before it reacted.
         let unobserved = || {
@@ -102,5 +114,22 @@ impl Components {
                 .directory(container_id)
                 .read_spec()
                 .is_ok_and(|spec| spec.docker.is_some() && !spec.is_job)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_succeeds_before_its_eviction_is_no_victim() {
+        let limitation =
+            Limitation { resource: LimitedResource::Disk { limit_mb: 1 }, message: String::new() };
+        let cases =
+            [(libc::SIGKILL, Some(&limitation)), (0, Some(&limitation)), (libc::SIGKILL, None)];
+        let found = cases.map(|(status, observed)| {
+            is_disk_victim(&Exit { status: Some(status), ..Exit::default() }, observed)
+        });
+        assert_eq!(found, [true, false, false]);
     }
 }
