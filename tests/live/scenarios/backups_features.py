@@ -158,6 +158,22 @@ def uploads(site: Site) -> None:
     assert site.compose("uploads", "exec", "idle", "cat", "/config/a", "/config/b") == "insideoutside"
 
 
+def replica_uploads(site: Site) -> None:
+    """The copy that each replica has receives the deployed edits again after a restore."""
+    local = site.hosts.directory / "copies/config"
+    local.mkdir(parents=True)
+    (local / "a").write_text("first")
+    site.up("copies", {"idle": IDLE | {"volumes": ["./config:/config"], "deploy": {"placement": {"max_replicas_per_node": 1}}}}, [])
+    site.compose("copies", "exec", "idle", "touch", "/config/data")
+    wait("the anonymous volume", lambda: any(it["name"].startswith("/team/copies/") for it in site.status()["subjects"]))
+    time = site.back_up("team/copies")
+    (local / "a").write_text("second")
+    site.compose("copies", "up", "--wait")
+    site.compose("copies", "restore", "--at", time)
+    await_serving(site, "/team/copies/idle")
+    assert site.compose("copies", "exec", "idle", "cat", "/config/a", "/config/data") == "second"
+
+
 def destroyed(site: Site) -> None:
     """Destroyed volumes return, before or after the project is deployed again."""
     site.up("destroyed", {"idle": IDLE}, ["data"])
@@ -323,7 +339,7 @@ def cluster(site: Site) -> None:
 
 
 CASES: list[Callable[[Site], None]] = [ports, instances, pod, rename, odd_files, uploads, destroyed, stopped, labels, array, quota]
-CASES += [spread, disks, framework, removed, cluster]
+CASES += [replica_uploads, spread, disks, framework, removed, cluster]
 
 
 def run(mesolith: str, _: Random) -> None:

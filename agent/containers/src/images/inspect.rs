@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use agent_shim::container::image_root::ImageRoot;
-use agent_sys::file::proc_fd_path;
+use agent_sys::file::{Durability, proc_fd_path};
 use agent_sys::root::Root;
 use nix::fcntl::OFlag;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +36,7 @@ impl Images {
         image: &Image,
         path: &Path,
         volume: &Path,
+        durability: Durability,
     ) -> io::Result<bool> {
         if let Ok(found) = volume.symlink_metadata() {
             // An imported archive can have a symlink there.
@@ -49,6 +50,10 @@ impl Images {
         agent_sys::remove::remove(&draft)?;
         fs::create_dir_all(&draft)?;
         self.seed_volume(image, path, &draft)?;
+        // Files that a power failure has truncated would count as a container's data.
+        if durability == Durability::Durable && fs::read_dir(&draft)?.next().is_some() {
+            rustix::fs::syncfs(File::open(&draft)?)?;
+        }
         fs::rename(draft, volume).map(|()| true)
     }
 

@@ -22,17 +22,19 @@ use agent_model::layout::REPLICAS;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::image_root;
 use agent_sys::directory_watch::DirectoryWatch;
+use agent_sys::file::Durability;
 use agent_sys::remove::remove;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, is_anonymous};
 
 use self::record::{Record, directory_name};
 use crate::images::{Image, Images};
+use crate::storage::merge;
 use crate::storage::volume_paths::VolumePath;
 
 const RECORD: &str = "record";
 const LAYER: &str = "layer";
-/// The directory with the records of the uploads that its volumes have received.
-const MERGES: &str = "merges";
+/// The directory, among a replica's volumes, in which they are deleted.
+const DISCARDED: &str = ".discarded";
 /// The user of a replica while its files are deleted. No container has this id.
 const COLLECTOR: &str = "";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -66,6 +68,24 @@ pub(crate) fn layer(work_dir: &Path, launch: &ReplicaLaunch) -> PathBuf {
 fn remove_layer(layer: &Path) -> io::Result<()> {
     let Ok(target) = fs::read_link(layer) else { return remove(layer) };
     remove(&target).and_then(|()| fs::remove_file(layer))
+}
+
+/// Deletes the directory with a replica's volumes. What an interruption leaves does not count as data.
+fn discard(volumes: &Path) -> io::Result<()> {
+    let trash = volumes.join(DISCARDED);
+    if volumes.exists() {
+        remove(&trash)?;
+        let entries = fs::read_dir(volumes)?.collect::<io::Result<Vec<_>>>()?;
+        fs::create_dir(&trash)?;
+        entries.iter().try_for_each(|it| fs::rename(it.path(), trash.join(it.file_name())))?;
+        remove(&trash)?;
+    }
+    remove(volumes)
+}
+
+fn if_present(result: io::Result<()>) -> io::Result<()> {
+    result
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn check_names(launch: &ReplicaLaunch) -> io::Result<()> {
@@ -141,6 +161,9 @@ impl Replicas {
         let former = self.volumes_directory(&earlier);
         if check_names(&earlier.launch).is_ok() && former.exists() && !volumes.exists() {
             // The service has another role.
+            let merges = self.merge_record(&record);
+            merges.parent().map_or(Ok(()), fs::create_dir_all)?;
+            if_present(fs::rename(self.merge_record(&earlier), merges))?;
             fs::rename(former, self.create_volumes_directory(&record)?)?;
         }
         let is_same = earlier.launch.status.container == launch.status.container
@@ -151,8 +174,8 @@ impl Replicas {
             remove_layer(&layer)?;
         }
         if !is_same && !record.has_data(&volumes) {
-            remove(&self.directory.join(&launch.status.id).join(MERGES))?;
-            remove(&volumes)?;
+            if_present(fs::remove_file(self.merge_record(&record)))?;
+            discard(&volumes)?;
             record.baselines.clear();
         }
         self.store(&record)
@@ -171,7 +194,7 @@ impl Replicas {
         let name = directory_name(path);
         let directory = self.create_volumes_directory(&record)?.join(&name);
         record.note_mount_points(file_system.targets(), path);
-        let is_new = self.images.create_volume(image, path, &directory)?;
+        let is_new = self.images.create_volume(image, path, &directory, Durability::Durable)?;
         let baseline = if is_new {
             record.checksum(&directory)?
         } else {
@@ -277,8 +300,12 @@ impl Replicas {
             tracing::info!(directory = %volumes.display(), "keeping the data of a removed replica");
             Ok(())
         } else {
-            remove(&volumes)
+            discard(&volumes)
         }
+    }
+
+    fn merge_record(&self, record: &Record) -> PathBuf {
+        merge::record_path(&self.work_dir, &record.volume())
     }
 
     fn volumes_directory(&self, record: &Record) -> PathBuf {

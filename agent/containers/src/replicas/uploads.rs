@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use task_secrets::rpc::Entry;
 
+use super::Replicas;
 use super::record::directory_name;
-use super::{MERGES, Replicas};
 use crate::storage::merge::{Skipped, Upload, merge};
 use crate::storage::tree;
 
@@ -49,7 +49,7 @@ impl Replicas {
         fs::create_dir_all(&directory)?;
         let skipped = merge(
             (&directory, &File::open(&directory)?),
-            &self.directory.join(&record.launch.status.id).join(MERGES).join(&name),
+            (&self.merge_record(&record), Some(&name)),
             Upload { entries: &entries, ..Upload::default() },
         )?;
         if is_file && !fs::symlink_metadata(&source)?.is_file() {

@@ -7,6 +7,7 @@ use std::sync::PoisonError;
 
 use agent_shim::container::image_root::{self, Backend};
 use agent_shim::container::spec::Spec;
+use agent_sys::file::Durability;
 use task_secrets::Content;
 use tokio::task::block_in_place;
 
@@ -113,7 +114,9 @@ impl Components {
                     return Ok(kept);
                 }
                 let directory = root.changes.join(format!("volume-{number}/_data"));
-                self.images.create_volume(image, path, &directory).map(|_| directory)
+                self.images
+                    .create_volume(image, path, &directory, Durability::Volatile)
+                    .map(|_| directory)
             };
             let directory = block_in_place(create).map_err(|error| {
                 rejected(format!("cannot create volume {}: {error}", path.display()))

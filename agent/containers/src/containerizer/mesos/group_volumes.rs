@@ -76,7 +76,7 @@ impl Components {
                     is_job: container.message.is_job,
                     checkout: &checkout,
                 };
-                skipped = merge((&directory, &opened), &record, upload)?;
+                skipped = merge((&directory, &opened), (&record, None), upload)?;
             } else if let Some(image) =
                 container.image.as_ref().filter(|_| has_root && !no_copy && subpath.is_none())
             {

@@ -1,7 +1,7 @@
 //! Merges the edits between two uploads into a volume, and keeps what containers have written.
 //!
 //! Containers may change the volume meanwhile. So no symlink in it is followed, and each file is written beside the
-//! volume and then moved. The next merge completes one that a crash interrupted.
+//! volume and then moved. The next merge accounts for the edits of one that was interrupted.
 
 mod record;
 #[cfg(test)]
@@ -21,7 +21,7 @@ use nix::fcntl::{OFlag, ResolveFlag, readlinkat};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use task_secrets::rpc::Entry;
 
-use self::record::{Content, Record, SAMPLE_BYTES, Version, hash};
+use self::record::{Content, Pending, Record, SAMPLE_BYTES, Version, hash};
 use super::tree::{self, split};
 
 /// A path that differs between the two uploads.
@@ -57,17 +57,34 @@ pub struct Skipped {
     pub is_deletion: bool,
 }
 
-/// Merges an upload, and returns the edits that were not applied.
+/// Returns the path of a volume's record. Backups and moves include it.
+pub(crate) fn record_path(work_dir: &Path, volume: &agent_model::volume::Volume) -> PathBuf {
+    work_dir.join("meta/merges").join(volume.role.replace('/', " ")).join(&*volume.id)
+}
+
+/// Merges an upload, and returns the edits that were not applied. With an `inner` name, `directory` is that entry of the
+/// volume that the record belongs to.
 pub(crate) fn merge(
     (directory, root): (&Path, &File),
-    record_path: &Path,
+    (record_path, inner): (&Path, Option<&str>),
     Upload { entries, workload, is_job, checkout }: Upload<'_>,
 ) -> io::Result<Vec<Skipped>> {
     let parent = directory.parent().unwrap_or(directory);
-    let lock = File::open(parent)?;
+    let volumes = inner.and(parent.parent()).unwrap_or(parent);
+    let lock = File::open(volumes)?;
     let _ = lock.lock();
-    let stored = Record::read(record_path)?;
-    let mut record = stored.clone();
+    let whole = Record::read(record_path)?;
+    let stored =
+        inner.map_or(Some(&whole), |it| whole.directories.get(it)).cloned().unwrap_or_default();
+    let write = |record: Record| {
+        let Some(name) = inner else { return record.write(record_path, volumes) };
+        let mut whole = whole.clone();
+        whole.directories.insert(name.to_owned(), record);
+        whole.write(record_path, volumes)
+    };
+    let volume = Volume { root, staging: parent.join(".seeding") };
+    let settled = volume.settle(stored.clone())?;
+    let mut record = settled.clone();
     let new: BTreeMap<_, _> = entries.iter().map(|it| (it.path.clone(), Version::of(it))).collect();
     if !record.admit((workload, is_job), hash(&serde_json::to_vec(&new)?)) {
         return Ok(Vec::new());
@@ -75,16 +92,19 @@ pub(crate) fn merge(
     let is_new = record.files.is_empty() && fs::read_dir(directory)?.next().is_none();
     let top = entries.first().filter(|_| is_new);
     top.map_or(Ok(()), |it| tree::set_metadata(directory, it))?;
-    let volume = Volume { root, staging: parent.join(".seeding") };
     let edits = volume.compare(&record.files, &new)?;
     let (edits, mut skipped) = select(edits, &new, |path| record.was_in(checkout, path));
     if !edits.is_empty() {
+        let versions = edits.iter().map(|it| (it.path.clone(), it.new.clone())).collect();
+        let mut begun = settled;
+        begun.pending = Some(Pending { checkout: checkout.to_owned(), edits: versions });
+        write(begun)?;
         skipped.extend(volume.apply(&edits, entries, &mut record)?);
     }
     top.map_or(Ok(()), |it| tree::set_time(directory, it))?;
     record.note_checkout(checkout, &new);
-    if record != stored {
-        record.write(record_path, parent)?;
+    if record != stored || !edits.is_empty() {
+        write(record)?;
     }
     Ok(skipped
         .into_iter()
@@ -196,6 +216,27 @@ impl Volume<'_> {
         let rules = ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH;
         let path = Path::new(if path.is_empty() { "." } else { path });
         resolve::open(self.root, path, flags | OFlag::O_NOFOLLOW, rules).map(File::from)
+    }
+
+    /// Records those edits of an interrupted merge that the volume has received.
+    fn settle(&self, mut record: Record) -> io::Result<Record> {
+        let Some(Pending { checkout, edits }) = record.pending.take() else { return Ok(record) };
+        let mut applied = BTreeMap::new();
+        for (path, new) in edits {
+            let keeps_content = content(record.files.get(&path)) == content(new.as_ref());
+            match (self.inspect(&path, new.as_ref().map_or(0, Version::bytes) + 1)?, new) {
+                (None, _) => drop(record.files.remove(&path)),
+                (Some(actual), Some(new))
+                    if actual == new || !keeps_content && actual.content == new.content =>
+                {
+                    drop(applied.insert(path, new))
+                }
+                _ => {}
+            }
+        }
+        record.files.extend(applied.clone());
+        record.note_checkout(&checkout, &applied);
+        Ok(record)
     }
 
     fn compare(

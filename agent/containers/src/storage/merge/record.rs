@@ -53,6 +53,20 @@ pub(super) struct Record {
     workloads: Vec<(String, String)>,
     /// The paths of `files` that each checkout has uploaded, least recent first.
     checkouts: Vec<(String, BTreeSet<String>)>,
+    /// Set while a merge changes the volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pending: Option<Pending>,
+    /// The records of the volume's directories, if each receives its own upload.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) directories: BTreeMap<String, Self>,
+}
+
+/// The edits of which an interrupted merge may have applied some.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Pending {
+    pub(super) checkout: String,
+    /// The new version of each path, or `None` for a deletion.
+    pub(super) edits: BTreeMap<String, Option<Version>>,
 }
 
 pub(super) fn hash(bytes: &[u8]) -> String {

@@ -1,7 +1,7 @@
 //! Merges of uploads into a directory that a container also changes.
 
 use std::fs::{self, File};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 
 use task_secrets::rpc::Entry;
@@ -45,12 +45,16 @@ impl Fixture {
 
     /// Returns the paths whose edits were not applied.
     fn start_from(&self, checkout: &str, workload: &str, upload: &str) -> String {
-        let (directory, record) = (self.path(""), self.0.path().join("records/volume"));
         let entries = restrict(&entries(upload), false, None).expect("valid");
-        let opened = File::open(&directory).expect("opened");
         let upload = Upload { entries: &entries, workload, is_job: workload == "job", checkout };
-        let skipped = merge((&directory, &opened), &record, upload).expect("merged");
-        skipped.into_iter().map(|it| it.path).collect::<Vec<_>>().join(" ")
+        self.merge(None, upload).expect("merged")
+    }
+
+    fn merge(&self, inner: Option<&str>, upload: Upload<'_>) -> std::io::Result<String> {
+        let (directory, record) =
+            (self.path(inner.unwrap_or("")), self.0.path().join("records/volume"));
+        let skipped = merge((&directory, &File::open(&directory)?), (&record, inner), upload)?;
+        Ok(skipped.into_iter().map(|it| it.path).collect::<Vec<_>>().join(" "))
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -163,4 +167,42 @@ fn a_checkout_deletes_only_the_files_that_it_had() {
         assert_eq!(volume.start_from(checkout, "web", upload), skipped, "{upload}");
         assert_eq!(volume.read("a b notes new"), expected, "{upload}");
     }
+}
+
+#[test]
+fn a_rollback_undoes_an_interrupted_merge() {
+    let volume = Fixture::new("a=1 old=1 z=1");
+    let mut entries = restrict(&entries("a=2 new=2 x>a z=2"), false, None).expect("valid");
+    let link = entries.iter_mut().find(|it| it.path == "x").expect("an entry");
+    link.link = Some("too long".repeat(1000));
+    let upload = Upload { entries: &entries, workload: "web", is_job: false, checkout: "first" };
+    volume.merge(None, upload).expect_err("the link cannot be created");
+    assert_eq!(volume.read("a new old z"), "2 2 - 1");
+    assert_eq!(volume.start("web", "a=1 old=1 z=1"), "");
+    assert_eq!(volume.read("a new old z"), "1 - 1 1");
+}
+
+#[test]
+fn the_directories_of_a_volume_share_its_record() {
+    let volume = Fixture::new("x y");
+    for (inner, upload) in [("x", "a=1"), ("y", "a=2"), ("x", "a=3"), ("y", "a=4")] {
+        let entries = restrict(&entries(upload), false, None).expect("valid");
+        let skipped = volume.merge(Some(inner), Upload { entries: &entries, ..Upload::default() });
+        assert_eq!(skipped.expect("merged"), "");
+    }
+    assert_eq!(volume.read("x/a y/a"), "3 4");
+}
+
+#[test]
+fn a_retry_changes_the_modes_that_an_interrupted_merge_has_not_reached() {
+    let volume = Fixture::new("z=1");
+    let mut entries = restrict(&entries("x>z z=1"), false, None).expect("valid");
+    entries[2].mode = 0o700;
+    for (target, succeeds) in [("too long".repeat(1000), false), ("z".into(), true)] {
+        entries[1].link = Some(target);
+        let upload =
+            Upload { entries: &entries, workload: "web", is_job: false, checkout: "first" };
+        assert_eq!(volume.merge(None, upload).is_ok(), succeeds);
+    }
+    assert_eq!(volume.path("z").metadata().expect("a file").mode() & 0o777, 0o700);
 }

@@ -131,7 +131,7 @@ impl VolumeDirectories {
 
     /// Returns the path of the record of the uploaded files that a volume has received.
     pub fn merge_record(&self, volume: &Volume) -> PathBuf {
-        self.work_dir.join("meta/merges").join(volume.role.replace('/', " ")).join(&*volume.id)
+        super::merge::record_path(&self.work_dir, volume)
     }
 
     /// Returns whether [`Self::want`] has named a volume. Until then, data in its directory would be set aside.
