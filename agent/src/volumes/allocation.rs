@@ -11,9 +11,10 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
+use agent_sys::disk_space;
 use agent_sys::file::proc_fd_path;
 use agent_sys::walk::walk;
-use rustix::fs::{FallocateFlags, Mode, OFlags, SeekFrom, fallocate, fgetxattr, openat, seek};
+use rustix::fs::{Mode, OFlags, SeekFrom, fgetxattr, openat, seek};
 use rustix::io::Errno;
 
 const HOLE_BYTES_MIN: u64 = 1 << 20;
@@ -78,11 +79,8 @@ fn allocate(file: &File) -> io::Result<()> {
     if has_capabilities || seek(file, SeekFrom::Hole(0))? >= before.len() {
         return Ok(());
     }
-    match fallocate(file, FallocateFlags::empty(), 0, before.len()) {
-        Ok(()) => file.set_modified(before.modified()?),
-        Err(Errno::OPNOTSUPP) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
+    disk_space::allocate(file, before.len())?;
+    file.set_modified(before.modified()?)
 }
 
 #[cfg(test)]

@@ -121,6 +121,12 @@ mod tests {
     }
 
     #[test]
+    fn every_file_on_a_tmpfs_counts_as_changed() {
+        let volume = tempfile::tempdir_in("/dev/shm").expect("a directory");
+        assert_eq!(begin(volume.path()).expect("begun"), 0);
+    }
+
+    #[test]
     fn invalidation_stays_inside_the_copy() {
         let root = tempfile::tempdir().expect("a directory");
         let (copy, outside) = (root.path().join("copy"), root.path().join("outside"));

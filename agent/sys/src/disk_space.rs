@@ -1,4 +1,4 @@
-//! Keeps a reserve of free disk space while downloads and archives are written.
+//! Allocates disk space, and keeps a reserve of it while downloads and archives are written.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -6,6 +6,8 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
 use nix::sys::statvfs::fstatvfs;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 /// The reserve of bytes and inodes, capped at a twentieth of a small disk.
 const RESERVE_BYTES: u64 = 256 << 20;
@@ -39,6 +41,14 @@ pub fn check(bytes: usize, file: impl AsFd) -> io::Result<()> {
     }
     let why = "not enough free disk space";
     Err(io::Error::new(io::ErrorKind::StorageFull, why))
+}
+
+/// Allocates the first `bytes` of a file, if its filesystem supports that.
+pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+    match fallocate(file, FallocateFlags::empty(), 0, bytes) {
+        Err(Errno::OPNOTSUPP) => Ok(()),
+        result => Ok(result?),
+    }
 }
 
 /// A writer that fails if the disk reserve is reached, or if the file was unlinked and so is no longer needed.

@@ -40,7 +40,7 @@ pub(super) fn join(layers: &[PathBuf], directory: &Path) -> io::Result<()> {
     for (number, layer) in layers.iter().enumerate() {
         // A repeated layer overrides its earlier occurrence completely.
         if !layers.iter().skip(number + 1).any(|upper| upper == layer) {
-            apply_layer(layer, directory, |from, to, _| fs::rename(from, to))?;
+            place_files(layer, directory, enter, |from, to, _| fs::rename(from, to))?;
         }
     }
     // A read-only root filesystem needs the mount points too.
@@ -110,10 +110,7 @@ fn copy_file(mut from: &File, mut to: &File, cancelled: &CancellationToken) -> i
     // Space that was allocated in advance looks like a hole.
     let is_dense = |it: &Metadata| it.blocks() * 512 >= it.len();
     if is_dense(&original) && !is_dense(&to.metadata()?) {
-        match rustix::fs::fallocate(to, rustix::fs::FallocateFlags::empty(), 0, original.len()) {
-            Err(Errno::OPNOTSUPP) => {}
-            result => result?,
-        }
+        disk_space::allocate(to, original.len())?;
     }
     Ok(())
 }
@@ -124,15 +121,6 @@ fn find_data(file: &File, from: u64) -> io::Result<Option<u64>> {
         Err(Errno::NXIO) => Ok(None),
         found => Ok(Some(found?)),
     }
-}
-
-/// Applies a layer to the directory `below`: places each file with `put` and applies the whiteouts.
-fn apply_layer(
-    layer: &Path,
-    below: &Path,
-    put: impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
-) -> io::Result<()> {
-    place_files(layer, below, enter, put)
 }
 
 /// Recreates the directories of `layer` in `below`, and places the files that `enter` lists with `put`.
@@ -299,6 +287,18 @@ mod tests {
         assert_eq!(fs::read_link(to.join("bin/link")).expect("a link"), Path::new("/nowhere"));
         cancellation.cancel();
         copy(&from, &work.path().join("late"), &cancellation).expect_err("cancelled");
+    }
+
+    #[test]
+    fn copies_preserve_preallocated_space() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let [from, to] = ["from", "to"].map(|name| work.path().join(name));
+        fs::create_dir(&from).expect("created");
+        let file = File::create(from.join("file")).expect("created");
+        disk_space::allocate(&file, 4 << 20).expect("allocated");
+        copy(&from, &to, &CancellationToken::new()).expect("copied");
+        let copied = fs::metadata(to.join("file")).expect("copied");
+        assert_eq!((copied.len() >> 20, copied.blocks() / 2048), (4, 4));
     }
 
     #[test]
