@@ -151,6 +151,7 @@ SCENARIOS = {
     "node-add": node_add.run,
     "node-changes": node_changes.run,
     "node-addresses": node_changes.run_all_at_once,
+    "node-restore": node_changes.run_restore,
     "node-nat": node_changes.run_nat,
     "node-upgrade": node_upgrade.run,
     "nodes-migration": nodes_migration.run,

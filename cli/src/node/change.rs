@@ -128,6 +128,14 @@ pub(super) async fn apply(
     Ok(wanted)
 }
 
+/// Repeats a change that the host has, but its certificate lacks, because restored masters have issued that.
+pub(crate) async fn repeat_lost(host: &Host, token: Option<&JoinToken>) -> anyhow::Result<()> {
+    if host.dir().subject()?.matches(&host.profile.node) {
+        return Ok(());
+    }
+    send(host, host, token).await
+}
+
 async fn report_clone(host: &Host) -> anyhow::Result<Host> {
     let request = Change { node: host.profile.node.clone(), is_clone: true, token: None };
     // The leader rejects it, and reports it in `mesolith status`.

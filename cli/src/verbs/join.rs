@@ -11,6 +11,7 @@ use pki::{JoinToken, Leaf, Role};
 use tokio::time::{Instant, sleep};
 
 use super::connection::block_on;
+use crate::node::change;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::start::{self, Occasion};
@@ -90,6 +91,7 @@ impl Join {
             host.check_membership().await?;
         }
         let updated = self.host.update(host, role, token).await?;
+        change::repeat_lost(&updated, token).await?;
         let occasion = if self.restart {
             Occasion::Upgrade
         } else if updated.profile.node.ip == host.profile.node.ip {
@@ -142,14 +144,14 @@ fn explain(error: ClientError) -> anyhow::Error {
     }
 }
 
-/// Finds the cluster through a token, unless the host already trusts its CA and knows one of its masters.
+/// Finds the cluster through a token, unless the host trusts its CA, knows one of its masters, and is not rejected there.
 async fn reconnect(host: &Host, token: &JoinToken) -> anyhow::Result<()> {
     let dir = host.dir();
     let (trusted, certificate) = (dir.trusted()?, dir.certificate()?);
     let is_trusted =
         pki::pem_certificates(&trusted).iter().any(|it| pki::fingerprint(it) == token.authority);
     let is_known = dir.masters()?.iter().any(|it| token.masters.contains(it));
-    if is_trusted && is_known {
+    if is_trusted && is_known && host.check_membership().await.is_ok() {
         return Ok(());
     }
     let is_rotated = Leaf::from_pem(&certificate).is_some_and(|it| it.generation > 1);

@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+import time
 from pathlib import Path
 from random import Random
 
@@ -133,6 +134,38 @@ def check_leave(hosts: Hosts, host: Host) -> None:
     assert "msl" not in host.run("ip", "link").stdout and str(host.work_dir) not in Path("/proc/mounts").read_text()
     host.process.wait()
     host.join(hosts.token(), RESOURCES)
+
+
+def run_restore(mesolith: str, _: Random) -> None:
+    """A restore of the journal keeps a later address and role, and a host that it lacks joins again after its certificate has expired."""
+    require(nft="nftables")
+    with Hosts(mesolith, 4) as hosts:
+        first, promoted, moved, late = hosts
+        backup, keys = hosts.directory / "backup", hosts.directory / "keys"
+        for_agents, for_masters = first.init(RESOURCES, "--certificate-lifetime=40secs")
+        for host in (promoted, moved):
+            host.join(for_agents, RESOURCES)
+        hosts.cli("backup", "create", backup)
+        hosts.cli("secret", "key", "export", keys, f"--work-dir={first.work_dir}")
+        late.join(for_agents, RESOURCES)
+        for host in (late, promoted, moved):
+            host.stop()
+        expired_at = time.monotonic() + 41
+        readdress(moved, "10.77.0.103")
+        moved.start()
+        promoted.start(for_masters)
+        for host in (first, promoted):
+            host.stop()
+            shutil.rmtree(host.work_dir / "master")
+        journal = first.work_dir / "master"
+        first.run(mesolith, "backup", "restore", backup, f"--work-dir={journal}", f"--address={first.address}", f"--keys={keys}")
+        first.start()
+        promoted.start()
+        wait("the moved agent", lambda: (it := hosts.nodes()[moved.name])["ip"] == moved.ip and it["agent"])
+        assert hosts.nodes()[promoted.name]["quorum"] == "voter"
+        time.sleep(max(0, expired_at - time.monotonic()))
+        late.join(hosts.token())
+        assert hosts.nodes()[late.name]["agent"]
 
 
 def run_all_at_once(mesolith: str, _: Random) -> None:

@@ -63,6 +63,9 @@ impl RecoveryFlags {
             Ok(fs::rename(staged.path().join("backup"), &saved)?)
         })?;
         say(&format!("the cluster's backup is from {time}"));
+        say(
+            "if the CA was rotated or a master was removed since then, run `mesolith node rotate-ca` afterwards",
+        );
         let (keys, _) = read_newest(&repository, KEYS, |it| {
             Ok(serde_json::from_reader::<_, Keys>(BufReader::new(it))?)
         })?;

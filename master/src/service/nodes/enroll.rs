@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use pki::api::{Cluster, HOLD_MAX_MS, Join};
 use pki::{Leaf, Peer, Presented, Role, Subject};
-use platform_state::nodes::{Command, State};
+use platform_state::nodes::{self, Command, Node, State};
 use tokio::time::{Instant, sleep};
 
+use super::administer::next_authority;
 use super::registration::is_vacant;
 use super::{authority, decide, masters, now, state, unavailable};
 use crate::leader::Caller;
@@ -60,9 +61,7 @@ pub(crate) async fn join(
     let checked = state.check_token(master.now(), &token, &hash);
     checked.map_err(|rejection| OperatorError::Forbidden(rejection.to_string()))?;
     let mut names = subject.alt_names.iter().chain([&subject.name]);
-    names
-        .try_for_each(|it| platform_state::nodes::check_name(it))
-        .map_err(OperatorError::Invalid)?;
+    names.try_for_each(|it| nodes::check_name(it)).map_err(OperatorError::Invalid)?;
     let issued = authority::current(master, &state)?.issue(
         &subject,
         &presented.leaf.public_key,
@@ -93,6 +92,46 @@ pub(crate) fn recognize(state: &State, presented: &Presented) -> Result<Subject,
     }
 }
 
+/// Records a certificate that differs from its node's record.
+async fn record(
+    master: &Master,
+    (term, caller): (u64, Caller),
+    current: &State,
+    presented: &Presented,
+) -> Result<(), OperatorError> {
+    let Some((name, node)) = presented.leaf.node() else { return Ok(()) };
+    let (known, peer) = (current.node(&name), presented.identify(current, now(master)));
+    let caller = as_node(caller, &Peer::node(node.role.into(), name.clone()));
+    let changed = known.filter(|it| {
+        it.key == node.key
+            && (it.role, it.ip, &it.alt_names) != (node.role, node.ip, &node.alt_names)
+    });
+    // A master issues its own certificate when it moves, because there may be no leader until it has.
+    let has_moved =
+        |it: &Node| peer.is_some() && node.role == nodes::Role::Master && it.expires < node.expires;
+    // A restore has lost the change. A former master can forge the certificates of earlier CAs.
+    let is_lost = |it: &Node| {
+        presented.is_trusted
+            && current.authority().is_some_and(|it| it.generation == node.generation)
+            && (it.generation, it.expires) < (node.generation, node.expires)
+    };
+    if let Some(known) = changed.filter(|it| has_moved(it) || is_lost(it)) {
+        let mut next = None;
+        if (known.role, node.role) == (nodes::Role::Master, nodes::Role::Agent) {
+            next = Some(next_authority(master, term, None).await?);
+        }
+        let swaps = is_vacant(master, current, &node).await;
+        let result =
+            decide(master, term, caller, Command::ChangeNode { name, node, swaps, next }).await;
+        result.map_err(|error| {
+            unavailable(format!("cannot record this node's address and role: {error:?}"))
+        })?;
+    } else if peer.is_some() && known != Some(&node) {
+        decide(master, term, caller, Command::RecordCertificate { name, node }).await?;
+    }
+    Ok(())
+}
+
 /// Records the node's certificate, and responds when the cluster differs from `seen` or the certificate is due.
 pub(crate) async fn renew(
     master: &Master,
@@ -103,28 +142,7 @@ pub(crate) async fn renew(
     let mut current = state(master);
     let stored = current.authority().ok_or_else(|| unavailable("the cluster has no CA yet"))?;
     let hold = Duration::from_millis(HOLD_MAX_MS.min(stored.lifetime_ms / CHECKS_PER_LIFETIME));
-    if let Some((peer, (name, node))) =
-        presented.identify(&current, now(master)).zip(presented.leaf.node())
-        && current.node(&name) != Some(&node)
-    {
-        let (caller, known) = (as_node(caller, peer), current.node(&name));
-        let is_changed = known.is_some_and(|it| {
-            it.key == node.key
-                && it.expires < node.expires
-                && (it.ip, &it.alt_names) != (node.ip, &node.alt_names)
-        });
-        if is_changed && node.role == platform_state::nodes::Role::Master {
-            // A master issues its own certificate when it moves, because there may be no leader until it has.
-            let swaps = is_vacant(master, &current, &node).await;
-            let changed =
-                decide(master, term, caller, Command::ChangeNode { name, node, swaps, next: None });
-            changed.await.map_err(|error| {
-                unavailable(format!("cannot record this master's address: {error:?}"))
-            })?;
-        } else {
-            decide(master, term, caller, Command::RecordCertificate { name, node }).await?;
-        }
-    }
+    record(master, (term, caller), &current, presented).await?;
     let deadline = Instant::now() + hold;
     loop {
         current = state(master);
