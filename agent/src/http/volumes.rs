@@ -16,6 +16,7 @@ use agent_core::state::State;
 use agent_model::error_text::error_chain;
 use agent_model::volume::Volume;
 use agent_sys::file::{self, proc_fd_path};
+use agent_sys::walk::walk;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -137,6 +138,13 @@ pub(super) async fn serve_move(api: &Api, request: Request<Incoming>) -> Reply {
     }
 }
 
+/// Returns the time of the latest change in a directory.
+fn changed_at(directory: &Path) -> io::Result<(i64, i64)> {
+    let mut latest = (0, 0);
+    walk(&directory.join("."), |_, _, it| latest = latest.max((it.st_ctime, it.st_ctime_nsec)))?;
+    Ok(latest)
+}
+
 /// Streams a volume. The caller must be allowed to read the sandboxes of every user who owns a file in it.
 pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
     let transfer = Transfer::start(api, query)?;
@@ -158,6 +166,9 @@ pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply,
     if !is_live && transfer.is_used(&data.read().state) {
         return Err(reject(StatusCode::CONFLICT, IN_USE));
     }
+    // A task may start and end during the export.
+    let changes = move |path: &Path| (!is_live).then(|| changed_at(path)).transpose();
+    let before = block_in_place(|| changes(&path)).map_err(|error| failed(&error))?;
     let (sender, receiver) = mpsc::channel(2);
     spawn_blocking(move || {
         let is_known = |it: &Metadata| {
@@ -168,7 +179,8 @@ pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply,
         let mut archive = tar::Builder::new(writer);
         let exported = volume_archive::export(&proc_fd_path(&directory), &mut archive, is_known)
             .and_then(|()| {
-                if !is_live && transfer.is_used(&data.read().state) {
+                let is_used = !is_live && transfer.is_used(&data.read().state);
+                if is_used || changes(&path)? != before {
                     return Err(io::Error::other("a task started to use the volume"));
                 }
                 archive.finish()?;

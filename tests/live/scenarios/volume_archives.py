@@ -19,6 +19,19 @@ def stop(user: User, name: str) -> None:
     wait("an idle volume", lambda: "idle" in user.run("service", "volumes", name).stdout)
 
 
+def check_concurrent_write(user: User, mesolith: str) -> None:
+    """The export of an idle volume fails if the volume changes meanwhile."""
+    stop(user, "first")
+    [volume] = user.directory.glob("**/volumes/roles/*/first*")
+    (volume / "large").write_bytes(bytes(64 << 20))
+    command = [mesolith, "service", "export-volume", "--master", user.leader(), "first", "-"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as export:
+        export.stdout.read(1)
+        (volume / "origin").write_text("changed")
+        export.stdout.read()
+    assert export.returncode == 1
+
+
 def run(mesolith: str, rng: random.Random) -> None:
     with user_of(mesolith, 1, 2) as user:
         archive = user.directory / "first.tar"
@@ -51,3 +64,4 @@ def run(mesolith: str, rng: random.Random) -> None:
         user.run("service", "import-volume", "second", str(archive), "--replace")
         user.run("service", "scale", "second", "1")
         wait("the imported data", lambda: "first" in user.run("service", "logs", "second").stdout)
+        check_concurrent_write(user, mesolith)
