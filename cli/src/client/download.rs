@@ -21,11 +21,14 @@ const CONCURRENT_READS: usize = 4;
 /// Agents truncate a listing at this many entries, or at 16 MiB of paths.
 const LISTED_MAX: usize = 100_000;
 const LISTED_BYTES_MAX: usize = 15 << 20;
+/// Agents follow only this many symlinks of a listing.
+const LISTED_LINKS_MAX: usize = 256;
 /// Agents list a symlink as its target, so a loop looks like an endless tree.
 const DEPTH_MAX: usize = 32;
 const TYPE_MASK: u32 = 0o170_000;
 const DIRECTORY: u32 = 0o040_000;
 const REGULAR: u32 = 0o100_000;
+const SYMLINK: u32 = 0o120_000;
 
 /// The sandbox of a command task.
 pub(crate) struct Download {
@@ -57,10 +60,10 @@ impl Download {
         skipped: &[&str],
     ) -> anyhow::Result<u64> {
         let mut pending = self.list(path.rsplit_once('/').map_or("", |(parent, _)| parent)).await?;
-        pending.retain(|(name, _)| path.is_empty() || name == path);
+        pending.retain(|(name, ..)| path.is_empty() || name == path);
         ensure!(path.is_empty() || !pending.is_empty(), "the sandbox has no {path}");
         let mut count = 0;
-        while let Some((name, info)) = pending.pop() {
+        while let Some((name, info, position)) = pending.pop() {
             ensure!(
                 name.split('/').count() <= DEPTH_MAX,
                 "{name} is too deep, or a loop of symlinks"
@@ -75,6 +78,11 @@ impl Download {
                         .with_context(|| format!("cannot copy to {}", local.display()))?;
                     count += 1;
                 }
+                SYMLINK if position >= LISTED_LINKS_MAX => {
+                    bail!(
+                        "cannot follow {name}: its directory has too many entries; write an archive instead"
+                    );
+                }
                 _ if name == path => {
                     bail!(
                         "{name} is not a file, or is a symlink that is absolute or leaves the sandbox"
@@ -86,8 +94,8 @@ impl Download {
         Ok(count)
     }
 
-    /// Returns the entries of a directory with their relative paths.
-    async fn list(&self, path: &str) -> anyhow::Result<Vec<(String, FileInfo)>> {
+    /// Returns the entries of a directory with their relative paths and their positions.
+    async fn list(&self, path: &str) -> anyhow::Result<Vec<(String, FileInfo, usize)>> {
         let found = list_files(&self.agent, &format!("{}/{path}", self.directory)).await?;
         let found = found.with_context(|| format!("the sandbox has no {path}"))?;
         let bytes: usize = found.iter().map(|info| info.path.len()).sum();
@@ -95,9 +103,9 @@ impl Download {
             found.len() < LISTED_MAX && bytes < LISTED_BYTES_MAX,
             "'{path}/' has too many files; write an archive instead"
         );
-        let named = found.into_iter().filter_map(|info| {
+        let named = found.into_iter().enumerate().filter_map(|(position, info)| {
             let name = Path::new(path).join(Path::new(&info.path).file_name()?);
-            Some((name.to_str()?.to_owned(), info))
+            Some((name.to_str()?.to_owned(), info, position))
         });
         Ok(named.collect())
     }

@@ -76,6 +76,8 @@ def results(site: Site) -> None:
     wait("the removal of the sandboxes", lambda: [path.name for path in executors.iterdir()] == [heavy["taskId"]])
     usage = site.ann.workloads("GET", "namespaces/zebra")["jobUsage"]
     assert usage["attempts"] == 4 and abs(usage["cpuSeconds"] - seconds) < 1e-5, usage
+    job(site, "links", "--", "echo >file; for n in $(seq 300); do ln -s file $n; done")
+    assert "too many entries" in site.ann.run("job", "fetch", "zebra.links", "-o", site.directory / "links", status=1).stderr
     assert job(site, "inner", f"--file=a b/file={values}", "--workdir", "a b", "--", "ls").stdout == "file\n"
 
 
