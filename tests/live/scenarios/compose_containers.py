@@ -25,7 +25,7 @@ x-common: &common
     - -c
     - |
       trap 'echo -n hup >>/signals' HUP; trap 'exit 1' USR1
-      trap 'echo -n term >>/signals; [ -e /memory ] && cp /memory /data/dump; exit' TERM
+      trap 'echo -n term >>/signals; [ -e /memory ] && cp /memory /data/dump; [ -e /slow ] && sleep 3; exit' TERM
       echo -n x >>/starts
       while :; do sleep 1000 & wait; done
 services:
@@ -115,6 +115,10 @@ def check_updates(project: Project) -> None:
 
 
 def check_removal(project: Project) -> None:
+    shell(project, "web", "touch /slow")
+    project.run("service", "remove", "shop/web", "--detach")
+    assert "waiting for the removal" in project.run("compose", "down", "web").stderr
+    assert "shop/web" not in project.run("service", "list").stdout
     project.run("compose", "down", "-v", "blog")
     assert "`down -v` destroys it" in project.run("compose", "down").stderr
     wait("the containers to be deleted", lambda: not replicas(project) and owners(project) == ["cache-1"])

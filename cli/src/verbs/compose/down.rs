@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
+use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Args;
 use scheduler_api::template::Template;
 use scheduler_api::types::{
-    ControlAction, ControlGroup, DefineGroup, ServiceState, Volume, VolumeState, Volumes,
-    WipeVolumes,
+    ControlAction, ControlGroup, DefineGroup, ServiceState, ServiceSummary, Volume, VolumeState,
+    Volumes, WipeVolumes,
 };
+use tokio::time::{Instant, sleep};
 
 use super::control::{GracePeriod, control};
 use super::inspect::details;
@@ -20,6 +23,8 @@ use super::up::Timeout;
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::service::{DeployFlags, Submission};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Stop and remove the services and jobs of the project, and keep their volumes
 #[derive(Debug, Args)]
@@ -59,9 +64,11 @@ impl Down {
             [] => self.remove_orphans || !deployed.is_orphan(id),
             selected => selected.iter().any(|it| names.service(it) == id || names.job(it) == id),
         };
-        let services = deployed.services.iter().filter(|it| it.state != ServiceState::Removing);
+        let (mut leaving, services): (Vec<_>, Vec<_>) =
+            deployed.services.iter().partition(|it| it.state == ServiceState::Removing);
+        leaving.retain(|it| is_meant(&it.id));
         let (remove, mut kept): (Vec<_>, Vec<_>) =
-            services.map(|it| it.id.clone()).partition(|it| is_meant(it));
+            services.into_iter().map(|it| it.id.clone()).partition(|it| is_meant(it));
         for job in &deployed.jobs {
             if is_meant(&job.name) {
                 delete_job(leader, &job.name).await?;
@@ -94,13 +101,36 @@ impl Down {
                 Submission::new(route.with(&DefineGroup { services: Vec::new(), remove }));
             let flags = DeployFlags { dry_run: false, force: true, wait: self.timeout.flags() };
             code = flags.deploy(leader, &[submission]).await?;
-        } else if deployed.jobs.is_empty() {
+        } else if deployed.jobs.is_empty() && leaving.is_empty() {
             say(&format!("{} has no services to remove", names.group()));
         }
         if code == ExitCode::SUCCESS {
+            self.await_removal(leader, &leaving).await?;
             self.settle_volumes(leader, flags, &names.group(), mounted).await?;
         }
         Ok(code)
+    }
+
+    /// Waits for the services that an earlier command has begun to remove.
+    async fn await_removal(
+        &self,
+        leader: &Leader,
+        services: &[&ServiceSummary],
+    ) -> anyhow::Result<()> {
+        let deadline = Instant::now() + self.timeout.duration();
+        for ServiceSummary { id, .. } in services {
+            say(&format!("waiting for the removal of {id}"));
+            let is_leaving =
+                |it: &ServiceSummary| it.id == *id && it.state == ServiceState::Removing;
+            while leader.call(routes::SERVICES).await?.services.iter().any(is_leaving) {
+                ensure!(
+                    Instant::now() < deadline,
+                    "{id} is still being removed; see `mesolith service show {id}`"
+                );
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the ids of the selected services and the volumes that they mount, or `None` if all services are meant.

@@ -96,7 +96,7 @@ fn scale(text: &str) -> Result<(String, u32), &'static str> {
 }
 
 impl Timeout {
-    fn duration(self) -> Duration {
+    pub(super) fn duration(self) -> Duration {
         Duration::from_secs(self.wait_timeout.into())
     }
 
