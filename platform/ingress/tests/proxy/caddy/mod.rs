@@ -7,6 +7,7 @@ mod ends;
 mod generate;
 mod message;
 
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Stdio;
@@ -37,13 +38,14 @@ fn start_caddy(directory: &Path, own: SocketAddr, [http, h2c]: [SocketAddr; 2]) 
     command.args(["run", "--config", "caddy.json"]).current_dir(directory).kill_on_drop(true);
     command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"].map(|it| (it, directory)));
     match command.stderr(Stdio::null()).spawn() {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            None
+        }
         started => Some(started.expect("a process")),
     }
 }
 
 #[tokio::test]
-#[expect(clippy::print_stderr, reason = "it reports that it is skipped")]
 async fn both_ends_receive_what_they_do_through_caddy() {
     let (sender, mut seen) = tokio::sync::mpsc::unbounded_channel();
     let (http, h2c) =
@@ -57,7 +59,9 @@ async fn both_ends_receive_what_they_do_through_caddy() {
     let (directory, caddy) =
         (tempfile::tempdir().expect("a directory"), reserved.local_addr().expect("an address"));
     let Some(_process) = start_caddy(directory.path(), caddy, [http.address, h2c.address]) else {
-        return eprintln!("skipped: caddy is not installed");
+        // The test harness does not capture this.
+        let line = b"SKIPPED ingress: caddy is not installed\n";
+        return std::io::Write::write_all(&mut std::io::stderr(), line).expect("written");
     };
     let routes =
         vec![route(&[&http]), Route { host: "h2c.test".into(), is_h2c: true, ..route(&[&h2c]) }];
