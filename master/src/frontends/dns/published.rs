@@ -20,7 +20,7 @@ pub(crate) fn is_published(
 ) -> bool {
     (task.state == TaskState::Running || scheduler.is_last_resort(&task.key))
         && may_be_running(task)
-        && is_healthy(task, has_health_check)
+        && is_healthy(scheduler, task, has_health_check)
         && !is_stopping(state, task)
         && !is_withdrawn(state, scheduler, task)
         && !(is_absent_stray(scheduler, task) && has_serving_peer(state, scheduler, task))
@@ -55,8 +55,16 @@ pub(super) fn may_be_running(task: &Task) -> bool {
         && task.statuses.iter().any(|it| it.state == TaskState::Running)
 }
 
-fn is_healthy(task: &Task, has_health_check: bool) -> bool {
-    task.statuses.iter().rev().find_map(|status| status.healthy).unwrap_or(!has_health_check)
+fn is_healthy(scheduler: &scheduler_core::State, task: &Task, has_health_check: bool) -> bool {
+    // After a restore, an agent can resend an update that is older than the result that was adopted with the task.
+    let was_healthy = || {
+        scheduler.framework == Some(task.key.framework)
+            && scheduler
+                .instance_of(&task.key.task)
+                .is_some_and(|(_, it)| it.is_adopted && it.is_ready())
+    };
+    let result = task.statuses.iter().rev().find_map(|status| status.healthy);
+    result.unwrap_or_else(|| !has_health_check || was_healthy())
 }
 
 fn is_stopping(state: &State, task: &Task) -> bool {
