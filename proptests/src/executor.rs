@@ -30,7 +30,7 @@ pub struct HostFaults {
     pub step_ms: i64,
     /// Disk operations take up to a second until then.
     pub slow_until: u64,
-    /// Added to every disk operation.
+    /// Added to every disk operation, except reads of the log.
     pub sync_ms: u64,
 }
 
@@ -161,14 +161,14 @@ impl Simulator for Executor {
         receiver
     }
 
-    fn disk_latency(&self) -> Duration {
+    fn disk_latency(&self, syncs: bool) -> Duration {
         let (faults, mut rng) = (*self.faults(self.current.get()), self.rng.borrow_mut());
         let delay_ms = match rng.below(100) {
             _ if faults.slow_until > self.now_ms.get() => rng.between(50, 1_000),
             0..15 => rng.between(5, 150),
             _ => 1,
         };
-        Duration::from_millis(faults.sync_ms + delay_ms)
+        Duration::from_millis(if syncs { faults.sync_ms + delay_ms } else { delay_ms })
     }
 
     fn planted(&self, name: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::{Instant, SystemTime};
 
+pub(crate) use tokio::task::spawn_blocking as spawn_read;
 pub use tokio::task::{JoinHandle, spawn, spawn_blocking};
 pub use tokio::time::{Sleep, sleep, timeout};
 

@@ -24,8 +24,8 @@ pub trait Simulator {
     fn spawn(&self, task: LocalBoxFuture<'static, ()>);
     /// Returns a channel that completes after `duration`.
     fn timer(&self, duration: Duration) -> oneshot::Receiver<()>;
-    /// Returns how long the current process's next disk operation takes.
-    fn disk_latency(&self) -> Duration;
+    /// Returns how long the current process's next disk operation takes, with or without an fsync.
+    fn disk_latency(&self, syncs: bool) -> Duration;
     /// Returns whether the bug with this name is planted.
     fn planted(&self, bug: &str) -> bool;
 }
@@ -69,8 +69,8 @@ pub fn random() -> u64 {
 }
 
 /// Waits for one operation of the simulated disk.
-pub(crate) fn disk_delay() -> Sleep {
-    sleep(simulator().map_or(Duration::ZERO, |it| it.disk_latency()))
+pub(crate) fn disk_delay(syncs: bool) -> Sleep {
+    sleep(simulator().map_or(Duration::ZERO, |it| it.disk_latency(syncs)))
 }
 
 /// The future of [`sleep`].
@@ -153,8 +153,22 @@ pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) 
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
+    spawn_on_disk(true, work)
+}
+
+/// Like [`spawn_blocking`], for operations that sync nothing.
+pub(crate) fn spawn_read<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    spawn_on_disk(false, work)
+}
+
+fn spawn_on_disk<T: Send + 'static>(
+    syncs: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     if is_simulated() {
-        return spawn(disk_delay().map(|()| work()));
+        return spawn(disk_delay(syncs).map(|()| work()));
     }
     JoinHandle(Either::Right(tokio::task::spawn_blocking(work)))
 }

@@ -140,7 +140,7 @@ impl LogStore {
 
     async fn read_on_thread(&self, range: Range<u64>) -> io::Result<Result<Vec<Entry>, ReadError>> {
         let store = self.clone();
-        let read = runtime::spawn_blocking(move || store.read_disk(range));
+        let read = runtime::spawn_read(move || store.read_disk(range));
         read.await.map_err(io::Error::other)
     }
 

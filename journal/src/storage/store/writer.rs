@@ -89,7 +89,7 @@ impl Writer {
                 && runtime::timeout(limit, self.queue.ready.notified()).await.is_err();
             while let Some(group) = next_group(&mut operations, &mut committed, idle) {
                 self.queue.latency.begin();
-                runtime::disk_delay().await;
+                runtime::disk_delay(true).await;
                 self.write(group, committed.take());
             }
         }
