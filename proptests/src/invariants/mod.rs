@@ -38,6 +38,9 @@ use crate::sim_event::Generation;
 
 pub use check::{Transition, Violation};
 
+/// Each entry's change is checked, and at this interval of entries the whole state, in case that check has a gap.
+const RECOUNT_EVERY: usize = 16;
+
 /// All invariants, and the first violation.
 #[derive(Debug, Default)]
 pub struct Oracle {
@@ -119,7 +122,7 @@ impl Oracle {
             let after = self.check(entry, *index as usize);
             self.agreement.extend(entry, after);
         }
-        self.workloads.data.restored(self.services.state());
+        self.workloads.data.restored(self.services.state(), self.agreement.state());
         self.events = events;
     }
 
@@ -263,8 +266,12 @@ impl Oracle {
         self.record(finding);
         self.scheduled =
             (batch.at, decoded.scheduler.into_iter().flat_map(|it| it.events).collect());
-        let broken = statemachine::invariants::check(&after).into_iter().next();
-        self.record(broken.map_or(Ok(()), Err));
+        let broken = if index.is_multiple_of(RECOUNT_EVERY) {
+            statemachine::invariants::check(&after)
+        } else {
+            statemachine::invariants::check_change(&initial, &after)
+        };
+        self.record(broken.into_iter().next().map_or(Ok(()), Err));
         after
     }
 

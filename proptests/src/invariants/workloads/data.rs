@@ -21,6 +21,8 @@ struct Contents {
     id: String,
     /// Whether it is newer than a restored backup, and its host has not registered since.
     is_unknown: bool,
+    /// Whether that backup lacks its agent too, so that the masters cannot wait for it.
+    is_on_unknown_agent: bool,
 }
 
 /// All data that services have written, and the requests that give it up.
@@ -65,10 +67,17 @@ impl Data {
     }
 
     /// Notes the data that a restored backup lacks. If its disk is lost too, the masters can never learn of it.
-    pub(crate) fn restored(&mut self, backup: &scheduler_core::State) {
+    pub(crate) fn restored(
+        &mut self,
+        backup: &scheduler_core::State,
+        cluster: &statemachine::State,
+    ) {
         for contents in &mut self.contents {
             let mut instances = backup.stateful.keys().chain(backup.retained.keys());
             contents.is_unknown = !instances.any(|it| contents.id.contains(&it.to_string()));
+            contents.is_on_unknown_agent = cluster
+                .parse_agent(&contents.agent)
+                .is_none_or(|it| !cluster.agents.contains_key(&it));
         }
     }
 
@@ -117,7 +126,13 @@ impl Data {
     }
 
     /// Checks that a process gets an empty volume only while its service has fewer with data than `largest`.
-    pub(super) fn mounted(&mut self, process: &Process, largest: usize) -> Result<(), Violation> {
+    /// `awaits_agents` is set while restored masters must allow for agents that they do not know.
+    pub(super) fn mounted(
+        &mut self,
+        process: &Process,
+        largest: usize,
+        awaits_agents: bool,
+    ) -> Result<(), Violation> {
         let start = &process.start;
         let shared = volume_of(&start.program.workload);
         let name = start.shared.as_ref().and_then(|id| id.split('#').nth(1));
@@ -131,7 +146,9 @@ impl Data {
         // All users of a group volume have the same one, whatever their names.
         let service = shared.unwrap_or(&start.program.workload).to_owned();
         let largest = if shared.is_some() { 1 } else { largest };
-        let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
+        let traceable = self.contents.iter().filter(|it| {
+            !it.is_unknown || it.place.is_some() && (awaits_agents || !it.is_on_unknown_agent)
+        });
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,
@@ -140,6 +157,7 @@ impl Data {
             agent: start.agent.clone(),
             id: id.clone(),
             is_unknown: false,
+            is_on_unknown_agent: false,
         });
         require(wanted < largest, "no empty volume replaces one with data", || {
             format!("{} starts empty, although {wanted} volumes have data", process.task)

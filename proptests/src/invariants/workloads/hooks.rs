@@ -9,6 +9,9 @@ use super::{States, capacity, discovery, secrets};
 use crate::client::definition::ROLE;
 use crate::invariants::{Oracle, require};
 
+/// The documented time after a restore in which agents that the backup lacks can register.
+const RESTORE_GRACE_MS: u64 = 10_000;
+
 impl Oracle {
     /// Checks a process that starts.
     pub fn started(&mut self, task: &str, mut start: Start, now: u64) {
@@ -23,10 +26,13 @@ impl Oracle {
             secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
+        let restored_at = self.services.state().restored_at;
+        let awaits_agents =
+            restored_at.is_none_or(|it| cluster.cluster.now.since_ms(it) < RESTORE_GRACE_MS);
         let findings = [
             fetched.map(|it| process.secret = it),
             all.data.alone(&process, all.processes.values()),
-            all.data.mounted(&process, largest),
+            all.data.mounted(&process, largest, awaits_agents),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
             all.order.started(&process),
             all.runs.started(&process),
