@@ -82,6 +82,9 @@ async fn start(work: &Path) -> (FakeMaster, AgentProcess, TempDir) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acls_are_enforced_per_principal() {
+    if !nix::unistd::geteuid().is_root() {
+        return support::skip("requires root");
+    }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, _files) = start(work.path()).await;
     let by_command = v1::TaskInfo { command: Some(as_user("daemon", "true")), ..task("c", "") };
@@ -123,6 +126,9 @@ async fn acls_are_enforced_per_principal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn browsing_respects_directory_permissions() {
+    if !nix::unistd::geteuid().is_root() {
+        return support::skip("requires root");
+    }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, _files) = start(work.path()).await;
     let command = Some(as_user("nobody", "exec sleep 1000"));
@@ -143,6 +149,9 @@ async fn browsing_respects_directory_permissions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_executor_token_authorizes_only_its_nested_containers() {
+    if !nix::unistd::geteuid().is_root() {
+        return support::skip("requires root");
+    }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, files) = start(work.path()).await;
     let token_directory = files.path().join("token");

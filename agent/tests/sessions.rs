@@ -302,6 +302,9 @@ async fn nested_containers_have_their_own_lifecycle() {
 /// A client that got no response retries the launch and ends up with exactly one container.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_crash_during_nested_launches_loses_no_container() {
+    if !nix::unistd::geteuid().is_root() {
+        return support::skip("requires root");
+    }
     let seed: u64 = rand::rng().random();
     #[expect(clippy::print_stdout, reason = "shown when the test fails")]
     {
