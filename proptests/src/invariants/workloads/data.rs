@@ -75,9 +75,10 @@ impl Data {
         for contents in &mut self.contents {
             let mut instances = backup.stateful.keys().chain(backup.retained.keys());
             contents.is_unknown = !instances.any(|it| contents.id.contains(&it.to_string()));
-            contents.is_on_unknown_agent = cluster
-                .parse_agent(&contents.agent)
-                .is_none_or(|it| !cluster.agents.contains_key(&it));
+            contents.is_on_unknown_agent = contents.is_unknown
+                && cluster
+                    .parse_agent(&contents.agent)
+                    .is_none_or(|it| !cluster.agents.contains_key(&it));
         }
     }
 
@@ -126,12 +127,12 @@ impl Data {
     }
 
     /// Checks that a process gets an empty volume only while its service has fewer with data than `largest`.
-    /// `awaits_agents` is set while restored masters must allow for agents that they do not know.
+    /// `is_late` returns whether an agent that a restored backup lacks had missed its time to register at the launch.
     pub(super) fn mounted(
         &mut self,
         process: &Process,
         largest: usize,
-        awaits_agents: bool,
+        is_late: impl Fn(&str) -> bool,
     ) -> Result<(), Violation> {
         let start = &process.start;
         let shared = volume_of(&start.program.workload);
@@ -146,9 +147,8 @@ impl Data {
         // All users of a group volume have the same one, whatever their names.
         let service = shared.unwrap_or(&start.program.workload).to_owned();
         let largest = if shared.is_some() { 1 } else { largest };
-        let traceable = self.contents.iter().filter(|it| {
-            !it.is_unknown || it.place.is_some() && (awaits_agents || !it.is_on_unknown_agent)
-        });
+        let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
+        let traceable = traceable.filter(|it| !(it.is_on_unknown_agent && is_late(&it.agent)));
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,

@@ -26,13 +26,19 @@ impl Oracle {
             secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
-        let restored_at = self.services.state().restored_at;
-        let awaits_agents =
-            restored_at.is_none_or(|it| cluster.cluster.now.since_ms(it) < RESTORE_GRACE_MS);
+        let launched_at = record.map_or(cluster.cluster.now, |it| it.launched_at);
+        let is_late = |agent: &str| {
+            let agent = cluster.parse_agent(agent).and_then(|it| cluster.agents.get(&it));
+            self.services
+                .state()
+                .restored_at
+                .is_some_and(|it| launched_at.since_ms(it) >= RESTORE_GRACE_MS)
+                && agent.is_none_or(|it| it.registered_at > launched_at)
+        };
         let findings = [
             fetched.map(|it| process.secret = it),
             all.data.alone(&process, all.processes.values()),
-            all.data.mounted(&process, largest, awaits_agents),
+            all.data.mounted(&process, largest, is_late),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
             all.order.started(&process),
             all.runs.started(&process),
