@@ -21,7 +21,7 @@ use super::surplus::{awaits_contact, sort_for_stopping};
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
 };
-use super::versions::{is_rescaled, launched_version, was_deployed};
+use super::versions::{current_failure, is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, is_eligible, policy};
@@ -265,7 +265,10 @@ impl<'a> Planner<'a> {
         if lacks_volumes || self.plan.preparers.iter().any(|(_, agent)| agent.is_none()) {
             self.plan.waiting = self.plan.waiting.max(self.standing(Standing::Outdated));
         }
-        self.replace_displaced(desired, floor);
+        // After a failed update, new instances get the earlier version, but the service has the minimum of the failed one.
+        let declared = current_failure(self.service)
+            .map(|_| self.service.current.spec.update.limits(desired, in_place).0);
+        self.replace_displaced(desired, floor.max(declared.unwrap_or(0)));
         self.assess(desired.saturating_sub(self.plan.ended.succeeded), canaries);
     }
 
