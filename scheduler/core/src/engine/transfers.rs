@@ -73,22 +73,10 @@ impl Step<'_> {
         };
         let agent = connected(target)
             .ok_or_else(|| Rejection::Conflict("the target is not connected".into()))?;
-        let resources = || transfer.volumes.iter().map(|(it, _)| &it.resource);
         if let Source::Agent(source) = transfer.source {
             let source = connected(source)
                 .ok_or_else(|| Rejection::Conflict("the source is not connected".into()))?;
-            let is_own = |it: &&Resource| {
-                it.volume_id().is_some()
-                    && resources().any(|own| own.dynamic_reservation() == it.dynamic_reservation())
-            };
-            let is_split = |unit: &Unit| {
-                let is_moved = |it: &Part| transfer.includes(&it.labels);
-                unit.parts.iter().any(is_moved) && !unit.parts.iter().all(is_moved)
-            };
-            if source.total.iter().filter(is_own).cloned().collect::<Resources>()
-                != resources().cloned().collect()
-                || units(state, cluster).iter().any(is_split)
-            {
+            if !is_complete(transfer, &source.total, &units(state, cluster)) {
                 return Err(Rejection::Conflict("the volumes were changed during the move".into()));
             }
         }
@@ -223,4 +211,17 @@ impl Step<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns whether a move has the volumes as its source has them now, and all that are used with them.
+fn is_complete(transfer: &Transfer, source: &Resources, units: &[Unit]) -> bool {
+    let resources = || transfer.volumes.iter().map(|(it, _)| &it.resource);
+    let is_own = |it: &Resource| {
+        it.volume_id().is_some()
+            && resources().any(|own| own.dynamic_reservation() == it.dynamic_reservation())
+    };
+    let is_moved = |it: &Part| transfer.includes(&it.labels);
+    let is_split =
+        |unit: &Unit| unit.parts.iter().any(is_moved) && !unit.parts.iter().all(is_moved);
+    source.filtered(is_own) == resources().cloned().collect() && !units.iter().any(is_split)
 }

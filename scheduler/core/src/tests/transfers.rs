@@ -371,7 +371,9 @@ fn a_restored_cluster_returns_a_frameworks_volume_to_the_host_of_its_name() {
         let saved = units(harness.state(), harness.cluster())[position].protected(*agent);
         save(&mut harness, &position.to_string(), saved);
     }
-    agents.iter().for_each(|it| harness.host.world.disconnect(*it));
+    for agent in agents {
+        harness.host.world.disconnect(agent);
+    }
     for command in plan_recovery(harness.state(), harness.cluster()) {
         request(&mut harness, command).expect("accepted");
     }

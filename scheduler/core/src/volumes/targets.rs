@@ -113,14 +113,15 @@ fn keeper(
     found.map(|it| it.id).filter(|_| matches!(transfer.source, Source::Backup { .. }))
 }
 
-/// Returns whether another volume with this role and id is on its way to an agent, or belongs to a host of that name.
-fn awaits_namesake(state: &State, agent: &Agent, volume: &Volume) -> bool {
+/// Returns whether an agent has a volume with this role and id, or another is on its way there or belongs to that host.
+fn is_taken(state: &State, agent: &Agent, volume: &Volume) -> bool {
     let belongs = |(it, _): &(Volume, Arc<str>)| {
         it.host.as_ref() == Some(&agent.description.hostname)
             && it.resource.volume_id() == volume.resource.volume_id()
     };
     let mut others = state.platform.backups.active().map(|it| it.1).filter(|it| !it.has(volume));
-    others.any(|it| it.writes(agent.id, volume) || it.volumes.iter().any(belongs))
+    has_volume(agent, &volume.resource)
+        || others.any(|it| it.writes(agent.id, volume) || it.volumes.iter().any(belongs))
 }
 
 /// Returns the target of a restore that has started with this one, for other volumes of its unit.
@@ -173,12 +174,6 @@ pub(crate) fn choose_target(
             .filter(|it| is_peer(it))
             .count()
     };
-    let has_copy = |agent: &Agent| {
-        transfer
-            .volumes
-            .iter()
-            .any(|(it, _)| has_volume(agent, &it.resource) || awaits_namesake(state, agent, it))
-    };
     let ports: Vec<u16> =
         users(transfer).flat_map(|(_, it)| &it.needs.ports).filter_map(|it| it.fixed).collect();
     // A peer that has just arrived has not taken its ports yet.
@@ -192,7 +187,7 @@ pub(crate) fn choose_target(
             && agent.description.capabilities.has(CAPABILITY)
             && !state.faults.contains_key(&agent.id)
             && !silent.contains(&agent.id)
-            && !has_copy(agent)
+            && !transfer.volumes.iter().any(|(it, _)| is_taken(state, agent, it))
             && users(transfer).all(|(_, it)| {
                 is_eligible(view, &it.needs.constraints, agent)
                     && (it.needs.constraints.iter().all(|it| {

@@ -229,7 +229,7 @@ impl Volume<'_> {
                 (Some(actual), Some(new))
                     if actual == new || !keeps_content && actual.content == new.content =>
                 {
-                    drop(applied.insert(path, new))
+                    applied.insert(path, new);
                 }
                 _ => {}
             }
