@@ -1,8 +1,10 @@
 """Snapshots, backups and moves keep their data through killed daemons, killed programs and a corrupt repository."""
 
 import json
+import os
 import shutil
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 from random import Random
@@ -32,6 +34,7 @@ def run(mesolith: str, _: Random) -> None:
         site.up("cloned", {"writer": MAPPED | on(hosts.all[2])}, ["data"])
         with gate.closed(RSYNC_CLIENT):
             check_mapped_pages(site, "cloned")
+        check_full_disk(site, gate)
         site.compose("cloned", "down", "-v")
 
         site.up("shop", {"web": WEB}, ["sqlite"])
@@ -95,6 +98,22 @@ def check_killed_agent(site: Site, gate: Gate) -> None:
     wait("the agent", lambda: site.hosts.nodes()[host.name]["agent"])
     site.back_up("team/copied")
     assert found(site, "copied") == before
+
+
+def check_full_disk(site: Site, gate: Gate) -> None:
+    site.step("the disk fills up while a snapshot is stored")
+    before, disk = found(site, "cloned"), site.owner("/team/cloned/data").work_dir
+    assert disk.is_mount()
+    with gate.closed("^restic .* backup --force"), tempfile.TemporaryFile(dir=disk) as filler:
+        backup = start(site, "backup", "now", "team/cloned")
+        gate.hold()
+        # The host's reserve is 2 GB.
+        os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk).free - (1500 << 20))
+        status, output = finish(backup)
+    assert status == 1 and "too little space" in output and not any(disk.glob("agent/volumes/.snapshots/*")), output
+    wait("the free space", lambda: shutil.disk_usage(disk).free > 4 << 30)
+    site.back_up("team/cloned")
+    assert found(site, "cloned") == before
 
 
 def kill_when_locked(pid: int, repository: Path) -> None:

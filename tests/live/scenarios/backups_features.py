@@ -4,21 +4,26 @@
 """
 
 import contextlib
+import io
 import json
 import os
 import signal
 import socket
 import stat
 import subprocess
+import tarfile
 import traceback
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
+from time import sleep
 from typing import Any
 
+from cluster import kill
 from daemons import wait
-from data_loss.site import Site, hosts_with
-from docker_run.images import build_layer, save
+from data_loss.site import Site, hosts_with, on
+from docker_run.images import add, build_layer, save
 from managed import Host, ip
 
 IDLE = {"image": "plain", "command": "sleep 100000", "stop_grace_period": "0s", "volumes": ["data:/data"]}
@@ -174,6 +179,28 @@ def replica_uploads(site: Site) -> None:
     assert site.compose("copies", "exec", "idle", "cat", "/config/a", "/config/data") == "second"
 
 
+def interrupted_fill(site: Site) -> None:
+    """The agent dies while it copies an image's files to an anonymous volume. The container gets all, and they are on disk."""
+    host, layer, count = site.members[2], io.BytesIO(build_layer()), 5000
+    with tarfile.open(fileobj=layer, mode="a") as tar:
+        for number in range(count):
+            add(tar, f"seed/{number}", b"x")
+    save(site.hosts.registry, "seeded", {"Env": ["PATH=/bin"]}, layer.getvalue())
+    agent = host.daemon("agent")
+    with ThreadPoolExecutor() as pool:
+        # The deployment may report the failed launch.
+        up = pool.submit(site.up, "fill", {"idle": IDLE | on(host) | {"image": "seeded", "volumes": ["/seed"]}}, [])
+        while not directories(site, "team_fill*/.draft/*"):
+            assert not up.done(), up.exception()
+            sleep(0.005)
+        kill(agent)
+    site.compose("fill", "up", "--wait")
+    assert "delalloc" not in host.run("filefrag", "-v", directory(site, "team_fill*/seed/0"), check=False).stdout
+    assert site.compose("fill", "exec", "idle", "sh", "-c", "cat /seed/*") == "x" * count
+    assert "/team/fill" not in site.member("service", "volumes")
+    site.compose("fill", "down", "-v")
+
+
 def destroyed(site: Site) -> None:
     """Destroyed volumes return, before or after the project is deployed again."""
     site.up("destroyed", {"idle": IDLE}, ["data"])
@@ -273,15 +300,47 @@ def ports(site: Site) -> None:
         site.admin("service", "remove", "members", "--destroy-volumes")
 
 
+def operate(host: Host, kind: str, **content: Any) -> None:
+    [agent] = [it["id"] for it in json.loads(host.hosts.request("GET", "/slaves")[1])["slaves"] if it["hostname"] == host.name]
+    status, body = host.hosts.request("POST", "/api/v1", {"type": kind.upper(), kind: {"agent_id": {"value": agent}} | content})
+    assert status < 300, body
+
+
+def create_volume(host: Host, role: str, name: str) -> dict[str, Any]:
+    """Creates a framework's volume, whose reservation has no labels."""
+    disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 16}}
+    disk |= {"reservations": [{"type": "DYNAMIC", "role": role, "principal": "admin"}]}
+    volume = disk | {"disk": {"persistence": {"id": name, "principal": "admin"}, "volume": {"mode": "RW", "container_path": "data"}}}
+    operate(host, "reserve_resources", resources=[disk])
+    operate(host, "create_volumes", volumes=[volume])
+    return volume
+
+
+def pending_restore(site: Site) -> None:
+    """A restore that cannot install a framework's volume delays no backup of another role."""
+
+    def is_saved(role: str) -> bool:
+        return any(it["name"].startswith(f"{role}:") and it["lastMs"] for it in site.status()["subjects"])
+
+    host = site.members[1]
+    volumes = [create_volume(host, "red", "stuck")]
+    wait("the first backup", lambda: is_saved("red"))
+    # The installation replaces a file at this path.
+    (obstacle := host.work_dir / "agent/meta/merges/red/stuck").mkdir(parents=True)
+    with ThreadPoolExecutor() as pool:
+        restore = pool.submit(site.admin, "backup", "restore-volume", "red:stuck")
+        wait("the installation", lambda: any(it["phase"] == "installing" for it in site.status()["transfers"]))
+        volumes.append(create_volume(host, "blue", "unrelated"))
+        wait("the other role's backup", lambda: is_saved("blue"))
+        assert not restore.done()
+        obstacle.rmdir()
+        restore.result()
+    operate(host, "destroy_volumes", volumes=volumes)
+
+
 def framework(site: Site) -> None:
     host = site.members[1]
-    [agent] = [it["id"] for it in json.loads(site.hosts.request("GET", "/slaves")[1])["slaves"] if it["hostname"] == host.name]
-    disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 16}}
-    disk |= {"reservations": [{"type": "DYNAMIC", "role": "other", "principal": "admin"}]}
-    volume = disk | {"disk": {"persistence": {"id": "foreign", "principal": "admin"}, "volume": {"mode": "RW", "container_path": "data"}}}
-    for kind, content in (("reserve_resources", {"resources": [disk]}), ("create_volumes", {"volumes": [volume]})):
-        status, body = site.hosts.request("POST", "/api/v1", {"type": kind.upper(), kind: {"agent_id": {"value": agent}} | content})
-        assert status < 300, body
+    create_volume(host, "other", "foreign")
     (directory(site, "foreign") / "mark").touch()
     result = site.admin("node", "drain", host.name, check=False)
     assert result.returncode == 1 and "Mesos framework" in result.stderr, result
@@ -339,7 +398,7 @@ def cluster(site: Site) -> None:
 
 
 CASES: list[Callable[[Site], None]] = [ports, instances, pod, rename, odd_files, uploads, destroyed, stopped, labels, array, quota]
-CASES += [replica_uploads, spread, disks, framework, removed, cluster]
+CASES += [replica_uploads, interrupted_fill, spread, disks, pending_restore, framework, removed, cluster]
 
 
 def run(mesolith: str, _: Random) -> None:

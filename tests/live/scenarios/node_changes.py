@@ -136,17 +136,33 @@ def check_leave(hosts: Hosts, host: Host) -> None:
     host.join(hosts.token(), RESOURCES)
 
 
+def back_up(master: Host) -> None:
+    hosts = master.hosts
+    hosts.cli("backup", "create", hosts.directory / "backup")
+    hosts.cli("secret", "key", "export", hosts.directory / "keys", f"--work-dir={master.work_dir}")
+
+
+def restore(*masters: Host) -> None:
+    """Restarts the masters from the result of `back_up`."""
+    first, hosts = masters[0], masters[0].hosts
+    for host in masters:
+        host.stop()
+        shutil.rmtree(host.work_dir / "master")
+    flags = [f"--work-dir={first.work_dir / 'master'}", f"--address={first.address}", f"--keys={hosts.directory / 'keys'}"]
+    first.run(hosts.mesolith, "backup", "restore", hosts.directory / "backup", *flags)
+    for host in masters:
+        host.start()
+
+
 def run_restore(mesolith: str, _: Random) -> None:
     """A restore of the journal keeps a later address and role, and a host that it lacks joins again after its certificate has expired."""
-    require(nft="nftables")
+    require(nft="nftables", openssl="openssl")
     with Hosts(mesolith, 4) as hosts:
         first, promoted, moved, late = hosts
-        backup, keys = hosts.directory / "backup", hosts.directory / "keys"
         for_agents, for_masters = first.init(RESOURCES, "--certificate-lifetime=40secs")
         for host in (promoted, moved):
             host.join(for_agents, RESOURCES)
-        hosts.cli("backup", "create", backup)
-        hosts.cli("secret", "key", "export", keys, f"--work-dir={first.work_dir}")
+        back_up(first)
         late.join(for_agents, RESOURCES)
         for host in (late, promoted, moved):
             host.stop()
@@ -154,18 +170,37 @@ def run_restore(mesolith: str, _: Random) -> None:
         readdress(moved, "10.77.0.103")
         moved.start()
         promoted.start(for_masters)
-        for host in (first, promoted):
-            host.stop()
-            shutil.rmtree(host.work_dir / "master")
-        journal = first.work_dir / "master"
-        first.run(mesolith, "backup", "restore", backup, f"--work-dir={journal}", f"--address={first.address}", f"--keys={keys}")
-        first.start()
-        promoted.start()
+        restore(first, promoted)
         wait("the moved agent", lambda: (it := hosts.nodes()[moved.name])["ip"] == moved.ip and it["agent"])
         assert hosts.nodes()[promoted.name]["quorum"] == "voter"
         time.sleep(max(0, expired_at - time.monotonic()))
         late.join(hosts.token())
         assert hosts.nodes()[late.name]["agent"]
+    with Hosts(mesolith, 3) as hosts:
+        check_lost_changes(hosts)
+
+
+def check_lost_changes(hosts: Hosts) -> None:
+    """Restored masters repeat a demotion. A change that only a certificate of an earlier CA shows needs `join`."""
+    first, demoted, aliased = hosts
+    for_agents, for_masters = first.init(RESOURCES)
+    demoted.join(for_masters, RESOURCES)
+    aliased.join(for_agents, RESOURCES)
+    back_up(first)
+    aliased.stop()
+    aliased.run(*aliased.command("join", "--no-start", for_agents, "--alt-name=alias.test"))
+    check_demotion(hosts, demoted)
+    generation = hosts.nodes()[demoted.name]["ca_generation"]
+    restore(first)
+    wait("the demotion", lambda: (it := hosts.nodes()[demoted.name])["role"] == "agent" and it["ca_generation"] > generation)
+
+    def has_alias() -> bool:
+        return "alias.test" in aliased.run("openssl", "x509", "-noout", "-text", "-in", aliased.certificate[0]).stdout
+
+    aliased.start()
+    wait("a certificate from the outdated record", lambda: not has_alias())
+    aliased.run(*aliased.command("join", "--no-start", hosts.token()))
+    assert has_alias()
 
 
 def run_all_at_once(mesolith: str, _: Random) -> None:
