@@ -164,6 +164,10 @@ impl JournalContext {
     /// Starts openraft on an open log. Restores the newest snapshot and applies the entries after it, unless the state
     /// machine already has them.
     pub(crate) async fn start(&self, store: LogStore) -> Result<RaftInstance, OpenError> {
+        // After a write error, the state machine can have a snapshot up to which the log is not purged yet.
+        if let Some(newest) = self.snapshots.newest() {
+            store.remember(newest.header.mark);
+        }
         let replica = Replica {
             applier: self.applier.clone(),
             applied: self.applied.clone(),
