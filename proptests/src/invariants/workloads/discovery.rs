@@ -1,5 +1,7 @@
 //! Discovery publishes only processes that are known to be alive, and never empties a service for lack of contact.
 
+use master::testing::discovery::publishes;
+
 use super::process::Process;
 use super::{States, Workloads};
 use crate::invariants::{Violation, require};
@@ -9,19 +11,14 @@ const WITHDRAWAL_MS: u64 = 10_000;
 
 pub(super) fn check(
     all: &Workloads,
-    States { cluster, scheduler }: States<'_>,
+    states @ States { cluster, scheduler }: States<'_>,
     settled_since: Option<u64>,
     now: u64,
 ) -> Result<(), Violation> {
     let is_published = |process: &&Process| {
-        process.record(cluster).is_some_and(|task| {
-            master::testing::discovery::publishes(
-                cluster,
-                scheduler,
-                task,
-                process.start.is_checked,
-            )
-        })
+        process
+            .record(cluster)
+            .is_some_and(|task| publishes(cluster, scheduler, task, process.start.is_checked))
     };
     for service in all.largest.keys() {
         let published: Vec<_> = all.of(service).filter(is_published).collect();
@@ -42,7 +39,9 @@ pub(super) fn check(
         let is_wanted = |it: &&Process| {
             it.has_served && it.serves() && !it.is_condemned && it.record(cluster).is_some()
         };
-        let hidden = all.of(service).find(is_wanted).filter(|_| published.is_empty());
+        let hidden = all.of(service).find(is_wanted);
+        let hidden =
+            hidden.filter(|_| published.is_empty() && !publishes_ended(all, states, service));
         require(hidden.is_none(), "lost contact does not empty discovery", || {
             let task = hidden.and_then(|it| it.record(cluster));
             let instance = task.and_then(|it| scheduler.instance_of(&it.key.task)).map(|it| it.1);
@@ -50,4 +49,19 @@ pub(super) fn check(
         })?;
     }
     Ok(())
+}
+
+/// Returns whether restored masters publish a task that has ended since their backup, and whose agent has yet to report that.
+fn publishes_ended(
+    all: &Workloads,
+    States { cluster, scheduler }: States<'_>,
+    service: &str,
+) -> bool {
+    let own =
+        scheduler.services.values().filter(|it| it.id.as_str() == service && all.restores > 0);
+    let tasks = own.flat_map(|it| it.instances.values()).flat_map(|it| &it.tasks);
+    let ended = tasks.filter(|it| !all.processes.contains_key(&*it.id));
+    ended
+        .filter_map(|it| scheduler.task(cluster, &it.id))
+        .any(|it| publishes(cluster, scheduler, it, false))
 }
