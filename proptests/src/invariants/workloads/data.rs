@@ -128,11 +128,12 @@ impl Data {
 
     /// Checks that a process gets an empty volume only while its service has fewer with data than `largest`.
     /// `is_late` returns whether an agent that a restored backup lacks had missed its time to register at the launch.
+    /// Its second argument is whether that agent has not registered since the restore.
     pub(super) fn mounted(
         &mut self,
         process: &Process,
         largest: usize,
-        is_late: impl Fn(&str) -> bool,
+        is_late: impl Fn(&str, bool) -> bool,
     ) -> Result<(), Violation> {
         let start = &process.start;
         let shared = volume_of(&start.program.workload);
@@ -148,7 +149,8 @@ impl Data {
         let service = shared.unwrap_or(&start.program.workload).to_owned();
         let largest = if shared.is_some() { 1 } else { largest };
         let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
-        let traceable = traceable.filter(|it| !(it.is_on_unknown_agent && is_late(&it.agent)));
+        let traceable =
+            traceable.filter(|it| !(it.is_on_unknown_agent && is_late(&it.agent, it.is_unknown)));
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,

@@ -27,13 +27,13 @@ impl Oracle {
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
         let launched_at = record.map_or(cluster.cluster.now, |it| it.launched_at);
-        let is_late = |agent: &str| {
+        let is_late = |agent: &str, is_absent: bool| {
             let agent = cluster.parse_agent(agent).and_then(|it| cluster.agents.get(&it));
             self.services
                 .state()
                 .restored_at
                 .is_some_and(|it| launched_at.since_ms(it) >= RESTORE_GRACE_MS)
-                && agent.is_none_or(|it| it.registered_at > launched_at)
+                && agent.map_or(is_absent, |it| it.registered_at > launched_at)
         };
         let findings = [
             fetched.map(|it| process.secret = it),
