@@ -74,11 +74,14 @@ pub struct LeaderSettings {
     /// The latest time at which Apache Mesos agents and frameworks could not discover this leader. The timeouts of those
     /// that were away then count from that time.
     pub undiscoverable_at: Option<Time>,
+    /// When the journal last resumed from a backup. An agent that has been absent since then may have volumes that the
+    /// journal lacks, so it is not pruned by age.
+    pub restored_at: Option<Time>,
 }
 
 impl From<Arc<Settings>> for LeaderSettings {
     fn from(base: Arc<Settings>) -> Self {
-        Self { base, agent_ping_timeout_ms: None, undiscoverable_at: None }
+        Self { base, agent_ping_timeout_ms: None, undiscoverable_at: None, restored_at: None }
     }
 }
 

@@ -235,6 +235,7 @@ impl<T> Core<T> {
             self.perform(&mut turn, input);
         }
         if !turn.is_full() && self.is_tick_due(now) {
+            self.settings.restored_at = self.scheduler.restored_at(&self.state);
             self.decide(&mut turn, &Tick.into(), Caller::default(), None);
         }
         let since = *self.last_resend.get_or_insert(now);

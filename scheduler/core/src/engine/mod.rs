@@ -125,6 +125,15 @@ impl Scheduler {
         self.agenda.survey.note_restore();
     }
 
+    /// Returns when the journal last resumed from a backup, also before that is recorded.
+    pub fn restored_at(&self, cluster: &statemachine::State) -> Option<Time> {
+        self.agenda
+            .survey
+            .is_restored
+            .then_some(cluster.cluster.elected_at)
+            .or(self.state.restored_at)
+    }
+
     /// Decides a request without a principal, and records its events.
     pub fn decide(&mut self, host: &mut dyn Host, command: &Command) -> Result<Reply, Rejection> {
         self.decide_as(host, command, None)

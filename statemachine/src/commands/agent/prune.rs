@@ -1,9 +1,23 @@
 //! Prunes unreachable and gone agents by age and by count.
 
 use crate::commands::draft::Draft;
-use crate::events::agent::removal::AgentForgotten;
+use crate::events::agent::removal::{AgentDisconnected, AgentForgotten};
 use crate::types::id::AgentId;
 use crate::types::time::Time;
+
+/// The minimum time between two checks of an agent that restored masters wait for.
+const RECHECK_MS: u64 = 86_400_000;
+
+/// Prunes an unreachable agent whose retention period has expired, unless restored masters wait for it.
+pub(super) fn expire_unreachable(draft: &mut Draft<'_>, id: AgentId) {
+    let agent = draft.state().agents.get(&id).zip(draft.settings().restored_at);
+    if agent.is_some_and(|(agent, at)| agent.is_absent_since(at)) {
+        let until = draft.context().now.after_ms(draft.settings().agent_memory_ms.max(RECHECK_MS));
+        draft.record(AgentDisconnected { id, until });
+    } else {
+        prune_agent(draft, id);
+    }
+}
 
 /// Prunes an agent whose retention period has expired.
 pub(crate) fn prune_agent(draft: &mut Draft<'_>, id: AgentId) {
@@ -60,6 +74,23 @@ mod tests {
         assert_eq!(reported_states(&world.received(framework))[0].0, TaskState::Unknown);
         let back = world.hello(Some(agent), "cpus:4;mem:4096");
         world.ask(back).expect_err("the agent has been pruned");
+    }
+
+    #[test]
+    fn an_agent_that_is_absent_since_a_restore_is_not_pruned() {
+        let mut world = World::new();
+        let absent = world.agent("cpus:1");
+        world.disconnect(absent);
+        world.pass_ms(600_000);
+        world.leader_settings.restored_at = Some(world.now);
+        let later = world.agent("cpus:1");
+        world.disconnect(later);
+        for _ in 0..3 {
+            world.pass_ms(world.settings.agent_memory_ms);
+        }
+        let agents: Vec<_> =
+            world.state.agents.values().map(|it| (it.id, it.is_reachable())).collect();
+        assert_eq!(agents, [(absent, false)]);
     }
 
     #[test]

@@ -170,6 +170,11 @@ impl Agent {
             || self.spared == Some(Spared::Recovery)
     }
 
+    /// Returns whether it is disconnected, and has not registered since a time.
+    pub fn is_absent_since(&self, time: Time) -> bool {
+        !self.connection.is_connected() && self.reregistered_at.unwrap_or(self.registered_at) < time
+    }
+
     /// Returns whether the agent is draining.
     pub fn is_draining(&self) -> bool {
         self.drain.as_ref().is_some_and(Drain::runs)

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::prune::{prune_agent, trim_unreachable};
+use super::prune::{expire_unreachable, trim_unreachable};
 use super::unreachable::mark_unreachable;
 use crate::commands::cluster::suspension::agent_deadline;
 use crate::commands::draft::Draft;
@@ -35,7 +35,7 @@ impl Expiry {
         let Some(agent) = draft.state().agents.get(&id) else { return };
         let (context, state) = (draft.context(), draft.state());
         if agent.unreachable_since.is_some() {
-            prune_agent(draft, id);
+            expire_unreachable(draft, id);
         } else if agent.is_missing()
             && *self
                 .exceeds_limit
