@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use platform_state::namespaces::prefix_of_job;
 use statemachine::offer::{Offer, Operation};
 use statemachine::task::MessageExecutor;
-use statemachine::{Reason, Status, TaskId, TaskState};
+use statemachine::{Reason, Status, TaskId, TaskState, Time};
 use task_slots::Removal;
 
 use super::Step;
@@ -171,11 +171,11 @@ impl Step<'_> {
         let job = state.jobs.get(&name)?;
         let run = job.active.get(&number)?;
         let attempt = run.running.get(&index).filter(|_| run.gang_end(index).is_none())?;
-        // The agent's time tells whether the history that a restore lost may have seen this end.
-        let is_earlier =
-            state.restored_at.is_some_and(|it| attempt.launched_at.max(status.at) < it);
         let ending = Ending {
-            at: if is_earlier { attempt.launched_at.max(status.at) } else { view.now },
+            at: state
+                .restored_at
+                .and_then(|it| end_before(it, attempt.launched_at, status))
+                .unwrap_or(view.now),
             state: status.state,
             reason: status.reason,
             message: truncated(status.message.as_deref().unwrap_or_default()),
@@ -206,4 +206,13 @@ impl Step<'_> {
         self.record(&Event::GangTaskEnded { job: name, run: number, index, task, end });
         Some(())
     }
+}
+
+/// Returns when a task ended, if the history that a restore lost may have seen that. A restarted agent does not know that time.
+fn end_before(restored_at: Time, launched_at: Time, status: &Status) -> Option<Time> {
+    const AGENT_RESTARTED: Reason = Reason(12);
+    let is_unknown = status.reason == Some(AGENT_RESTARTED);
+    let at =
+        if is_unknown { status.at.min(Time(restored_at.0.saturating_sub(1))) } else { status.at };
+    Some(at.max(launched_at)).filter(|it| *it < restored_at)
 }
