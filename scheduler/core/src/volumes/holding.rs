@@ -65,7 +65,9 @@ pub(crate) fn locate<'a>(
     }
     let first = recorded.map_or(AgentId(0), |it| it.agent.id);
     let later = cluster.agents.range(first..).rev().map(|(_, it)| it);
-    let later = later.filter(|it| recorded.is_none() || it.connection.is_connected());
+    // The record of a former id still lists the volumes that a later one has lost.
+    let later = later
+        .filter(|it| it.connection.is_connected() || recorded.is_none() && it.id > instance.agent);
     let succeeds = |it: &Holding<'_>| {
         recorded.is_none_or(|Holding { agent: former, .. }| {
             former.unreachable_since.is_some()
