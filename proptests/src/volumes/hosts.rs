@@ -6,6 +6,7 @@ use std::sync::Arc;
 use platform_state::backups::{Source, Transfer};
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::driver::{Progress, Work};
+use statemachine::adoption::AdmitAgent;
 use statemachine::agent::{Cause, Disconnect, TaskReport};
 use statemachine::resources::{Disk, DiskKind, DiskSource, Resource};
 use statemachine::task::Task;
@@ -32,6 +33,8 @@ pub(super) struct Host {
     pub(super) is_connected: bool,
     /// The tick at which it registers again.
     pub(super) returns_at: u64,
+    /// Its next registration, if the masters were restored.
+    pub(super) admission: Option<AdmitAgent>,
     pub(super) volumes: Contents,
     /// The running tasks, with the ids of their volumes.
     pub(super) tasks: BTreeMap<TaskId, Vec<String>>,
@@ -55,6 +58,12 @@ impl Host {
 
     /// Registers, with a PATH disk whose root no other host has.
     pub(super) fn connect(&mut self, harness: &mut Harness) {
+        if let Some(admission) = self.admission.take() {
+            let id = admission.wire_id.clone();
+            harness.call(admission);
+            (self.agent, self.is_connected) = (harness.cluster().parse_agent(&id), true);
+            return;
+        }
         let mut hello = harness.host.world.hello(self.agent, "cpus:16;mem:4096;disk:1000");
         let source =
             DiskSource { kind: DiskKind::Path, payload: format!("/disk{}", self.number).into() };

@@ -12,6 +12,8 @@ pub(super) const WRITER: &str = "a volume has at most one writer";
 pub(super) const RETAINED: &str = "replaced data is retained";
 pub(super) const SPACE: &str = "a second copy needs no quota";
 pub(super) const RESTORABLE: &str = "a lost volume can be restored";
+pub(super) const SETTLED: &str = "each volume ends with one owner and one writer";
+pub(super) const UNREQUESTED: &str = "restored masters repeat no transfer";
 
 /// The number of the latest write to each volume, by its persistence id.
 pub(super) type Contents = BTreeMap<String, u64>;

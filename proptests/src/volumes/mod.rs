@@ -5,17 +5,18 @@
 mod hosts;
 mod ledger;
 mod operator;
+mod restore;
 mod site;
 mod workloads;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use self::ledger::{CONTENT, RESTORABLE, RETAINED, SPACE, WRITER};
+use self::ledger::{CONTENT, RESTORABLE, RETAINED, SETTLED, SPACE, UNREQUESTED, WRITER};
 use self::site::Site;
 use crate::invariants::{Violation, require};
 
 /// The planted bugs, each with the invariant that must detect it.
-pub const BUGS: [(&str, &str); 9] = [
+pub const BUGS: [(&str, &str); 11] = [
     ("FinalCopySkipped", CONTENT),
     ("InstallationNotAwaited", CONTENT),
     ("UninstalledVolumeKept", CONTENT),
@@ -25,6 +26,8 @@ pub const BUGS: [(&str, &str); 9] = [
     ("FormerCopyDeleted", RETAINED),
     ("SecondCopyCounted", SPACE),
     ("InstallationBlocksRestore", RESTORABLE),
+    ("LostTransferIgnored", SETTLED),
+    ("LostRestoreRepeated", UNREQUESTED),
 ];
 const FAULT_TICKS: usize = 120;
 /// The number of ticks within which every volume must have one copy and one writer once the faults have ended.
@@ -58,12 +61,15 @@ fn simulate(site: &mut Site) -> Result<(), Violation> {
     if site.rng.chance(600) {
         workloads::exhaust_quota(&mut site.harness);
     }
+    let mut backups = Vec::new();
     for _ in 0..FAULT_TICKS {
         operator::act(site)?;
         operator::disturb(site);
         site.tick()?;
+        backups.extend(restore::back_up(site));
     }
-    settle(site)
+    settle(site)?;
+    site.rng.pick(&backups).map_or(Ok(()), |it| restore::restore(site, it))
 }
 
 fn settle(site: &mut Site) -> Result<(), Violation> {

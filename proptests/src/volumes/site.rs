@@ -11,7 +11,7 @@ use statemachine::AgentId;
 use statemachine::resources::Resource;
 
 use super::hosts::{Host, Order, ids};
-use super::ledger::{EMPTY, Ledger, SPACE, WRITER, name};
+use super::ledger::{EMPTY, Ledger, SETTLED, SPACE, UNREQUESTED, WRITER, name};
 use super::workloads::{self, VOLUMES};
 use crate::invariants::{Violation, require};
 use crate::rng::Rng;
@@ -188,6 +188,9 @@ impl Site {
     /// Checks that the former writer has stopped. Only a restore may leave one behind, on a host that is cut off.
     fn hand_over(&mut self, number: u64) -> Result<(), Violation> {
         let transfer = self.harness.state().platform.backups.transfers[&number].clone();
+        require(self.harness.state().restored_at.is_none(), UNREQUESTED, || {
+            format!("transfer {number}")
+        })?;
         for (volume, saved) in &transfer.volumes {
             let mut writer = self.ledger.writer(volume.id()).cloned();
             if let Source::Backup { snapshot, .. } = &transfer.source {
@@ -247,7 +250,7 @@ impl Site {
             state.platform.backups.active().map(|(number, it)| (number, &it.phase)).collect();
         let is_settled =
             open.is_none() && active.is_empty() && self.hosts.iter().all(|it| it.is_connected);
-        require(is_settled, "each volume ends with one owner and one writer", || {
+        require(is_settled, SETTLED, || {
             let instances: Vec<_> =
                 state.services.values().flat_map(|it| it.instances.values()).collect();
             format!("{open:?}, with the transfers {active:?}\n{:?}\n{instances:?}", self.hosts)

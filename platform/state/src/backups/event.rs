@@ -11,7 +11,7 @@ use super::{
 use crate::Facts;
 
 /// The number of ended transfers that the state retains.
-const ENDED_MAX: usize = 100;
+pub(super) const ENDED_MAX: usize = 100;
 /// How long a request is retained. Its backups have begun by then.
 const REQUEST_RETENTION_MS: u64 = 86_400_000;
 

@@ -256,6 +256,19 @@ impl State {
         self.policy.as_ref().is_some_and(|it| it.is_rehearsal)
     }
 
+    /// Returns whether a transfer may have changed the owner of a reservation since a time.
+    pub fn may_have_transferred(&self, labels: &[u8], since: Time) -> bool {
+        let is_pruned = self.transfers.len() > event::ENDED_MAX
+            && self.transfers.values().all(|it| it.at >= since);
+        let mut own = self.transfers.values().filter(|it| it.includes(labels));
+        is_pruned || own.any(|it| it.at >= since || matches!(it.phase, Phase::Installing(_)))
+    }
+
+    /// Iterates over the active transfers that have a target. The others can wait without limit.
+    pub fn running(&self) -> impl Iterator<Item = &Arc<Transfer>> {
+        self.active().map(|it| it.1).filter(|it| it.phase != Phase::Waiting)
+    }
+
     /// Returns the latest backup of the journal.
     pub fn journal(&self) -> Option<&Arc<Backup>> {
         self.catalog.values().rev().find(|it| it.content == Content::Journal)

@@ -129,6 +129,11 @@ impl State {
         self.authority.as_ref()
     }
 
+    /// Returns when the CA was created or last rotated.
+    pub fn installed_at(&self) -> Option<Time> {
+        self.is_managed().then_some(self.installed)
+    }
+
     /// Visits the CA's sealed key, for a rotation of the keyring.
     pub fn visit_sealed(&mut self, visit: &mut dyn FnMut(&mut Sealed)) {
         if let Some(authority) = &mut self.authority {

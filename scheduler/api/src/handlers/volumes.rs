@@ -50,7 +50,7 @@ fn retained(context: Context<'_>, id: &Path) -> Vec<Listed> {
 }
 
 /// Finds a group volume by its name or id. Of several with one name, a lost one goes first.
-fn group_volume(context: Context<'_>, group: &Path, text: &str) -> Option<Uuid> {
+fn group_volume(context: Context<'_>, group: &Path, text: &str) -> Result<Option<Uuid>, Error> {
     let mut all = list_of(context.state, context.view.cluster, group);
     all.retain(|it| {
         (*it.name == *text || Uuid::parse(text) == Some(it.instance))
@@ -59,8 +59,15 @@ fn group_volume(context: Context<'_>, group: &Path, text: &str) -> Option<Uuid> 
             && context.may_view_volume(it)
     });
     let lost = all.iter().find(|it| it.state == VolumeState::Lost);
-    // A name that two volumes have must not destroy the wrong one.
-    lost.or(all.first().filter(|_| all.len() == 1)).map(|it| it.instance)
+    if lost.is_none() && all.len() > 1 {
+        let describe = |it: &Listed| format!("{} on {}", it.instance, context.hostname(it.agent));
+        let ids: Vec<_> = all.iter().map(describe).collect();
+        return Err(Error::Conflict(format!(
+            "'{text}' is ambiguous; pass the id {}",
+            ids.join(" or ")
+        )));
+    }
+    Ok(lost.or(all.first()).map(|it| it.instance))
 }
 
 fn none_retained(id: &Path) -> Error {
@@ -77,8 +84,8 @@ fn wipe(
     let retained = retained(context, &id).into_iter().map(|it| (it.instance, it.index));
     let instances: BTreeSet<Uuid> = match body.instance {
         None => retained.map(|(instance, _)| instance).collect(),
-        Some(text) if group_volume(context, &id, &text).is_some() => {
-            group_volume(context, &id, &text).into_iter().collect()
+        Some(text) if group_volume(context, &id, &text)?.is_some() => {
+            group_volume(context, &id, &text)?.into_iter().collect()
         }
         Some(text) => {
             let service = context.state.services.get(&id).filter(|it| context.may_view_service(it));

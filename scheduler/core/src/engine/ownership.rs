@@ -5,12 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform_state::backups::Transfer;
 use statemachine::AgentId;
-use statemachine::agent::MarkGone;
+use statemachine::agent::{Agent, MarkGone};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Service, StopCause, VolumeRecord};
+use crate::model::{Instance, Service, StopCause, VolumeRecord, Workload};
 use crate::volumes::driver::intact_source;
+use crate::volumes::lost_transfers::newer_copies;
+use crate::volumes::transfers::instances;
 
 impl Step<'_> {
     /// Takes the volumes from a target that may lack their data. They return to the source of a move, or else await a restore.
@@ -21,7 +23,7 @@ impl Step<'_> {
         let is_own =
             |it: &Instance| it.reservation.as_ref().is_some_and(|own| transfer.includes(own));
         if !crate::planted("UninstalledVolumeKept") {
-            self.rehome(is_own, agent, &home.unwrap_or_default());
+            self.rehome(is_own, agent, Some(&home.unwrap_or_default()));
         }
     }
 
@@ -51,7 +53,62 @@ impl Step<'_> {
                 && it.reservation.as_deref().is_some_and(has_copy)
         });
         let lost: Vec<_> = lost.map(|it| it.id).collect();
-        !lost.is_empty() && !self.rehome(|it| lost.contains(&it.id), None, &"".into()).is_empty()
+        !lost.is_empty()
+            && !self.rehome(|it| lost.contains(&it.id), None, Some(&"".into())).is_empty()
+    }
+
+    /// Makes an agent the owner of the volumes that it has received after a restored backup.
+    pub(super) fn follow_lost_transfers(&mut self, agent: &Agent) {
+        let copies = newer_copies(&self.scheduler.state, self.host.view(), agent);
+        self.scheduler.agenda.survey.postponed.extend(copies.recheck_at.map(|at| (at, agent.id)));
+        if copies.labels.is_empty() || crate::planted("LostTransferIgnored") {
+            return;
+        }
+        self.give_up_users(|it| copies.labels.contains(it), Some(agent.id));
+        let is_own =
+            |it: &Instance| it.reservation.as_ref().is_some_and(|it| copies.labels.contains(it));
+        // Without backups, a volume's first transfer was a move and has left no other copy. Its host may also just have a new name.
+        let has_backups = !self.scheduler.state.platform.backups.catalog.is_empty();
+        let is_bound = |it: &Instance| has_backups || it.home.is_some();
+        self.rehome(
+            |it| is_own(it) && is_bound(it),
+            Some(agent.id),
+            Some(&agent.description.hostname),
+        );
+        self.rehome(|it| is_own(it) && !is_bound(it), Some(agent.id), None);
+        self.plan_volume_users();
+    }
+
+    /// Kills the tasks that mount the selected reservations on any agent but `spared`, and does not wait for them.
+    pub(super) fn give_up_users(
+        &mut self,
+        select: impl Fn(&Bytes) -> bool,
+        spared: Option<AgentId>,
+    ) {
+        let users =
+            instances(&self.scheduler.state, select).filter(|(_, it)| Some(it.agent) != spared);
+        let users: Vec<_> = users.map(|(service, it)| (service.id.clone(), it.clone())).collect();
+        for (service, instance) in users {
+            instance.tasks.iter().for_each(|it| self.kill(&it.id));
+            self.record(&match instance.reservation {
+                Some(_) => Event::InstanceStopped { service, instance: instance.id },
+                None => Event::InstanceRemoved { service, instance: instance.id },
+            });
+        }
+    }
+
+    /// Plans all workloads with volumes again.
+    pub(super) fn plan_volume_users(&mut self) {
+        let state = &self.scheduler.state;
+        let services = state.services.values().filter(|it| {
+            let spec = &it.current.spec;
+            spec.needs.is_stateful() || spec.template.has_group_volumes() || it.has_anonymous_data()
+        });
+        let jobs = state.jobs.values().filter(|it| it.spec.task.template.has_group_volumes());
+        let users = services
+            .map(|it| Workload::Service(it.id.clone()))
+            .chain(jobs.map(|it| Workload::Job(it.name.clone())));
+        self.scheduler.agenda.workloads.extend(users);
     }
 
     /// Gives the selected stateful instances and volume records another home. Returns their former agents and their labels.
@@ -59,14 +116,14 @@ impl Step<'_> {
         &mut self,
         select: impl Fn(&Instance) -> bool,
         agent: Option<AgentId>,
-        home: &Arc<str>,
+        home: Option<&Arc<str>>,
     ) -> Vec<(AgentId, Bytes)> {
         let (state, mut events, mut former) = (&self.scheduler.state, Vec::new(), Vec::new());
         let mut moved = |it: &Instance| {
             former.extend(it.reservation.clone().map(|labels| (it.agent, labels)));
             Instance {
                 agent: agent.unwrap_or(it.agent),
-                home: Some(home.clone()),
+                home: home.cloned(),
                 tasks: Vec::new(),
                 silence: None,
                 ..it.clone()
@@ -106,7 +163,7 @@ impl Step<'_> {
             .values()
             .map(|it| (it.id, it.connection.is_connected()))
             .partition(|it| it.1);
-        self.rehome(|it| !kept.contains(&(it.agent, true)), None, &"".into());
+        self.rehome(|it| !kept.contains(&(it.agent, true)), None, Some(&"".into()));
         for (agent, _) in lost {
             self.send(MarkGone { agent });
         }

@@ -41,6 +41,7 @@ impl Step<'_> {
             if let Some(agent) = agent.filter(|_| self.host.view().has_workloads_level()) {
                 self.survey_adoption(&agent);
                 self.acknowledge_former(&agent);
+                self.follow_lost_transfers(&agent);
                 self.survey_volumes(&agent);
                 self.release_orphans(&agent);
             }

@@ -10,11 +10,11 @@ use statemachine::resources::{Name, Resource, Resources};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Release, Workload};
+use crate::model::{Instance, Release};
 use crate::placement::available;
 use crate::services::Rejection;
 use crate::volumes::targets::take_space;
-use crate::volumes::transfers::{blocker, former_copies, instances, is_connected};
+use crate::volumes::transfers::{blocker, former_copies, is_connected};
 use crate::volumes::units::{Part, Unit, owners, units};
 use crate::volumes::{Holding, is_lost};
 
@@ -50,16 +50,7 @@ impl Step<'_> {
             Command::AdvanceTransfer { .. } | Command::CancelTransfer { .. } => {}
             _ => return Ok(()),
         }
-        let state = &self.scheduler.state;
-        let services = state.services.values().filter(|it| {
-            let spec = &it.current.spec;
-            spec.needs.is_stateful() || spec.template.has_group_volumes() || it.has_anonymous_data()
-        });
-        let jobs = state.jobs.values().filter(|it| it.spec.task.template.has_group_volumes());
-        let users = services
-            .map(|it| Workload::Service(it.id.clone()))
-            .chain(jobs.map(|it| Workload::Job(it.name.clone())));
-        self.scheduler.agenda.workloads.extend(users);
+        self.plan_volume_users();
         Ok(())
     }
 
@@ -80,9 +71,6 @@ impl Step<'_> {
                 return Err(Rejection::Conflict("the volumes were changed during the move".into()));
             }
         }
-        let strays: Vec<_> = instances(state, transfer)
-            .map(|(service, it)| (service.id.clone(), it.clone()))
-            .collect();
         let is_own =
             |it: &Instance| it.reservation.as_ref().is_some_and(|own| transfer.includes(own));
         let volumes =
@@ -102,17 +90,11 @@ impl Step<'_> {
             self.create_volumes_on(target, &volumes)?;
         }
         // Their agent is out of contact, and kills them when it returns.
-        for (service, instance) in strays {
-            instance.tasks.iter().for_each(|it| self.kill(&it.id));
-            self.record(&match instance.reservation {
-                Some(_) => Event::InstanceStopped { service, instance: instance.id },
-                None => Event::InstanceRemoved { service, instance: instance.id },
-            });
-        }
+        self.give_up_users(|it| transfer.includes(it), None);
         for (former, labels) in self.rehome(
             |it| is_own(it) && (it.agent != target || it.awaits_restore()),
             Some(target),
-            &agent.description.hostname,
+            Some(&agent.description.hostname),
         ) {
             // The rest of the reservation counts against the quota, which the instance needs on the target.
             let former = self

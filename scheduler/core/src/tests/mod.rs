@@ -13,6 +13,7 @@ mod images;
 mod ingress;
 mod jobs;
 mod lifecycle;
+mod lost_transfers;
 mod notices;
 mod placement;
 mod preemption;

@@ -21,18 +21,18 @@ use crate::volumes::targets::choose_target;
 use crate::volumes::transfers::{former_copies, plan_move, plan_restore, plan_return};
 use crate::volumes::units::{Unit, units};
 
-fn both_kinds() -> [Spec; 2] {
+pub(super) fn both_kinds() -> [Spec; 2] {
     [database(1, 100), mounting(1, &["data", "log"], true)]
 }
 
-fn add_host(harness: &mut Harness, name: &str) {
+pub(super) fn add_host(harness: &mut Harness, name: &str) {
     let mut hello = harness.host.world.hello(None, AGENT);
     hello.description.hostname = name.into();
     hello.description.capabilities = hello.description.capabilities.with(CAPABILITY);
     harness.call(hello);
 }
 
-fn running(spec: Spec) -> Harness {
+pub(super) fn running(spec: Spec) -> Harness {
     let mut harness = Harness::new(&[]);
     for number in 0..3 {
         add_host(&mut harness, &format!("node-{number}"));
@@ -42,22 +42,22 @@ fn running(spec: Spec) -> Harness {
     harness
 }
 
-fn request(harness: &mut Harness, command: Command) -> Result<(), Rejection> {
+pub(super) fn request(harness: &mut Harness, command: Command) -> Result<(), Rejection> {
     harness.request(&services::Command::Platform(command.into())).map(drop)
 }
 
-fn unit(harness: &Harness) -> Unit {
+pub(super) fn unit(harness: &Harness) -> Unit {
     let [unit] = units(harness.state(), harness.cluster()).try_into().expect("one unit");
     unit
 }
 
 /// Returns the number of the transfer.
-fn start(harness: &mut Harness, transfer: Transfer) -> u64 {
+pub(super) fn start(harness: &mut Harness, transfer: Transfer) -> u64 {
     request(harness, Command::StartTransfers { transfers: vec![transfer] }).expect("started");
     harness.state().platform.backups.active().next().expect("a transfer").0
 }
 
-fn save(harness: &mut Harness, snapshot: &str, volumes: Vec<Volume>) {
+pub(super) fn save(harness: &mut Harness, snapshot: &str, volumes: Vec<Volume>) {
     let (snapshot, content) = (snapshot.into(), Content::Volumes(volumes));
     let backup = Arc::new(Backup { at: Time(1), snapshot, bytes: 1, content });
     request(harness, Command::RecordBackup { backup }).expect("recorded");
@@ -72,12 +72,12 @@ fn create_foreign(harness: &mut Harness, agent: AgentId, id: &str) {
 }
 
 /// Plans the restore of the volumes under a path from their newest backups.
-fn restores(harness: &Harness, path: &str) -> Vec<Transfer> {
+pub(super) fn restores(harness: &Harness, path: &str) -> Vec<Transfer> {
     let all = units(harness.state(), harness.cluster());
     plan_restore(harness.state(), harness.cluster(), &all, (path, Time(0)..=Time(1))).0
 }
 
-fn snapshots(transfers: &[Transfer]) -> Vec<&str> {
+pub(super) fn snapshots(transfers: &[Transfer]) -> Vec<&str> {
     let sources = transfers.iter().map(|it| match &it.source {
         Source::Backup { snapshot, .. } => &**snapshot,
         Source::Agent(_) => "",
@@ -85,7 +85,7 @@ fn snapshots(transfers: &[Transfer]) -> Vec<&str> {
     sources.collect()
 }
 
-fn serving_on(harness: &mut Harness) -> Vec<AgentId> {
+pub(super) fn serving_on(harness: &mut Harness) -> Vec<AgentId> {
     harness.run(5, |_| ());
     harness.instances("a/db").iter().filter(|it| it.accepts_traffic()).map(|it| it.agent).collect()
 }

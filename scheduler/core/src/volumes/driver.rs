@@ -80,7 +80,14 @@ impl Driver {
             (std::mem::take(&mut self.0), Outcome::default(), false);
         for (number, transfer) in state.platform.backups.active() {
             let transfer: &Transfer = transfer;
+            // It may have completed in the lost history. Repeating a restore would discard the writes since then.
+            let is_doubtful =
+                state.restored_at.is_some_and(|it| transfer.at < it && it <= view.now)
+                    && !crate::planted("LostRestoreRepeated");
             let step = match transfer.phase {
+                Phase::Waiting | Phase::Copying(_) | Phase::Stopping(_) if is_doubtful => failure(
+                    "the masters were restored from a backup; run the command again if you still need it",
+                ),
                 // Each choice must see the previous one.
                 Phase::Waiting if !has_chosen => choose_target(state, view, units, transfer)
                     .inspect(|_| has_chosen = true)

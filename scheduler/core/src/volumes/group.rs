@@ -47,11 +47,14 @@ pub(crate) fn find<'a>(
 
 /// Returns the resource of a group volume on an agent. An agent has at most one with each name.
 pub fn group_volume_on<'a>(agent: &'a Agent, volume: &GroupVolume) -> Option<&'a Resource> {
-    agent.total.iter().find(|it| {
-        let id = it.volume_id().map(|(_, id)| id).filter(|id| is_group_volume(id));
-        let group = id.and_then(|id| instance_of_volume(id)).map(|(group, ..)| group);
-        group.is_some_and(|it| it.as_str() == volume.group) && volume_name(it) == volume.name
-    })
+    let is_it = |(group, name): (Path, &str)| group.as_str() == volume.group && name == volume.name;
+    agent.total.iter().find(|it| group_and_name(it).is_some_and(is_it))
+}
+
+/// Returns what a task finds a group volume by.
+pub(super) fn group_and_name(volume: &Resource) -> Option<(Path, &str)> {
+    let id = volume.volume_id().map(|(_, id)| id).filter(|id| is_group_volume(id))?;
+    Some((instance_of_volume(id)?.0, volume_name(volume)))
 }
 
 fn services<'a>(
@@ -99,7 +102,11 @@ fn mounts(spec: &Spec, volume: &VolumeRecord) -> bool {
 
 /// Returns whether the definition of a service or job mounts a volume.
 pub(crate) fn is_wanted(state: &State, volume: &VolumeRecord) -> bool {
-    users(state, &volume.service).iter().any(|(_, spec, _)| mounts(spec, volume))
+    let is_shadowed = || {
+        let mut mounted = volume.volumes.iter().filter_map(|it| find(state, &volume.service, it));
+        mounted.any(|it| it.instance.id != volume.instance.id)
+    };
+    users(state, &volume.service).iter().any(|(_, spec, _)| mounts(spec, volume)) && !is_shadowed()
         || anonymous::user(state, volume).is_some_and(|(service, _)| !service.is_removed)
 }
 

@@ -84,7 +84,13 @@ pub(super) fn newest<'a>(
 ) -> Vec<(&'a Backup, Pairs)> {
     let saved = || catalog.iter().flat_map(|it| it.volumes());
     let takes_namesake = |part: &Part| {
-        !saved().any(|it| is_own(it, part))
+        // An unused volume has not replaced one that still exists.
+        let is_rival = |it: &Volume| {
+            is_namesake(it, part)
+                && part.names.iter().any(|name| has_name(it, name))
+                && self::parts(units).any(|other| is_own(it, other))
+        };
+        !saved().any(|it| is_own(it, part) || part.users.is_empty() && is_rival(it))
             && (!part.owner.is_empty() || has_one_predecessor(part, units, saved()))
     };
     let parts: Vec<(&Part, bool)> = parts.iter().map(|it| (*it, takes_namesake(it))).collect();

@@ -11,6 +11,7 @@ mod former;
 pub(crate) mod group;
 mod holding;
 mod listing;
+pub(crate) mod lost_transfers;
 pub mod matching;
 pub(crate) mod members;
 mod name;

@@ -14,7 +14,8 @@ pub fn plan_recovery(state: &State, cluster: &statemachine::State) -> Vec<Comman
     let (mut transfers, _) = plan_restore(state, cluster, &units, ("", Time(0)..=Time(u64::MAX)));
     let is_started = |planned: &Transfer| {
         let backups = &state.platform.backups;
-        planned.volumes.iter().all(|(volume, _)| backups.active().any(|(_, it)| it.has(volume)))
+        let own = || backups.active().map(|it| it.1).filter(|it| Some(it.at) >= state.restored_at);
+        planned.volumes.iter().all(|(volume, _)| own().any(|it| it.has(volume)))
     };
     if cluster.agents.values().all(|it| it.connection.is_connected())
         && transfers.iter().all(is_started)

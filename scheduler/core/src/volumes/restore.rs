@@ -6,7 +6,7 @@ use crate::host::View;
 use crate::model::{Service, State};
 
 /// The time after a restore in which agents that the backup lacks can register.
-const RESTORE_GRACE_MS: u64 = 10_000;
+pub(super) const RESTORE_GRACE_MS: u64 = 10_000;
 /// The time after its reconnection in which an agent reports the tasks that it no longer has.
 const RECONCILIATION_MS: u64 = 2_000;
 
@@ -18,11 +18,7 @@ pub(crate) fn unreported(view: View<'_>, restored_at: Time) -> Option<Unreported
     if (restored_at..restored_at.after_ms(RESTORE_GRACE_MS)).contains(&view.now) {
         return Some(Unreported(None));
     }
-    let mut agents = view.cluster.agents.values();
-    let silent = agents.find(|it| {
-        !it.connection.is_connected()
-            && it.reregistered_at.unwrap_or(it.registered_at) < restored_at
-    });
+    let silent = view.cluster.agents.values().find(|it| it.is_absent_since(restored_at));
     silent.map(|it| Unreported(Some(it.id)))
 }
 

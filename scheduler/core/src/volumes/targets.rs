@@ -9,6 +9,7 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Disk, DiskKind, Name, Resource, Resources, Scalar};
 use task_preparation::replica::CAPABILITY;
 
+use super::group::group_and_name;
 use super::members::member_agents;
 use super::resize::port_ranges;
 use super::units::{Part, Unit};
@@ -16,8 +17,7 @@ use crate::host::View;
 use crate::model::{self, Amounts, DiskType, Field, Needs, Operator, Path, State, Workload};
 use crate::placement::{self, available, available_quantities, is_eligible, size};
 
-const NONE_SUITABLE: &str =
-    "no other active, upgraded agent satisfies the constraints of its users";
+const NONE_SUITABLE: &str = "no other active, upgraded agent satisfies the constraints of its users and has no volume of that name";
 const NO_CAPACITY: &str =
     "no suitable agent has the CPUs, memory, disk and ports for it and its users";
 
@@ -113,15 +113,23 @@ fn keeper(
     found.map(|it| it.id).filter(|_| matches!(transfer.source, Source::Backup { .. }))
 }
 
-/// Returns whether an agent has a volume with this role and id, or another is on its way there or belongs to that host.
-fn is_taken(state: &State, agent: &Agent, volume: &Volume) -> bool {
+/// Returns whether an agent has a volume with this role and id, or this group and name. Another may also be on its way there, or belong to that host.
+fn has_namesake(state: &State, agent: &Agent, volume: &Volume) -> bool {
     let belongs = |(it, _): &(Volume, Arc<str>)| {
         it.host.as_ref() == Some(&agent.description.hostname)
             && it.resource.volume_id() == volume.resource.volume_id()
     };
     let mut others = state.platform.backups.active().map(|it| it.1).filter(|it| !it.has(volume));
+    let name = group_and_name(&volume.resource);
+    let has_name = |it: &Resource| name.is_some() && group_and_name(it) == name;
+    let brings_name = |it: &Transfer| {
+        it.phase.target() == Some(agent.id) && it.volumes.iter().any(|it| has_name(&it.0.resource))
+    };
     has_volume(agent, &volume.resource)
-        || others.any(|it| it.writes(agent.id, volume) || it.volumes.iter().any(belongs))
+        || agent.total.iter().any(has_name)
+        || others.any(|it| {
+            it.writes(agent.id, volume) || brings_name(it) || it.volumes.iter().any(belongs)
+        })
 }
 
 /// Returns the target of a restore that has started with this one, for other volumes of its unit.
@@ -187,7 +195,7 @@ pub(crate) fn choose_target(
             && agent.description.capabilities.has(CAPABILITY)
             && !state.faults.contains_key(&agent.id)
             && !silent.contains(&agent.id)
-            && !transfer.volumes.iter().any(|(it, _)| is_taken(state, agent, it))
+            && !transfer.volumes.iter().any(|(it, _)| has_namesake(state, agent, it))
             && users(transfer).all(|(_, it)| {
                 is_eligible(view, &it.needs.constraints, agent)
                     && (it.needs.constraints.iter().all(|it| {

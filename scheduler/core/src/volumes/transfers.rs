@@ -124,19 +124,17 @@ pub fn plan_return(
     transfers
 }
 
-/// Iterates over the instances with tasks that mount a volume of a transfer.
-pub(crate) fn instances<'a>(
-    state: &'a State,
-    transfer: &'a Transfer,
-) -> impl Iterator<Item = (&'a Service, &'a Instance)> {
+/// Iterates over the instances with tasks that mount a volume of the selected reservations.
+pub(crate) fn instances(
+    state: &State,
+    select: impl Fn(&Bytes) -> bool,
+) -> impl Iterator<Item = (&Service, &Instance)> {
     let all = state
         .services
         .values()
         .flat_map(|service| service.instances.values().map(move |it| (&**service, &**it)));
-    all.filter(|(service, instance)| {
-        !instance.is_stopped()
-            && reservations(state, service, instance)
-                .any(|own| transfer.volumes.iter().any(|(it, _)| it.labels() == own))
+    all.filter(move |(service, instance)| {
+        !instance.is_stopped() && reservations(state, service, instance).any(&select)
     })
 }
 
@@ -162,7 +160,8 @@ pub(crate) fn blocker(
     cluster: &statemachine::State,
     transfer: &Transfer,
 ) -> Option<Workload> {
-    let service = instances(state, transfer).find(|(_, it)| is_connected(cluster, it.agent));
+    let service = instances(state, |it| transfer.includes(it))
+        .find(|(_, it)| is_connected(cluster, it.agent));
     service
         .filter(|_| !crate::planted("WriterNotAwaited"))
         .map(|(it, _)| Workload::Service(it.id.clone()))
@@ -179,6 +178,7 @@ pub(crate) fn former_copies(
         .filter_map(|(_, it, _)| locate(cluster, it));
     let holders: BTreeMap<&Bytes, AgentId> = moved
         .filter(|it| !state.platform.backups.holds(it.labels))
+        .filter(|it| state.restored_at.is_none_or(|at| !it.agent.is_absent_since(at)))
         .map(|it| (it.labels, it.agent.id))
         .collect();
     let mut copies: BTreeMap<_, Vec<Resource>> = BTreeMap::new();

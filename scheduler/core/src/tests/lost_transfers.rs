@@ -1,0 +1,121 @@
+//! Restored masters keep the volumes that were moved, restored or created after their backup.
+
+use platform_state::backups::{Command, Phase, Transfer};
+use statemachine::AgentId;
+use statemachine::agent::MarkGone;
+
+use super::data::volumes;
+use super::group_volumes::{mounting, on_host};
+use super::restore::reconnect;
+use super::transfers::{
+    add_host, both_kinds, request, restores, running, save, serving_on, start, unit,
+};
+use crate::Host;
+use crate::model::Scale;
+use crate::testing::Harness;
+use crate::volumes::targets::choose_target;
+use crate::volumes::transfers::{former_copies, plan_move};
+use crate::volumes::units::units;
+
+/// Runs a transfer to its end, and returns its target.
+fn complete(harness: &mut Harness, transfer: Transfer) -> AgentId {
+    let target = transfer.phase.target().expect("a target");
+    let number = start(harness, transfer);
+    for phase in [Phase::Stopping, Phase::Installing, Phase::Done] {
+        request(harness, Command::AdvanceTransfer { number, phase: phase(target) })
+            .expect("the next phase");
+        serving_on(harness);
+    }
+    for (agent, labels) in former_copies(harness.state(), harness.cluster()).into_keys() {
+        request(harness, Command::ReleaseFormerCopy { agent, labels: labels.to_vec() })
+            .expect("released");
+    }
+    target
+}
+
+fn move_away(harness: &mut Harness) -> AgentId {
+    let all = [unit(harness)];
+    let transfer = plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
+    complete(harness, transfer)
+}
+
+#[test]
+fn a_volume_stays_where_a_lost_move_has_put_it() {
+    for (spec, count) in both_kinds().into_iter().flat_map(|it| [(it.clone(), 0), (it, 1)]) {
+        for order in [&[0, 1][..], &[1, 0], &[1]] {
+            let mut harness = running(spec.clone());
+            let (source, backup) = (move_away(&mut harness), harness.backup());
+            let target = move_away(&mut harness);
+            harness.deploy("a/db", spec.clone(), Scale::Count(count));
+            serving_on(&mut harness);
+            let restore = harness.restore(&backup, true);
+            for position in order {
+                reconnect(&mut harness, &restore, [[source, target][*position].0]);
+                harness.run(3, |it| assert!(former_copies(it.state(), it.cluster()).is_empty()));
+            }
+            harness.run(10, |_| ());
+            assert_eq!(unit(&harness).agent(), Some(target), "{count} {order:?}");
+            for it in
+                harness.cluster().agents.clone().values().filter(|it| !it.connection.is_connected())
+            {
+                harness.call(MarkGone { agent: it.id });
+            }
+            assert_eq!(serving_on(&mut harness), [target], "{count} {order:?}");
+        }
+    }
+}
+
+#[test]
+fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
+    for (spec, order) in
+        both_kinds().into_iter().flat_map(|it| [(it.clone(), [0, 1]), (it, [1, 0])])
+    {
+        let mut harness = running(spec);
+        let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
+        save(&mut harness, "saved", all[0].protected(source));
+        let backup = harness.backup();
+        harness.host.world.disconnect(source);
+        let mut transfer = restores(&harness, "/a").remove(0);
+        let target = choose_target(harness.state(), harness.host.view(), &all, &transfer);
+        transfer.phase = Phase::Copying(target.expect("a target"));
+        let target = complete(&mut harness, transfer);
+        harness.pass_ms(600_000);
+        assert_eq!(serving_on(&mut harness), [target]);
+        let restore = harness.restore(&backup, true);
+        for position in order {
+            reconnect(&mut harness, &restore, [[source, target][position].0]);
+        }
+        harness.run(15, |_| ());
+        assert_eq!(serving_on(&mut harness), [target], "{order:?}");
+        let copies = former_copies(harness.state(), harness.cluster());
+        assert!(!copies.is_empty() && copies.keys().all(|it| it.0 == source));
+    }
+}
+
+#[test]
+fn a_late_namesake_is_retained_apart_from_the_mounted_volume() {
+    let mut harness = Harness::new(&[]);
+    add_host(&mut harness, "known");
+    let (backup, spec) = (harness.backup(), mounting(1, &["data"], true));
+    add_host(&mut harness, "late");
+    harness.deploy("a/db", on_host("late", spec.clone()), Scale::Count(1));
+    serving_on(&mut harness);
+    let restore = harness.restore(&backup, true);
+    reconnect(&mut harness, &restore, [0]);
+    harness.deploy("a/db", spec, Scale::Count(1));
+    harness.run(15, |_| ());
+    let mounted = unit(&harness).protected(AgentId(0));
+    save(&mut harness, "mounted", mounted);
+    reconnect(&mut harness, &restore, [1]);
+    assert_eq!(serving_on(&mut harness), [AgentId(0)]);
+
+    let listed: Vec<_> = volumes(&harness).iter().map(|it| (it.agent.0, it.is_retained)).collect();
+    assert_eq!(listed, [(0, false), (1, true)]);
+    let targets: Vec<_> = restores(&harness, "/a").iter().map(|it| it.phase.target()).collect();
+    assert_eq!(targets, [Some(AgentId(0))]);
+    let all = units(harness.state(), harness.cluster());
+    for unit in &all {
+        plan_move(harness.state(), harness.host.view(), &all, unit)
+            .expect_err("the other host has the name");
+    }
+}

@@ -1,0 +1,87 @@
+//! Recognizes the volumes that a move or a restore has brought to an agent in the history that a restore of the journal lost.
+//!
+//! Masters retire an outdated copy as soon as its agent is connected. An agent that has seen the lost history therefore has
+//! none, unless that history ended during a transfer. A task on the copy rules that out.
+
+use bytes::Bytes;
+use statemachine::Time;
+use statemachine::agent::Agent;
+
+use super::holding::{Holding, locate};
+use super::name::{instance_of_task, is_group_volume};
+use super::restore::RESTORE_GRACE_MS;
+use super::units::{Part, owners, units};
+use crate::host::View;
+use crate::model::{Instance, State};
+
+/// The copies on one agent that are newer than those of their recorded owners.
+#[derive(Debug, Default)]
+pub(crate) struct NewerCopies {
+    pub(crate) labels: Vec<Bytes>,
+    /// When to check again, because a recorded owner may still reconnect.
+    pub(crate) recheck_at: Option<Time>,
+}
+
+/// Finds the volumes on an adopted agent that the journal assigns to another host, or to none.
+pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> NewerCopies {
+    let (mut copies, candidates) = (NewerCopies::default(), candidates(state, view, agent));
+    if candidates.is_empty() {
+        return copies;
+    }
+    let connected_at = agent.reregistered_at.unwrap_or(agent.registered_at);
+    let deadline = connected_at.after_ms(RESTORE_GRACE_MS);
+    for unit in units(state, view.cluster) {
+        let is_used = unit.parts.iter().any(|it| is_used_on(view, agent, it));
+        for (labels, instance) in
+            candidates.iter().filter(|it| unit.parts.iter().any(|part| part.labels == it.0))
+        {
+            let owner = locate(view.cluster, instance).map(|it| it.agent);
+            match owner.filter(|it| it.id != agent.id) {
+                _ if is_used => copies.labels.push((*labels).clone()),
+                _ if instance.awaits_restore() => {}
+                Some(owner) if owner.connection.is_connected() => {}
+                Some(_) if (connected_at..deadline).contains(&view.now) => {
+                    copies.recheck_at = Some(deadline)
+                }
+                _ => copies.labels.push((*labels).clone()),
+            }
+        }
+    }
+    copies
+}
+
+/// Lists the copies that neither a known transfer nor a new id of their owner explains.
+fn candidates<'a>(
+    state: &'a State,
+    view: View<'_>,
+    agent: &Agent,
+) -> Vec<(&'a Bytes, &'a Instance)> {
+    let position = |it: &Agent| it.adoption.map(|it| it.position);
+    let epoch = position(agent).and_then(|it| view.cluster.cluster.epoch_that_skipped(it));
+    let Some((restored_at, _)) = epoch.filter(|_| agent.connection.is_connected()) else {
+        return Vec::new();
+    };
+    let reserved = owners(state).filter_map(|(_, it, _)| Some((it.reservation.as_ref()?, it)));
+    let found = reserved.filter(|(labels, instance)| {
+        let is_later = |it: Holding<'_>| position(it.agent) > position(agent);
+        let recorded = view.cluster.agents.get(&instance.agent).map(|it| &it.description.hostname);
+        Holding::on(agent, labels).is_some()
+            && instance.home.as_ref().or(recorded) != Some(&agent.description.hostname)
+            && !locate(view.cluster, instance).is_some_and(is_later)
+            && !state.platform.backups.may_have_transferred(labels, restored_at)
+    });
+    found.collect()
+}
+
+/// Returns whether a task that is not being killed has an agent's copy of a part. Group volumes are not among a task's resources.
+fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
+    let Some(holding) = Holding::on(agent, &part.labels) else { return false };
+    if !holding.volumes().filter_map(|it| it.volume_id()).any(|it| is_group_volume(it.1)) {
+        return holding.tasks(view.cluster).any(|it| it.kill.is_none());
+    }
+    let tasks = agent.tasks.iter().filter_map(|key| view.cluster.tasks.get(key));
+    let running = tasks.filter(|it| !it.state.is_terminal() && it.kill.is_none());
+    running
+        .filter_map(|it| instance_of_task(&it.key.task))
+        .any(|it| part.users.contains(it.0.as_str()))
+}
