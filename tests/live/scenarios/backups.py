@@ -185,10 +185,23 @@ def writers() -> list[int]:
     return list({it.readlink(): pid for pid, it in found.items() if it.exists()}.values())
 
 
+def rotate_authority(hosts: Hosts, repository: Path, key: str) -> str:
+    """Rotates the CA, waits for the backup that this starts, and returns the CA's hash."""
+    rotated = json.loads(hosts.request("POST", "/nodes/rotate-ca", {})[1])
+    dump = ["restic", "--no-cache", "--no-lock", "-r", repository / "cluster", "dump", "--tag=keys.json", "latest", "/keys.json"]
+
+    def saved() -> dict:
+        return json.loads(hosts.all[0].run(*dump, env=hosts.environment | {"RESTIC_PASSWORD": key}).stdout)["authority"]
+
+    wait("a backup of the new CA", lambda: saved()["generation"] == rotated["ca_generation"])
+    return rotated["ca_hash"]
+
+
 def check_cluster(shop: Shop, spare: Host, repository: Path, key: str) -> None:
     hosts = shop.hosts
     shop.sh("echo last >/a/final")
     hosts.cli("backup", "now", timeout=300)
+    authority = rotate_authority(hosts, repository, key)
     for host in hosts.all[:-1]:
         host.stop(signal.SIGKILL)
         ip(f"link delete {host.name}")
@@ -206,4 +219,5 @@ def check_cluster(shop: Shop, spare: Host, repository: Path, key: str) -> None:
     wait("the volumes", lambda: "all volumes are restored" in spare.log())
     shop.environment["MESOLITH_MASTER"] = spare.address
     assert shop.sh("cat /a/final") == "last\n" and list(hosts.nodes()) == [spare.name]
+    assert json.loads(hosts.request("GET", "/nodes")[1])["ca_hash"] == authority
     hosts.cli("backup", "now", timeout=300)

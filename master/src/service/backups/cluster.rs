@@ -7,8 +7,7 @@ use std::sync::Arc;
 use backup::api::Keys;
 use backup::restic::{self, JOURNAL, KEYS, Repository};
 use journal::BackupScope;
-use pki::NodeDir;
-use platform_state::backups::{Backup, CLUSTER, Command, Content, Failure, REPOSITORY};
+use platform_state::backups::{Backup, CLUSTER, Command, Content, Failure, Phase, REPOSITORY};
 use scheduler_core::volumes::units::{Part, units};
 use statemachine::Time;
 use tokio::runtime::Handle;
@@ -21,6 +20,7 @@ use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::decide_together;
 use crate::service::images::wanted;
 use crate::service::master::Master;
+use crate::service::nodes::authority;
 
 /// Each verification reads one of this many parts of the content.
 const VERIFIED_PARTS: u64 = 7;
@@ -55,17 +55,24 @@ impl Task {
         let is_behind = newest
             .filter(|(number, it)| Some(**number) > covered || Some(it.at) > last)
             .map(|(_, it)| Time(it.at.0.max(last.map_or(0, |it| it.0)) + 1));
-        let requested = state.requests.get("").copied().max(is_behind);
+        // A restore must not bring back a CA whose key a removed master has.
+        let rotated = round.snapshot.machines.scheduler.platform.nodes.installed_at();
+        let rotated = rotated.filter(|it| *it <= round.now);
+        let requested = state.requests.get("").copied().max(is_behind).max(rotated);
         let subject = if state.is_due(CLUSTER, (last, requested), round.now) {
             Some(CLUSTER)
         } else {
             let is_due = state.is_due(REPOSITORY, (Some(state.verified_at), None), round.now);
-            (is_due && last.is_some() && state.active().next().is_none()).then_some(REPOSITORY)
+            (is_due && last.is_some() && state.running().next().is_none()).then_some(REPOSITORY)
         };
         let subject = subject.filter(|_| self.running.is_none());
         self.due_since = (subject == Some(CLUSTER)).then_some(self.due_since.unwrap_or(round.now));
         let is_late = self.due_since.is_some_and(|it| round.now.since_ms(it) > DELAY_MAX_MS);
-        if let Some(subject) = subject.filter(|_| are_volumes_done || is_late) {
+        // Restored masters could not tell whether an installation has completed.
+        let is_installing = state.running().any(
+            |it| matches!(it.phase, Phase::Installing(target) if round.connected(target).is_some()),
+        );
+        if let Some(subject) = subject.filter(|_| are_volumes_done && !is_installing || is_late) {
             if subject == CLUSTER {
                 self.covered = state.catalog.get_max().map(|it| it.0);
             }
@@ -163,15 +170,7 @@ impl Job {
                 .map_err(io::Error::other)
         };
         let mut source = Some(open()?);
-        let authority = master
-            .config
-            .options
-            .node_dir
-            .as_ref()
-            .map(|it| NodeDir::new(it).authority())
-            .transpose()
-            .map_err(io::Error::other)?;
-        let authority = authority.flatten().map(serde_json::to_value).transpose()?;
+        let authority = authority::for_backup(master)?.map(serde_json::to_value).transpose()?;
         let keys = Keys { keyring: master.keyring.export(&BTreeSet::new()).to_string(), authority };
         let keys =
             repository.backup_stream(KEYS, watch, |it| Ok(serde_json::to_writer(it, &keys)?))?;
@@ -221,7 +220,7 @@ impl Job {
                 .filter(|it| lost.contains(it.labels()))
                 .map(|it| it.key().into_owned()),
         );
-        let expired = if state.active().next().is_some() {
+        let expired = if state.running().next().is_some() {
             Vec::new()
         } else {
             state.expired(self.at, |it| existing.contains(it))

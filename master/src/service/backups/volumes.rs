@@ -101,7 +101,7 @@ impl Attempts {
             if !is_due(requested) || !is_new_request && is_rolling_out(round, unit) {
                 continue;
             }
-            let is_transferred = state.active().any(|(_, it)| affects(it, agent, &volumes));
+            let is_transferred = state.running().any(|it| affects(it, agent, &volumes));
             match (&repository, round.connected(agent)) {
                 _ if is_transferred => show(round, &volumes, "waiting for its move or restore"),
                 (Err(cause), _) => round.fail(subjects(&volumes), round.now, cause),

@@ -1,5 +1,6 @@
 //! Keeps the CA in the journal and its copy in this master's `--node-dir` in step, and completes rotations.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,15 @@ pub(super) fn current(master: &Master, state: &State) -> Result<Authority, Opera
             local
                 .ok_or_else(|| OperatorError::Invalid(format!("cannot open the CA's key: {error}")))
         }
+    }
+}
+
+/// Returns the CA of a managed master. The copy in its directory can be one rotation behind.
+pub(crate) fn for_backup(master: &Master) -> io::Result<Option<Authority>> {
+    let Ok(dir) = directory(master) else { return Ok(None) };
+    match current(master, &state(master)) {
+        Ok(authority) => Ok(Some(authority)),
+        Err(_) => dir.authority().map_err(io::Error::other),
     }
 }
 
