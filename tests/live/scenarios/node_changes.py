@@ -178,6 +178,21 @@ def run_restore(mesolith: str, _: Random) -> None:
         assert hosts.nodes()[late.name]["agent"]
     with Hosts(mesolith, 3) as hosts:
         check_lost_changes(hosts)
+    with Hosts(mesolith, 2) as hosts:
+        check_late_demotion(hosts)
+
+
+def check_late_demotion(hosts: Hosts) -> None:
+    """A demoted host gets no master's certificate from restored masters that no longer trust its own."""
+    first, demoted = hosts
+    demoted.join(first.init(RESOURCES)[1], RESOURCES)
+    back_up(first)
+    check_demotion(hosts, demoted)
+    demoted.stop()
+    restore(first)
+    assert hosts.request("POST", "/nodes/rotate-ca", {})[0] == 200
+    demoted.start()
+    wait("the demotion", lambda: (it := hosts.nodes()[demoted.name])["role"] == "agent" and it["agent"])
 
 
 def check_lost_changes(hosts: Hosts) -> None:

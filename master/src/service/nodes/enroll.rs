@@ -110,14 +110,25 @@ async fn record(
     let has_moved =
         |it: &Node| peer.is_some() && node.role == nodes::Role::Master && it.expires < node.expires;
     // A restore has lost the change. A former master can forge the certificates of earlier CAs.
+    let is_later = |it: &Node| (it.generation, it.expires) < (node.generation, node.expires);
     let is_lost = |it: &Node| {
         presented.is_trusted
             && current.authority().is_some_and(|it| it.generation == node.generation)
-            && (it.generation, it.expires) < (node.generation, node.expires)
+            && is_later(it)
     };
-    if let Some(known) = changed.filter(|it| has_moved(it) || is_lost(it)) {
+    let is_demoted = |it: &Node| (it.role, node.role) == (nodes::Role::Master, nodes::Role::Agent);
+    let accepted = match changed {
+        Some(known) if has_moved(known) || is_lost(known) => Some(node.clone()),
+        // A node may give up its role anyway, so its key is enough for that.
+        Some(known) if is_demoted(known) && is_later(known) => {
+            let kept = known.alt_names.iter().filter(|it| node.alt_names.contains(it));
+            Some(Node { role: node.role, alt_names: kept.cloned().collect(), ..known.clone() })
+        }
+        _ => None,
+    };
+    if let Some(node) = accepted {
         let mut next = None;
-        if (known.role, node.role) == (nodes::Role::Master, nodes::Role::Agent) {
+        if changed.is_some_and(is_demoted) {
             next = Some(next_authority(master, term, None).await?);
         }
         let swaps = is_vacant(master, current, &node).await;
