@@ -270,11 +270,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 
 fn read_all(path: &Path) -> io::Result<Option<Vec<u8>>> {
     // If the directory was recycled meanwhile, the content may be another container's.
-    match fs::read(path).and_then(|bytes| path.metadata().map(|_| bytes)) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    agent_sys::file::optional(fs::read(path).and_then(|bytes| path.metadata().map(|_| bytes)))
 }
 
 #[cfg(test)]

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 
 use agent_containers::storage::volume_directories::{ARRIVALS, GENERATION_XATTR, INCOMPLETE};
 use agent_model::volume::Volume;
+use agent_sys::file::optional;
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
 use tokio::sync::Semaphore;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component, flush, optional};
+use super::host::{Host, RECORDS, SPARSE_FILES, component, flush};
 use super::rsync::Pass;
 use super::work::Work;
 use super::{allocation, changes, rsync, users};

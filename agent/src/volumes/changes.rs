@@ -7,13 +7,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use agent_sys::file::proc_fd_path;
+use agent_sys::file::{optional, proc_fd_path};
 use agent_sys::walk::{is_directory, walk};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, utimensat};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::host::{flush, optional};
+use super::host::flush;
 
 /// Covers the resolution of the filesystem's times.
 const MARGIN_SECS: i64 = 1;

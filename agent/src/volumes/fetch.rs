@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use agent_sys::file::optional;
 use backup::orders::{self, SOURCE_PATH, Source, TICKET_HEADER};
 use http::Request;
 use http::header::HOST;
@@ -22,7 +23,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::arrivals::Arrival;
-use super::host::{Host, flush, optional};
+use super::host::{Host, flush};
 use super::rsync::Pass;
 use super::source::{Body, HUGE, SPARSE, body_of, forward};
 use super::work::Work;

@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 
 use agent_containers::containerizer::hooks;
 use agent_model::volume::Volume;
+use agent_sys::file::optional;
 use backup::orders;
 use backup::program::{Running, Watch};
 use backup::restic::{Repository, Snapshot};
+use protocol::v1::TaskState;
 use task_checks::Hook;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component, flush, optional};
+use super::host::{Host, RECORDS, SPARSE_FILES, component, flush};
 use super::pause::{Pause, thaw_all};
 use super::rsync::Pass;
 use super::work::Work;
@@ -85,6 +87,15 @@ impl Copy<'_> {
         users::containers(&self.host.data.read().state, &self.host.replicas, &self.volumes)
     }
 
+    /// Returns whether a task has started, and is not being killed.
+    fn is_running(&self, id: &str) -> bool {
+        let data = self.host.data.read();
+        data.state
+            .tasks
+            .iter()
+            .any(|(key, task)| key.task_id == id && task.state() == TaskState::TaskRunning)
+    }
+
     fn pairs(&self) -> impl Iterator<Item = (&Path, PathBuf)> {
         self.directories
             .iter()
@@ -95,7 +106,7 @@ impl Copy<'_> {
     fn dump(&self, dumps: &[(String, String)]) -> io::Result<()> {
         for (prefix, command) in dumps {
             let is_own = |(_, task): &(String, Option<String>)| {
-                task.as_ref().is_some_and(|it| it.starts_with(prefix))
+                task.as_ref().is_some_and(|it| it.starts_with(prefix) && self.is_running(it))
             };
             let Some((container, _)) = self.containers().into_iter().find(is_own) else { continue };
             self.work.say("running the dump command");

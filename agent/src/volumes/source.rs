@@ -15,6 +15,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::PoisonError;
 
+use agent_sys::file::optional;
 use backup::orders;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -25,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio_util::codec::{BytesCodec, FramedRead};
 
-use super::host::{Host, optional};
+use super::host::Host;
 use super::rsync::Daemon;
 use super::{allocation, changes, users};
 

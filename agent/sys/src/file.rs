@@ -20,6 +20,14 @@ pub fn open(path: &Path) -> Result<OwnedFd, String> {
     )
 }
 
+/// Turns a missing file into `None`.
+pub fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
 /// Returns the path that reopens a descriptor.
 pub fn proc_fd_path(descriptor: &impl AsRawFd) -> PathBuf {
     Path::new("/proc/self/fd").join(descriptor.as_raw_fd().to_string())

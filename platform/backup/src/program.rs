@@ -84,7 +84,9 @@ impl Running {
         if status.success() || status.code().is_some_and(|it| tolerated.contains(&it)) {
             return Ok(());
         }
-        Err(self.quote(&format!("{} failed", self.name)))
+        let signal =
+            if status.code().is_none() { format!(" with {status}") } else { String::new() };
+        Err(self.quote(&format!("{} failed{signal}", self.name)))
     }
 
     /// Fails with `cause` if the program is blocked for `timeout` in total. Deriving a key can take longer on a busy host.

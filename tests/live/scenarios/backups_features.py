@@ -180,25 +180,26 @@ def replica_uploads(site: Site) -> None:
 
 
 def interrupted_fill(site: Site) -> None:
-    """The agent dies while it copies an image's files to an anonymous volume. The container gets all, and they are on disk."""
+    """The agent dies while it copies an image's files to a volume. The container gets all, and they are on disk."""
     host, layer, count = site.members[2], io.BytesIO(build_layer()), 5000
     with tarfile.open(fileobj=layer, mode="a") as tar:
         for number in range(count):
             add(tar, f"seed/{number}", b"x")
     save(site.hosts.registry, "seeded", {"Env": ["PATH=/bin"]}, layer.getvalue())
-    agent = host.daemon("agent")
-    with ThreadPoolExecutor() as pool:
-        # The deployment may report the failed launch.
-        up = pool.submit(site.up, "fill", {"idle": IDLE | on(host) | {"image": "seeded", "volumes": ["/seed"]}}, [])
-        while not directories(site, "team_fill*/.draft/*"):
-            assert not up.done(), up.exception()
-            sleep(0.005)
-        kill(agent)
-    site.compose("fill", "up", "--wait")
-    assert "delalloc" not in host.run("filefrag", "-v", directory(site, "team_fill*/seed/0"), check=False).stdout
-    assert site.compose("fill", "exec", "idle", "sh", "-c", "cat /seed/*") == "x" * count
-    assert "/team/fill" not in site.member("service", "volumes")
-    site.compose("fill", "down", "-v")
+    for mount, named, draft, first in (("/seed", [], "team_fill*/.draft", "seed/0"), ("data:/seed", ["data"], ".seeding", "0")):
+        agent = host.daemon("agent")
+        with ThreadPoolExecutor() as pool:
+            # The deployment may report the failed launch.
+            up = pool.submit(site.up, "fill", {"idle": IDLE | on(host) | {"image": "seeded", "volumes": [mount]}}, named)
+            while not directories(site, f"{draft}/*"):
+                assert not up.done(), up.exception()
+                sleep(0.005)
+            kill(agent)
+        site.compose("fill", "up", "--wait")
+        assert "delalloc" not in host.run("filefrag", "-v", directory(site, f"team_fill*/{first}"), check=False).stdout
+        assert site.compose("fill", "exec", "idle", "sh", "-c", "cat /seed/*") == "x" * count
+        assert ("/team/fill" in site.member("service", "volumes")) == bool(named)
+        site.compose("fill", "down", "-v")
 
 
 def destroyed(site: Site) -> None:

@@ -49,7 +49,7 @@ impl Images {
         let draft = volume.with_file_name(".draft");
         agent_sys::remove::remove(&draft)?;
         fs::create_dir_all(&draft)?;
-        self.seed_volume(image, path, &draft)?;
+        self.copy_directory(image, path, &draft)?;
         // Files that a power failure has truncated would count as a container's data.
         if durability == Durability::Durable && fs::read_dir(&draft)?.next().is_some() {
             rustix::fs::syncfs(File::open(&draft)?)?;
@@ -57,20 +57,19 @@ impl Images {
         fs::rename(draft, volume).map(|()| true)
     }
 
-    /// Copies the image's directory at `path`, with its owner and mode, into `volume` if the volume is empty.
-    pub(crate) fn seed_volume(&self, image: &Image, path: &Path, volume: &Path) -> io::Result<()> {
-        // A concurrent launch must not see a partial copy. Containers cannot lock the parent, and some plugins'
-        // filesystems have no locks.
-        let lock = File::open(volume.parent().unwrap_or(volume))?;
-        let _ = lock.lock();
-        if fs::read_dir(volume)?.next().is_some() {
-            return Ok(());
-        }
+    /// Copies the image's directory at `path`, with its owner and mode, into `volume`. Returns whether the image has it.
+    pub(crate) fn copy_directory(
+        &self,
+        image: &Image,
+        path: &Path,
+        volume: &Path,
+    ) -> io::Result<bool> {
         let copy = |root: &Root| match root.find(path, OFlag::O_PATH | OFlag::O_DIRECTORY) {
             Ok(source) => {
                 flat::copy(&proc_fd_path(&source).join("."), volume, &CancellationToken::new())
+                    .map(|()| true)
             }
-            Err(_) => Ok(()),
+            Err(_) => Ok(false),
         };
         self.inspect(image, copy).map_err(io::Error::other)?
     }

@@ -22,7 +22,7 @@ use agent_model::layout::REPLICAS;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::image_root;
 use agent_sys::directory_watch::DirectoryWatch;
-use agent_sys::file::Durability;
+use agent_sys::file::{Durability, optional};
 use agent_sys::remove::remove;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, is_anonymous};
 
@@ -81,11 +81,6 @@ fn discard(volumes: &Path) -> io::Result<()> {
         remove(&trash)?;
     }
     remove(volumes)
-}
-
-fn if_present(result: io::Result<()>) -> io::Result<()> {
-    result
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn check_names(launch: &ReplicaLaunch) -> io::Result<()> {
@@ -163,7 +158,7 @@ impl Replicas {
             // The service has another role.
             let merges = self.merge_record(&record);
             merges.parent().map_or(Ok(()), fs::create_dir_all)?;
-            if_present(fs::rename(self.merge_record(&earlier), merges))?;
+            optional(fs::rename(self.merge_record(&earlier), merges))?;
             fs::rename(former, self.create_volumes_directory(&record)?)?;
         }
         let is_same = earlier.launch.status.container == launch.status.container
@@ -174,7 +169,7 @@ impl Replicas {
             remove_layer(&layer)?;
         }
         if !is_same && !record.has_data(&volumes) {
-            if_present(fs::remove_file(self.merge_record(&record)))?;
+            optional(fs::remove_file(self.merge_record(&record)))?;
             discard(&volumes)?;
             record.baselines.clear();
         }

@@ -17,6 +17,7 @@ use crate::container::docker::{self, parameter_error};
 use crate::container::{Container, LaunchError};
 use crate::images::Image;
 use crate::isolators::docker::volume;
+use crate::storage::seed::{fill, fill_in_place};
 
 impl Components {
     /// Applies the Docker parameters, and rejects those that the task's user may not use.
@@ -80,10 +81,12 @@ impl Components {
         let Some(image) = &container.image else { return Ok(()) };
         for (volume, _) in &spec.volumes {
             if let Some(path) = container.seed_of(&volume.inside).filter(|_| !volume.is_read_only) {
-                block_in_place(|| self.images.seed_volume(image, path, &volume.directory))
-                    .map_err(|error| {
-                        rejected(format!("cannot seed the volume at {}: {error}", path.display()))
-                    })?;
+                block_in_place(|| {
+                    fill(&volume.directory, |to| self.images.copy_directory(image, path, to))
+                })
+                .map_err(|error| {
+                    rejected(format!("cannot seed the volume at {}: {error}", path.display()))
+                })?;
             }
         }
         Ok(())
@@ -135,8 +138,10 @@ impl Components {
                 && path.is_absolute()
                 && !container.docker.mounts.no_copy.contains(&mount.container_path)
             {
-                block_in_place(|| self.images.seed_volume(image, path, &directory))
-                    .map_err(unavailable(&source.name))?;
+                block_in_place(|| {
+                    fill_in_place(&directory, |to| self.images.copy_directory(image, path, to))
+                })
+                .map_err(unavailable(&source.name))?;
             }
             directories.insert(key, directory.clone());
             acquired.push((mount.clone(), directory));

@@ -22,7 +22,7 @@ use super::Components;
 use crate::container::Container;
 use crate::isolators::registry::DockerSupport;
 use crate::storage::merge::{Skipped, Upload, merge};
-use crate::storage::seed::seed;
+use crate::storage::seed::{fill, seed};
 use crate::storage::tree;
 
 /// The maximum number of paths in a warning, and their maximum length. Every status update repeats it.
@@ -80,7 +80,7 @@ impl Components {
             } else if let Some(image) =
                 container.image.as_ref().filter(|_| has_root && !no_copy && subpath.is_none())
             {
-                self.images.seed_volume(image, Path::new(path), &directory)?;
+                fill(&directory, |to| self.images.copy_directory(image, Path::new(path), to))?;
             } else if !files.is_empty() || !record.exists() {
                 seed((&directory, &opened), &files, self.owner(container)?.as_ref())?;
             }
