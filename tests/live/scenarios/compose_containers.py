@@ -115,6 +115,12 @@ def check_updates(project: Project) -> None:
 
 
 def check_removal(project: Project) -> None:
+    project.write({"more.yaml": FILE + "  orphan: {<<: *common, x-mesolith: {withdrawal: 0s, scratch: /data}}\n"})
+    project.run("compose", "-f", "more.yaml", "up", "-d", "orphan")
+    project.run("compose", "-f", "more.yaml", "exec", "orphan", "touch", "/slow")
+    project.run("service", "remove", "shop/orphan", "--detach")
+    project.run("compose", "up", "-d", "--remove-orphans", "blog", RELEASE="2")
+    assert "shop/orphan" not in project.run("service", "list").stdout
     shell(project, "web", "touch /slow")
     project.run("service", "remove", "shop/web", "--detach")
     assert "waiting for the removal" in project.run("compose", "down", "web").stderr

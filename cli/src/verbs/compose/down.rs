@@ -2,29 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::ensure;
 use clap::Args;
 use scheduler_api::template::Template;
 use scheduler_api::types::{
-    ControlAction, ControlGroup, DefineGroup, ServiceState, ServiceSummary, Volume, VolumeState,
-    Volumes, WipeVolumes,
+    ControlAction, ControlGroup, DefineGroup, ServiceState, Volume, VolumeState, Volumes,
+    WipeVolumes,
 };
-use tokio::time::{Instant, sleep};
 
 use super::control::{GracePeriod, control};
 use super::inspect::details;
-use super::leftovers::owner;
+use super::leftovers::{namesake, owner};
 use super::project::{Deployed, ProjectFlags};
 use super::seeds::volumes_of;
 use super::stack::delete_job;
 use super::up::Timeout;
+use super::waits::await_removal;
 use crate::client::Leader;
+use crate::plain::plain;
 use crate::say::say;
 use crate::verbs::service::{DeployFlags, Submission};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Stop and remove the services and jobs of the project, and keep their volumes
 #[derive(Debug, Args)]
@@ -64,11 +61,10 @@ impl Down {
             [] => self.remove_orphans || !deployed.is_orphan(id),
             selected => selected.iter().any(|it| names.service(it) == id || names.job(it) == id),
         };
-        let (mut leaving, services): (Vec<_>, Vec<_>) =
-            deployed.services.iter().partition(|it| it.state == ServiceState::Removing);
-        leaving.retain(|it| is_meant(&it.id));
+        let leaving: Vec<_> = deployed.leaving().filter(|it| is_meant(it)).collect();
+        let services = deployed.services.iter().filter(|it| it.state != ServiceState::Removing);
         let (remove, mut kept): (Vec<_>, Vec<_>) =
-            services.into_iter().map(|it| it.id.clone()).partition(|it| is_meant(it));
+            services.map(|it| it.id.clone()).partition(|it| is_meant(it));
         for job in &deployed.jobs {
             if is_meant(&job.name) {
                 delete_job(leader, &job.name).await?;
@@ -105,32 +101,10 @@ impl Down {
             say(&format!("{} has no services to remove", names.group()));
         }
         if code == ExitCode::SUCCESS {
-            self.await_removal(leader, &leaving).await?;
+            await_removal(leader, &leaving, self.timeout.duration()).await?;
             self.settle_volumes(leader, flags, &names.group(), mounted).await?;
         }
         Ok(code)
-    }
-
-    /// Waits for the services that an earlier command has begun to remove.
-    async fn await_removal(
-        &self,
-        leader: &Leader,
-        services: &[&ServiceSummary],
-    ) -> anyhow::Result<()> {
-        let deadline = Instant::now() + self.timeout.duration();
-        for ServiceSummary { id, .. } in services {
-            say(&format!("waiting for the removal of {id}"));
-            let is_leaving =
-                |it: &ServiceSummary| it.id == *id && it.state == ServiceState::Removing;
-            while leader.call(routes::SERVICES).await?.services.iter().any(is_leaving) {
-                ensure!(
-                    Instant::now() < deadline,
-                    "{id} is still being removed; see `mesolith service show {id}`"
-                );
-                sleep(POLL_INTERVAL).await;
-            }
-        }
-        Ok(())
     }
 
     /// Returns the ids of the selected services and the volumes that they mount, or `None` if all services are meant.
@@ -168,17 +142,24 @@ impl Down {
                     all.contains(&it.name) || owner(it).is_some_and(|id| all.contains(&id))
                 })
         };
-        for Volume { name, instance, retained, .. } in all.volumes.into_iter().filter(is_meant) {
+        for volume @ Volume { name, instance, retained, host, .. } in
+            all.volumes.iter().filter(|it| is_meant(it))
+        {
             if !retained {
                 say(&format!(
                     "the volume '{name}' is kept, because another service or job mounts it"
                 ));
-            } else if !existing.is_owned(project.as_ref(), &name) {
+            } else if namesake(&all.volumes, volume).is_some() {
+                say(&format!(
+                    "the volume '{name}' on {} is kept, because another has that name; `mesolith service wipe {group} {instance}` destroys it",
+                    plain(host)
+                ));
+            } else if !existing.is_owned(project.as_ref(), name) {
                 say(&format!(
                     "the volume '{name}' is kept; `mesolith service wipe {group} {name}` destroys it"
                 ));
             } else if self.volumes {
-                let body = WipeVolumes { instance: Some(instance) };
+                let body = WipeVolumes { instance: Some(instance.clone()) };
                 leader.call(routes::WIPE_VOLUMES.at(group).with(&body)).await?;
                 say(&format!("the volume '{name}' is destroyed"));
             } else {

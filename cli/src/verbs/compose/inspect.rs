@@ -131,7 +131,7 @@ impl Ps {
             );
         }
         let ids: Vec<&str> = services.iter().map(|it| it.summary.id.as_str()).collect();
-        warn_of_unused_data(leader, &ids).await?;
+        warn_of_unused_data(leader, &deployed.names.group(), &ids).await?;
         let services =
             services.into_iter().map(|Service { summary, template, instances, .. }| Line {
                 reason: reason(&summary),

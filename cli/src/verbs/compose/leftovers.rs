@@ -31,8 +31,12 @@ pub(super) async fn warn_of_skipped_edits(
     Ok(is_stale)
 }
 
-/// Warns of the anonymous volumes with data that these services no longer mount.
-pub(super) async fn warn_of_unused_data(leader: &Leader, ids: &[&str]) -> anyhow::Result<()> {
+/// Warns of the volumes with data that these services of a group do not mount: former anonymous ones, and namesakes.
+pub(super) async fn warn_of_unused_data(
+    leader: &Leader,
+    group: &str,
+    ids: &[&str],
+) -> anyhow::Result<()> {
     let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
     for volume in volumes.iter().filter(|it| it.state == VolumeState::Retained) {
         if let Some(id) = owner(volume).filter(|id| ids.contains(&id.as_str())) {
@@ -43,7 +47,29 @@ pub(super) async fn warn_of_unused_data(leader: &Leader, ids: &[&str]) -> anyhow
             ));
         }
     }
+    for volume in volumes.iter().filter(|it| it.service == group && it.retained) {
+        if let Some(used) = namesake(&volumes, volume).filter(|it| !it.retained) {
+            say(&format!(
+                "warning: the services mount the volume '{}' on {}, but {} has another of that name; to switch, run \
+                 `mesolith compose down`, export what you need of the mounted one, and destroy it with \
+                 `mesolith service wipe {group} {}`",
+                volume.name,
+                plain(&used.host),
+                plain(&volume.host),
+                used.instance
+            ));
+        }
+    }
     Ok(())
+}
+
+/// Returns another existing group volume with the same name, which an agent can bring back after a restore.
+pub(super) fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Volume> {
+    let exists =
+        |it: &Volume| it.shared && !matches!(it.state, VolumeState::Lost | VolumeState::Destroying);
+    all.iter().filter(|it| exists(it) && exists(volume)).find(|it| {
+        (&it.service, &it.name) == (&volume.service, &volume.name) && it.instance != volume.instance
+    })
 }
 
 /// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.

@@ -21,6 +21,7 @@ mod run;
 mod seeds;
 mod stack;
 mod up;
+mod waits;
 
 use std::process::ExitCode;
 

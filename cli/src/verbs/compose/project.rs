@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use clap::Args;
 use compose::{Diagnostic, Names, Options, Project};
-use scheduler_api::types::{JobSummary, Jobs, ServiceSummary, Services};
+use scheduler_api::types::{JobSummary, Jobs, ServiceState, ServiceSummary, Services};
 
 use crate::client::Leader;
 use crate::say::say;
@@ -119,6 +119,11 @@ impl Deployed {
         services.retain(|it| names.of_service(&it.id).is_some());
         jobs.retain(|it| names.of_job(&it.name).is_some());
         Ok(Self { names, services, jobs, declared })
+    }
+
+    /// Iterates over the ids of the services that are being removed.
+    pub(super) fn leaving(&self) -> impl Iterator<Item = &str> {
+        self.services.iter().filter(|it| it.state == ServiceState::Removing).map(|it| &*it.id)
     }
 
     /// Returns whether the files lack the service with this id, or the job with this name.

@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
 use compose::{Names, Target, Workload};
-use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
+use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState};
 
 use super::homes;
 use super::images::{BuildFlags, Policy};
@@ -17,14 +17,13 @@ use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
 use super::stack::{Stack, delete_job};
+use super::waits::{await_removal, wait_until_healthy};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
 use crate::verbs::backups::snapshot;
 use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Deploy the services that have changed, and then follow the logs
 ///
@@ -166,13 +165,17 @@ impl Up {
         for name in old_jobs {
             delete_job(leader, &name).await?;
         }
+        if self.remove_orphans {
+            let leaving: Vec<_> = deployed.leaving().filter(|it| deployed.is_orphan(it)).collect();
+            await_removal(leader, &leaving, self.timeout.duration()).await?;
+        }
         if self.wait {
             wait_until_healthy(leader, &services, self.timeout.duration()).await?;
         }
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         homes::forget(leader, &deployed.names, &ids).await?;
         let is_stale = warn_of_skipped_edits(leader, &services).await?;
-        warn_of_unused_data(leader, &ids).await?;
+        warn_of_unused_data(leader, &deployed.names.group(), &ids).await?;
         for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
             announce(leader, &it.id).await;
         }
@@ -225,23 +228,4 @@ fn print_plan(
         .chain(secrets)
         .try_for_each(|it| writeln!(io::stdout(), "{}", plain(&it)))?;
     Ok(())
-}
-
-async fn wait_until_healthy(
-    leader: &Leader,
-    wanted: &[&Workload],
-    timeout: Duration,
-) -> anyhow::Result<()> {
-    let started = Instant::now();
-    loop {
-        let Services { services } = leader.call(routes::SERVICES).await?;
-        let mut own = services.iter().filter(|service| wanted.iter().any(|it| it.id == service.id));
-        let Some(service) = own.find(|it| it.serving + it.completed < it.desired) else {
-            return Ok(());
-        };
-        if started.elapsed() >= timeout {
-            bail!("{} is {}; see `mesolith service show {0}`", service.id, service.state);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }
