@@ -52,7 +52,12 @@ impl Survey {
         event: &ClusterEvent,
     ) {
         let id = match event {
-            ClusterEvent::AgentRegistered(it) => it.id,
+            ClusterEvent::AgentRegistered(it) => {
+                // A pruned agent that is adopted ends the wait for the writers that it no longer has.
+                let is_adopted = cluster.agents.get(&it.id).is_some_and(|it| it.adoption.is_some());
+                self.has_removals |= is_adopted && !state.is_unused();
+                it.id
+            }
             ClusterEvent::AgentReregistered(it) => it.id,
             ClusterEvent::AgentAdopted(it) => it.id,
             ClusterEvent::AgentDisconnected(it) => it.id,

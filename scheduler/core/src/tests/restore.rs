@@ -250,6 +250,23 @@ fn a_task_of_a_lost_run_counts_against_the_concurrency_until_it_ends_or_is_stopp
     }
 }
 
+#[test]
+fn an_exclusive_writer_is_replaced_when_its_pruned_agent_returns_without_it() {
+    let (mut harness, exclusive) = (Harness::new(&[AGENT]), Spec { is_exclusive: true, ..spec(1) });
+    harness.deploy("db", exclusive.clone(), Scale::Count(1));
+    harness.run(1, |_| ());
+    let backup = harness.backup();
+    harness.deploy("db", exclusive, Scale::Count(0));
+    harness.run(5, |_| ());
+    let restore = harness.restore(&backup, true);
+    harness.host.world.settings.agents_remembered = 0;
+    harness.pass_ms(600_000);
+    assert!(harness.cluster().agents.is_empty());
+    reconnect(&mut harness, &restore, [0]);
+    harness.run(5, |_| ());
+    assert_eq!((harness.serving("db"), tasks(&harness).len()), (1, 1));
+}
+
 fn checked(fingerprint: u64) -> Spec {
     let mut checked = spec(fingerprint);
     checked.tasks[0].max_health_failures = Some(3);
