@@ -177,8 +177,9 @@ impl Data {
         let is_exclusive = volume_of(&new.program.workload) == Some(DATA);
         let mut running = all.filter(|it| it.end.is_none());
         let writer = running.find(|Process { start: old, is_fenced, .. }| {
-            let is_fenced =
-                *is_fenced || self.gone.contains(&old.agent) || self.down.contains(&old.agent);
+            // A launch that is on its way to such an agent can arrive after its replacement's.
+            let is_declared = |it: &String| self.gone.contains(it) || self.down.contains(it);
+            let is_fenced = *is_fenced || is_declared(&old.agent) || is_declared(&new.agent);
             !is_fenced && old.external.iter().any(|it| new.external.contains(it))
                 || is_exclusive && old.host == new.host && old.shared == new.shared
                 || old.host == new.host && old.volumes.iter().any(|it| new.volumes.contains(it))
