@@ -151,7 +151,8 @@ impl Down {
                 ));
             } else if namesake(&all.volumes, volume).is_some() {
                 say(&format!(
-                    "the volume '{name}' on {} is kept, because another has that name; `mesolith service wipe {group} {instance}` destroys it",
+                    "the volume '{name}' on {} is kept, because another has that name; \
+                     `mesolith service wipe {group} {instance}` destroys it",
                     plain(host)
                 ));
             } else if !existing.is_owned(project.as_ref(), name) {

@@ -165,13 +165,7 @@ impl Up {
         for name in old_jobs {
             delete_job(leader, &name).await?;
         }
-        if self.remove_orphans {
-            let leaving: Vec<_> = deployed.leaving().filter(|it| deployed.is_orphan(it)).collect();
-            await_removal(leader, &leaving, self.timeout.duration()).await?;
-        }
-        if self.wait {
-            wait_until_healthy(leader, &services, self.timeout.duration()).await?;
-        }
+        self.settle(leader, &deployed, &services).await?;
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         homes::forget(leader, &deployed.names, &ids).await?;
         let is_stale = warn_of_skipped_edits(leader, &services).await?;
@@ -189,6 +183,23 @@ impl Up {
             return Logs::follow(leader, deployed.names, &self.services).await;
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Waits as the flags request: for the orphans that were already being removed, and until the services are healthy.
+    async fn settle(
+        &self,
+        leader: &Leader,
+        deployed: &Deployed,
+        services: &[&Workload],
+    ) -> anyhow::Result<()> {
+        if self.remove_orphans {
+            let leaving: Vec<_> = deployed.leaving().filter(|it| deployed.is_orphan(it)).collect();
+            await_removal(leader, &leaving, self.timeout.duration()).await?;
+        }
+        if self.wait {
+            wait_until_healthy(leader, services, self.timeout.duration()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the services and the jobs to remove: those that have changed their kind, and on request the orphans.

@@ -41,7 +41,7 @@ pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> Newe
                 _ if instance.awaits_restore() => {}
                 Some(owner) if owner.connection.is_connected() => {}
                 Some(_) if (connected_at..deadline).contains(&view.now) => {
-                    copies.recheck_at = Some(deadline)
+                    copies.recheck_at = Some(deadline);
                 }
                 _ => copies.labels.push((*labels).clone()),
             }

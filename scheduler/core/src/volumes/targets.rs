@@ -113,7 +113,8 @@ fn keeper(
     found.map(|it| it.id).filter(|_| matches!(transfer.source, Source::Backup { .. }))
 }
 
-/// Returns whether an agent has a volume with this role and id, or this group and name. Another may also be on its way there, or belong to that host.
+/// Returns whether an agent has a volume with this role and id, or this group and name. Another may also be
+/// on its way there, or belong to that host.
 fn has_namesake(state: &State, agent: &Agent, volume: &Volume) -> bool {
     let belongs = |(it, _): &(Volume, Arc<str>)| {
         it.host.as_ref() == Some(&agent.description.hostname)
