@@ -66,7 +66,8 @@ class ConditionedCluster(Cluster):
     def free_port(self) -> int:
         """Returns a port below the ephemeral range, so that it stays free while its member is down."""
         while True:
-            port = random.randrange(12000, 20000)
+            # The browser tests, which can run meanwhile, use lower ports.
+            port = random.randrange(16500, 20000)
             with suppress(OSError), socket.create_server(("127.0.0.1", port)):
                 if port not in self.ports:
                     self.ports.add(port)
