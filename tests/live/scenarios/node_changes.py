@@ -190,7 +190,7 @@ def check_late_demotion(hosts: Hosts) -> None:
     check_demotion(hosts, demoted)
     demoted.stop()
     restore(first)
-    assert hosts.request("POST", "/nodes/rotate-ca", {})[0] == 200
+    wait("the rotation", lambda: hosts.request("POST", "/nodes/rotate-ca", {})[0] == 200)
     demoted.start()
     wait("the demotion", lambda: (it := hosts.nodes()[demoted.name])["role"] == "agent" and it["agent"])
 

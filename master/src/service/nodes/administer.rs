@@ -170,6 +170,7 @@ pub(super) async fn next_authority(
     lifetime_ms: Option<u64>,
 ) -> Result<nodes::Authority, OperatorError> {
     let current = authority::current(master, &state(master))?;
+    authority::check_latest(master, &current)?;
     let next = current.rotate(lifetime_ms.unwrap_or(current.lifetime_ms), super::now(master));
     authority::seal(master, term, &next.map_err(unavailable)?).await
 }

@@ -45,6 +45,15 @@ pub(super) fn current(master: &Master, state: &State) -> Result<Authority, Opera
     }
 }
 
+/// Fails until a restored leader has recorded the newer CA of its directory. A rotation would give two CAs one generation.
+pub(super) fn check_latest(master: &Master, current: &Authority) -> Result<(), OperatorError> {
+    let local = directory(master)?.authority().map_err(unavailable)?;
+    if local.is_some_and(|it| it.generation > current.generation) {
+        return Err(unavailable("the restored masters are still recording their CA; retry"));
+    }
+    Ok(())
+}
+
 /// Returns the CA of a managed master. The copy in its directory can be one rotation behind.
 pub(crate) fn for_backup(master: &Master) -> io::Result<Option<Authority>> {
     let Ok(dir) = directory(master) else { return Ok(None) };
