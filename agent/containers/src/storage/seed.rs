@@ -87,8 +87,8 @@ pub(crate) fn fill(directory: &Path, copy: impl Fn(&Path) -> io::Result<bool>) -
     let result = copy(&staging).and_then(|exists| if exists { install() } else { Ok(()) });
     remove(&staging)?;
     match result {
-        // The volume has a project quota.
-        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+        // The volume has a project quota, or its filesystem lacks RENAME_NOREPLACE.
+        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::XDEV | Errno::INVAL)) => {
             let _ = fremovexattr(&opened, FILLING_XATTR);
             drop(guard);
             fill_in_place(directory, copy)
