@@ -18,7 +18,7 @@ use super::prerequisites::awaited;
 use super::replicas::is_pending;
 use super::sidecars::is_cut_off;
 use super::stateful::{self, DataHold};
-use super::surplus::{awaits_contact, sort_for_stopping};
+use super::surplus::{awaits_contact, awaits_start, sort_for_stopping};
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
 };
@@ -234,15 +234,7 @@ impl<'a> Planner<'a> {
         self.plan.ended = Tally::of(self.state, self.service, &self.target.spec, desired);
         self.plan.site = site(self.state, self.view, &self.target.spec);
         let ceiling = ceiling + usize::from(crate::planted("SurgeExceeded"));
-        let surplus = self.standing(Standing::Current).saturating_sub(desired);
-        if surplus > 0 {
-            let current = self.select(|it| it.standing == Standing::Current);
-            if awaits_contact(self.view, &current, desired) {
-                self.has_deferred = true;
-            } else {
-                self.withdraw(&current[..surplus], StopCause::Surplus);
-            }
-        }
+        self.scale_down(desired, in_place);
         let canaries = self.canaries(desired);
         if canaries.is_some() && is_rescaled(self.target) {
             self.scale_down_outdated(desired);
@@ -271,6 +263,22 @@ impl<'a> Planner<'a> {
             .map(|_| self.service.current.spec.update.limits(desired, in_place).0);
         self.replace_displaced(desired, floor.max(declared.unwrap_or(0)));
         self.assess(desired.saturating_sub(self.plan.ended.succeeded), canaries);
+    }
+
+    fn scale_down(&mut self, desired: usize, in_place: bool) {
+        let surplus = self.standing(Standing::Current).saturating_sub(desired);
+        if surplus == 0 {
+            return;
+        }
+        let mut stopped = self.select(|it| it.standing == Standing::Current);
+        if awaits_contact(self.view, &stopped, desired) {
+            self.has_deferred = true;
+            return;
+        }
+        let kept = stopped.split_off(surplus);
+        stopped.retain(|it| in_place || !awaits_start(it, &kept));
+        self.has_deferred |= stopped.len() < surplus;
+        self.withdraw(&stopped, StopCause::Surplus);
     }
 
     /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
