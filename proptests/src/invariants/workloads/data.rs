@@ -168,9 +168,11 @@ impl Data {
 
     /// Checks that no running process has one of the new one's volumes. An operator who declares an agent gone or its
     /// machine down vouches that its processes have ended, and so does one who wipes an instance that is out of contact.
+    /// `is_concluded` is whether the new one's task has already ended for the masters.
     pub(super) fn alone<'a>(
         &self,
         process: &Process,
+        is_concluded: bool,
         all: impl Iterator<Item = &'a Process>,
     ) -> Result<(), Violation> {
         let new = &process.start;
@@ -179,7 +181,8 @@ impl Data {
         let writer = running.find(|Process { start: old, is_fenced, .. }| {
             // A launch that is on its way to such an agent can arrive after its replacement's.
             let is_declared = |it: &String| self.gone.contains(it) || self.down.contains(it);
-            let is_fenced = *is_fenced || is_declared(&old.agent) || is_declared(&new.agent);
+            let is_fenced =
+                *is_fenced || is_declared(&old.agent) || is_concluded && is_declared(&new.agent);
             !is_fenced && old.external.iter().any(|it| new.external.contains(it))
                 || is_exclusive && old.host == new.host && old.shared == new.shared
                 || old.host == new.host && old.volumes.iter().any(|it| new.volumes.contains(it))

@@ -1,6 +1,7 @@
 //! Discovery publishes only processes that are known to be alive, and never empties a service for lack of contact.
 
 use master::testing::discovery::publishes;
+use statemachine::agent::Agent;
 
 use super::process::Process;
 use super::{States, Workloads};
@@ -61,7 +62,12 @@ fn publishes_ended(
         scheduler.services.values().filter(|it| it.id.as_str() == service && all.restores > 0);
     let tasks = own.flat_map(|it| it.instances.values()).flat_map(|it| &it.tasks);
     let ended = tasks.filter(|it| !all.processes.contains_key(&*it.id));
+    let has_reported = |agent: &Agent| {
+        let since = agent.reregistered_at.filter(|_| agent.connection.is_connected());
+        since.is_some_and(|it| cluster.cluster.now.since_ms(it) > WITHDRAWAL_MS)
+    };
     ended
         .filter_map(|it| scheduler.task(cluster, &it.id))
+        .filter(|it| !cluster.agents.get(&it.agent).is_some_and(|it| has_reported(it)))
         .any(|it| publishes(cluster, scheduler, it, false))
 }

@@ -37,7 +37,7 @@ impl Oracle {
         };
         let findings = [
             fetched.map(|it| process.secret = it),
-            all.data.alone(&process, all.processes.values()),
+            all.data.alone(&process, record.is_none(), all.processes.values()),
             all.data.mounted(&process, largest, is_late),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
             all.order.started(&process),
