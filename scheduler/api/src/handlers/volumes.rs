@@ -84,13 +84,15 @@ fn wipe(
     let retained = retained(context, &id).into_iter().map(|it| (it.instance, it.index));
     let instances: BTreeSet<Uuid> = match body.instance {
         None => retained.map(|(instance, _)| instance).collect(),
-        Some(text) if group_volume(context, &id, &text)?.is_some() => {
-            group_volume(context, &id, &text)?.into_iter().collect()
-        }
         Some(text) => {
-            let service = context.state.services.get(&id).filter(|it| context.may_view_service(it));
-            let own = service.into_iter().flat_map(|it| it.instances.values());
-            [find(&id, &text, own.map(|it| (it.id, it.index)).chain(retained))?].into()
+            if let Some(volume) = group_volume(context, &id, &text)? {
+                [volume].into()
+            } else {
+                let service =
+                    context.state.services.get(&id).filter(|it| context.may_view_service(it));
+                let own = service.into_iter().flat_map(|it| it.instances.values());
+                [find(&id, &text, own.map(|it| (it.id, it.index)).chain(retained))?].into()
+            }
         }
     };
     if instances.is_empty() {

@@ -144,7 +144,7 @@ pub(super) fn running_job(
     cluster: &statemachine::State,
     transfer: &Transfer,
 ) -> Option<Workload> {
-    let is_own = |labels: &Bytes| transfer.volumes.iter().any(|(it, _)| it.labels() == labels);
+    let is_own = |labels: &Bytes| transfer.includes(labels);
     let records =
         state.retained.values().filter(|it| it.instance.reservation.as_ref().is_some_and(is_own));
     let connected = records.filter(|it| is_connected(cluster, it.instance.agent));
