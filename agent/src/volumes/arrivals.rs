@@ -19,6 +19,8 @@ use super::work::Work;
 use super::{allocation, changes, rsync, users};
 
 const REPLACED: &str = ".replaced";
+/// The copies that restored masters have decided against. Only an operator deletes them.
+const CONFLICTS: &str = ".conflicts";
 /// How long replaced data is retained.
 const RETENTION: Duration = Duration::from_secs(7 * 86_400);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -136,7 +138,7 @@ pub(super) fn install(
         if !volume.disk.is_work_dirs() {
             return fs::create_dir_all(arrival.0.join(INCOMPLETE).join(&volume.id));
         }
-        set_aside(host, directory)?;
+        set_aside(host, directory, REPLACED)?;
         fs::rename(data, directory)
     })?;
     // A PATH or MOUNT disk need not have space for both versions, so its volume is overwritten.
@@ -147,7 +149,7 @@ pub(super) fn install(
             continue;
         }
         if !notes.join("saved").exists() {
-            copy_aside(host, (&volume, &directory), work)?;
+            copy_aside(host, (&volume, &directory), REPLACED, work)?;
             File::create(notes.join("saved"))?;
             flush(&notes)?;
         }
@@ -162,12 +164,18 @@ pub(super) fn install(
     Ok(())
 }
 
-pub(super) fn retire(host: &Host, wanted: &[orders::Volume], work: &Work) -> io::Result<()> {
+pub(super) fn retire(
+    host: &Host,
+    wanted: &[orders::Volume],
+    may_be_newer: bool,
+    work: &Work,
+) -> io::Result<()> {
+    let parent = if may_be_newer { CONFLICTS } else { REPLACED };
     let volumes = while_unused(host, wanted, |volume, directory| {
-        if volume.disk.is_work_dirs() { set_aside(host, directory) } else { Ok(()) }
+        if volume.disk.is_work_dirs() { set_aside(host, directory, parent) } else { Ok(()) }
     })?;
     let mut others = volumes.iter().filter(|(it, _)| !it.disk.is_work_dirs());
-    others.try_for_each(|(volume, directory)| copy_aside(host, (volume, directory), work))
+    others.try_for_each(|(volume, directory)| copy_aside(host, (volume, directory), parent, work))
 }
 
 /// Changes the directories of volumes durably, if no task uses any of them. Returns the volumes with their directories.
@@ -197,28 +205,33 @@ fn while_unused(
     Ok(volumes)
 }
 
-/// Retains a copy of a volume on another disk among the replaced data.
-fn copy_aside(host: &Host, (volume, directory): (&Volume, &Path), work: &Work) -> io::Result<()> {
+/// Retains a copy of a volume on another disk below `parent`.
+fn copy_aside(
+    host: &Host,
+    (volume, directory): (&Volume, &Path),
+    parent: &str,
+    work: &Work,
+) -> io::Result<()> {
     if fs::read_dir(directory)?.next().is_none() {
         return Ok(());
     }
     host.check_space(changes::bytes(directory)?)?;
     work.say("retaining the replaced data");
-    let kept = host.create(&format!("{REPLACED}/{}", uuid::Uuid::new_v4()))?;
+    let kept = host.create(&format!("{parent}/{}", uuid::Uuid::new_v4()))?;
     rsync::copy(directory, &kept.join(&volume.id), Pass::FINAL, &mut || work.check())
         .inspect_err(|_| host.discard(&kept))?;
     flush(&kept)
 }
 
-fn set_aside(host: &Host, directory: &Path) -> io::Result<()> {
+fn set_aside(host: &Host, directory: &Path, parent: &str) -> io::Result<()> {
     if optional(fs::remove_dir(directory)).is_ok() {
         return Ok(());
     }
     let kept = host
-        .create(&format!("{REPLACED}/{}", uuid::Uuid::new_v4()))?
+        .create(&format!("{parent}/{}", uuid::Uuid::new_v4()))?
         .join(directory.file_name().unwrap_or_default());
     fs::rename(directory, &kept)?;
-    tracing::info!(kept = %kept.display(), "the replaced data of a volume is retained for seven days");
+    tracing::info!(kept = %kept.display(), "the replaced data of a volume is retained");
     Ok(())
 }
 

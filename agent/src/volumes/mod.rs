@@ -121,7 +121,9 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
         Order::Install { arrival, volumes } => {
             work.insist(|| arrivals::install(host, arrival, volumes, work))?;
         }
-        Order::Retire { volumes } => work.insist(|| arrivals::retire(host, volumes, work))?,
+        Order::Retire { volumes, may_be_newer } => {
+            work.insist(|| arrivals::retire(host, volumes, *may_be_newer, work))?;
+        }
     }
     Ok(None)
 }

@@ -56,8 +56,8 @@ pub enum Order {
     },
     /// Puts the data in place, and sets aside what it replaces.
     Install { arrival: String, volumes: Vec<Volume> },
-    /// Sets aside outdated copies, before they are destroyed.
-    Retire { volumes: Vec<Volume> },
+    /// Sets aside former copies, before they are destroyed. They do not expire if they may be newer than the owner's.
+    Retire { volumes: Vec<Volume>, may_be_newer: bool },
 }
 
 impl Order {

@@ -65,7 +65,7 @@ impl Agents for Feed<'_> {
         }
     }
 
-    fn retire(&mut self, agent: AgentId, volumes: &[Resource]) -> Progress {
+    fn retire(&mut self, agent: AgentId, volumes: &[Resource], _: bool) -> Progress {
         self.order(agent, Order::Retire(ids(volumes.iter())))
     }
 }

@@ -55,11 +55,11 @@ impl Agents for Round<'_> {
         })
     }
 
-    fn retire(&mut self, agent: AgentId, volumes: &[Resource]) -> Progress {
+    fn retire(&mut self, agent: AgentId, volumes: &[Resource], may_be_newer: bool) -> Progress {
         let latest = self.state.transfers.get_max().map_or(0, |it| it.0);
         let volumes: Vec<_> = volumes.iter().filter_map(volume_of).collect();
         let name = format!("retire-{latest}-{}", volumes.first().map_or("", |it| &it.id));
-        progress(self.order(agent, name, Order::Retire { volumes }))
+        progress(self.order(agent, name, Order::Retire { volumes, may_be_newer }))
     }
 }
 

@@ -44,8 +44,8 @@ pub trait Agents {
     /// Orders a step of the transfer with this number.
     fn work(&mut self, target: AgentId, transfer: (u64, &Transfer), work: Work) -> Progress;
 
-    /// Has outdated copies set aside.
-    fn retire(&mut self, agent: AgentId, volumes: &[Resource]) -> Progress;
+    /// Has former copies set aside. They do not expire if they `may_be_newer` than the owner's.
+    fn retire(&mut self, agent: AgentId, volumes: &[Resource], may_be_newer: bool) -> Progress;
 }
 
 /// The result of one round.
@@ -116,8 +116,12 @@ impl Driver {
             }
         }
         for ((agent, labels), volumes) in former_copies(state, view.cluster) {
+            // Restored masters have only inferred the owner, unless they have made the transfer themselves.
+            let may_be_newer = state
+                .restored_at
+                .is_some_and(|it| !state.platform.backups.has_transferred(&labels, it));
             if crate::planted("FormerCopyDeleted")
-                || agents.retire(agent, &volumes) == Progress::Done
+                || agents.retire(agent, &volumes, may_be_newer) == Progress::Done
             {
                 outcome
                     .commands
