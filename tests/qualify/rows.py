@@ -4,9 +4,9 @@ import itertools
 import subprocess
 from dataclasses import dataclass
 
-SEEDS, SEEDS_PER_PART = 10_000, 100
-# With less other work, more faults hit the same service.
-SMALL = "--agents=3 --schedulers=2 --tasks=2"
+SEEDS, SEEDS_PER_PART = 10_000, 125
+# With less other work, more faults hit the same service, in a third of the time. One seed in ten has the default size.
+SIZES = ["", *["--agents=3 --schedulers=2 --tasks=2"] * 9]
 LAST_RELEASE = "4a2ffc08"
 
 
@@ -37,7 +37,7 @@ tests/live/run upgrade-managed node-upgrade logs-upgrade
 
 
 def seeds(first: int) -> Row:
-    shapes = itertools.cycle(itertools.product(["", SMALL], ["", "--services"], [3, 5]))
+    shapes = itertools.cycle(itertools.product(SIZES, ["", "--services"], [3, 5]))
     parts = {}
     for offset, (size, services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
         flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"

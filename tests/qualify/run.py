@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -21,10 +22,11 @@ SKIP = re.compile(r"^SKIPPED|^live \S+ \.\.\. skipped", re.MULTILINE)
 class Results:
     """The directory with a commit's binaries, and with the log and the attempts of each part."""
 
-    def __init__(self, target: Path, commit: str) -> None:
+    def __init__(self, target: Path, commit: str, version: str) -> None:
         self.directory = target / "qualify" / commit
         self.directory.mkdir(parents=True, exist_ok=True)
-        if not (seed := self.directory / "seed").exists():
+        # The candidates for a release share their seeds, so that a further commit cannot evade one that has failed.
+        if not (seed := self.directory.with_name(f"seed-{version}")).exists():
             seed.write_text(str(random.randrange(1 << 40)))
         self.seed = int(seed.read_text())
         variables = {"CARGO_TARGET_DIR": target, "TOOLS": target / "qualify/tools", "BUILT": self.directory}
@@ -74,7 +76,8 @@ def main() -> None:
         parser.error("the work tree differs from its commit")
     # The results outlast a commit that only records them in the manual.
     commit = subprocess.check_output(["git", "log", "-1", "--format=%H", "--", ".", ":!*.md"], text=True)[:12]
-    results = Results(Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve(), commit)
+    version = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["version"]
+    results = Results(Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve(), commit, version)
     table, names = rows(results.seed), set(arguments.names)
     if unknown := names - {name for row in table for name in (row.name, *row.parts)}:
         parser.error(f"unknown row {', '.join(unknown)}; choose from {', '.join(it.name for it in table)}")
