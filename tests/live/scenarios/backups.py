@@ -13,7 +13,8 @@ from docker_run.images import save_all
 from managed import Host, Hosts, ip
 from tenants.team import start_team
 
-from .node_changes import problems
+from .node_changes import back_up, problems
+from .node_changes import restore as restore_masters
 
 RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
 # Appends to two volumes in turn, and rewrites a third file without changing its size or time.
@@ -82,6 +83,26 @@ def run(mesolith: str, _: Random) -> None:
         assert shop.sh(DESCRIBE) == files
         check_cluster(shop, spare, repository, key)
         assert shop.sh(DESCRIBE) == files
+
+
+def run_conflict(mesolith: str, _: Random) -> None:
+    """Restored masters find two copies of a volume. The one that they retire does not expire."""
+    require(nft="nftables", restic="restic", rsync="rsync")
+    with Hosts(mesolith, 3) as hosts:
+        hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "4secs"
+        shop, master = Shop(hosts, start_team(hosts)), hosts.all[0]
+        save_all(hosts.registry)
+        shop.run("image", "push", str(hosts.registry / "plain.tar"), "team/plain:1")
+        hosts.cli("agent", "deactivate", master.name)
+        shop.up()
+        hosts.cli("backup", "enable", hosts.directory / "repository")
+        shop.run("backup", "now", "team/shop")
+        back_up(master)
+        lost = lose_host(shop)
+        restore_masters(master)
+        lost.start()
+        wait("the retained copy", lambda: list(lost.work_dir.glob("agent/volumes/.conflicts/*/*/diverged")))
+        shop.sh("test ! -e /a/diverged")
 
 
 def check_settings(shop: Shop, repository: Path) -> str:
@@ -160,15 +181,21 @@ def newest_rows(host: Host) -> list[Path]:
     return [it.with_name("rows") for it in sorted(copies, key=lambda it: it.stat().st_ctime)[-1:]]
 
 
-def check_lost_host(shop: Shop) -> None:
-    """The former owner returns with its task still running, and does not stay a writer."""
-    shop.run("backup", "now", "team/shop")
+def lose_host(shop: Shop) -> Host:
+    """Kills the owner's daemons, and restores its volumes on another host."""
     shop.sh("echo diverged >/a/diverged")
     lost = shop.host()
     lost.stop(signal.SIGKILL)
     wait("the disconnection", lambda: not shop.hosts.nodes()[lost.name]["agent"])
     shop.compose("restore")
     shop.sh("test ! -e /a/diverged")
+    return lost
+
+
+def check_lost_host(shop: Shop) -> None:
+    """The former owner returns with its task still running, and does not stay a writer."""
+    shop.run("backup", "now", "team/shop")
+    lost = lose_host(shop)
     lost.start()
     wait("the retained copy", lambda: list(lost.work_dir.glob("agent/volumes/.replaced/*/*/diverged")))
     assert shop.host() is not lost and len(writers()) == 1

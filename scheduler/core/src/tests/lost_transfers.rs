@@ -1,8 +1,11 @@
 //! Restored masters keep the volumes that were moved, restored or created after their backup.
 
+use std::collections::BTreeSet;
+
 use platform_state::backups::{Command, Phase, Transfer};
 use statemachine::AgentId;
 use statemachine::agent::MarkGone;
+use statemachine::resources::Resource;
 
 use super::data::volumes;
 use super::group_volumes::{mounting, on_host};
@@ -13,9 +16,30 @@ use super::transfers::{
 use crate::Host;
 use crate::model::Scale;
 use crate::testing::Harness;
+use crate::volumes::driver::{Agents, Driver, Progress, Work};
 use crate::volumes::targets::choose_target;
 use crate::volumes::transfers::{former_copies, plan_move};
 use crate::volumes::units::units;
+
+/// The agents that are to set a copy aside, and whether it may be newer than the owner's.
+type Retirements = BTreeSet<(AgentId, bool)>;
+
+impl Agents for Retirements {
+    fn work(&mut self, _: AgentId, _: (u64, &Transfer), _: Work) -> Progress {
+        Progress::Unconfirmed
+    }
+
+    fn retire(&mut self, agent: AgentId, _: &[Resource], may_be_newer: bool) -> Progress {
+        self.insert((agent, may_be_newer));
+        Progress::Unconfirmed
+    }
+}
+
+fn retirements(harness: &Harness) -> Retirements {
+    let mut ordered = Retirements::new();
+    Driver::default().advance((harness.state(), harness.host.view()), &[], &mut ordered);
+    ordered
+}
 
 /// Runs a transfer to its end, and returns its target.
 fn complete(harness: &mut Harness, transfer: Transfer) -> AgentId {
@@ -26,6 +50,7 @@ fn complete(harness: &mut Harness, transfer: Transfer) -> AgentId {
             .expect("the next phase");
         serving_on(harness);
     }
+    assert!(retirements(harness).iter().all(|(_, may_be_newer)| !may_be_newer));
     for (agent, labels) in former_copies(harness.state(), harness.cluster()).into_keys() {
         request(harness, Command::ReleaseFormerCopy { agent, labels: labels.to_vec() })
             .expect("released");
@@ -87,8 +112,7 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
         }
         harness.run(15, |_| ());
         assert_eq!(serving_on(&mut harness), [target], "{order:?}");
-        let copies = former_copies(harness.state(), harness.cluster());
-        assert!(!copies.is_empty() && copies.keys().all(|it| it.0 == source));
+        assert_eq!(retirements(&harness), [(source, true)].into());
     }
 }
 
