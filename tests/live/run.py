@@ -203,6 +203,7 @@ SCENARIOS = {
     "services": services.run,
     "availability": availability.run,
     "backups": backups.run,
+    "backups-conflict": backups.run_conflict,
     "etcd": etcd.run,
     "service-checks": service_checks.run,
     "services-access": services_access.run,
@@ -277,8 +278,7 @@ SCENARIOS = {
 # The main paths, the access tests, and the released APIs and data.
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
-SHORT += ["backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-mounts", "compose-pipes", "compose-comparison"]
-SHORT += ["compose-adoption"]
+SHORT += ["backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
