@@ -43,8 +43,12 @@ pub(super) fn unreplaced(members: &[Member<'_>], desired: usize) -> BTreeSet<Uui
     let mut unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
     unreachable.sort_by_key(|it| Reverse((it.is_unconfirmed, it.condition)));
     let missing = desired.saturating_sub(members.iter().filter(|it| it.is_healthy).count());
-    let missing = if crate::planted("ReturningInstanceKilled") { 0 } else { missing };
-    unreachable.iter().take(missing).map(|it| it.instance.id).collect()
+    if missing == 0 || crate::planted("ReturningInstanceKilled") {
+        return BTreeSet::new();
+    }
+    // Any of those that were serving may be the only one to return.
+    let kept = missing.max(unreachable.iter().filter(|it| it.is_unconfirmed).count());
+    unreachable.iter().take(kept).map(|it| it.instance.id).collect()
 }
 
 /// Returns whether an agent has tasks other than per-agent instances, which may depend on those instances.

@@ -114,6 +114,23 @@ fn an_unreachable_instance_is_kept_until_its_replacement_is_healthy() {
 }
 
 #[test]
+fn all_unreachable_instances_are_kept_while_any_may_be_needed() {
+    for survivor in AGENTS {
+        let mut harness = running(spec(1), 3, Scale::Count(3));
+        let before = harness.instances("web").into_iter().filter(|it| it.agent == survivor);
+        let before: Vec<_> = before.collect();
+        for agent in AGENTS {
+            disconnect(&mut harness, agent, Cause::Silent);
+        }
+        harness.deploy("web", spec(1), Scale::Count(1));
+        harness.run(3, |_| ());
+        reconnect(&mut harness, survivor);
+        harness.run(3, |_| ());
+        assert_eq!(harness.instances("web"), before);
+    }
+}
+
+#[test]
 fn a_silent_agent_leaves_discovery_and_gets_no_launches_until_it_responds() {
     let mut harness = running(spec(1), 3, Scale::Count(3));
     report_silence(&mut harness, &AGENTS[..1]);
