@@ -118,12 +118,16 @@ impl Timer {
 
 /// Returns whether an old instance must stop before its successor can start.
 pub(super) fn is_replaced_in_place(service: &Service, version: &Version) -> bool {
+    never_surges(version) || is_handed_over(service, version)
+}
+
+/// Returns whether the definition itself requires replacement in place.
+pub(super) fn never_surges(version: &Version) -> bool {
     version.spec.needs.is_stateful()
         || version.spec.is_exclusive && !crate::planted("ExclusiveVolumeSurges")
         || version.scale == Scale::PerAgent
         || version.spec.lifecycle.step
         || version.spec.has_homes()
-        || is_handed_over(service, version)
 }
 
 /// Returns whether any instance must stop before its successor can have its data or its container.

@@ -20,7 +20,7 @@ use super::sidecars::is_cut_off;
 use super::stateful::{self, DataHold};
 use super::surplus::{awaits_contact, awaits_start, sort_for_stopping};
 use super::survey::{
-    Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
+    Condition, Member, Standing, Timer, is_replaced_in_place, never_surges, rollback_pace, survey,
 };
 use super::versions::{current_failure, is_rescaled, launched_version, was_deployed};
 use crate::host::View;
@@ -151,9 +151,10 @@ impl<'a> Planner<'a> {
         self.count(|it| it.standing == standing)
     }
 
-    /// Returns whether an instance that must leave its agent cannot be replaced beforehand.
+    /// Returns whether an instance that must leave its agent can never be replaced beforehand. A restart or a silent
+    /// agent only delays that.
     fn is_pinned(&self) -> bool {
-        is_replaced_in_place(self.service, self.target) || self.plan.site.is_some()
+        never_surges(self.target) || self.service.has_anonymous_data() || self.plan.site.is_some()
     }
 
     /// Returns the matching instances in the order in which they are stopped.
@@ -412,7 +413,7 @@ impl<'a> Planner<'a> {
         // An update that may not surge any further can replace an old instance only by stopping it first.
         let is_capped = matches!(self.plan.hold, Some(Hold::Ceiling(_)))
             && self.service.active_rollout().is_some();
-        let minimum = if self.is_blocked || is_capped { floor } else { desired };
+        let minimum = if in_place || self.is_blocked || is_capped { floor } else { desired };
         let mut capacity = Capacity::new(&self.members, minimum);
         for member in self.select(|it| matches!(it.standing, Standing::Evacuating(_))) {
             let Standing::Evacuating(deadline) = member.standing else { continue };
