@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use statemachine::AgentId;
+
 use super::process::Process;
 use crate::client::compose_file::{DATA, volume_of};
 use crate::invariants::{Violation, require};
@@ -43,7 +45,17 @@ impl Data {
         self.destroyed_at.insert(service.to_owned(), now);
     }
 
-    pub(super) fn declared_gone(&mut self, agent: String) {
+    pub(super) fn declared_gone(&mut self, cluster: &statemachine::State, id: AgentId) {
+        let agent = cluster.agent_text(id);
+        // A host can register with its volumes, and lose its disk before it has received its new id.
+        let resources = cluster.agents.get(&id).into_iter().flat_map(|it| it.total.iter());
+        for (_, volume) in resources.filter_map(|it| it.volume_id()) {
+            for lost in
+                self.contents.iter_mut().filter(|it| it.place.is_none() && *it.id == **volume)
+            {
+                lost.agent.clone_from(&agent);
+            }
+        }
         self.gone.insert(agent);
     }
 

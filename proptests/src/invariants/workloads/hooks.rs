@@ -81,9 +81,9 @@ impl Oracle {
     pub fn operated(&mut self, command: &Command) {
         let (cluster, data) = (self.agreement.state(), &mut self.workloads.data);
         match command {
-            Command::MarkAgentGone(it) => data.declared_gone(cluster.agent_text(it.agent)),
+            Command::MarkAgentGone(it) => data.declared_gone(cluster, it.agent),
             Command::DrainAgent(it) if it.mark_gone => {
-                data.declared_gone(cluster.agent_text(it.agent));
+                data.declared_gone(cluster, it.agent);
             }
             Command::StartMaintenance(it) => {
                 for agent in
