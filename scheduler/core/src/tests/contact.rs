@@ -131,6 +131,23 @@ fn all_unreachable_instances_are_kept_while_any_may_be_needed() {
 }
 
 #[test]
+fn an_update_does_not_rely_on_an_instance_whose_agent_has_only_just_reconnected() {
+    let update =
+        UpdatePolicy { minimum_healthy_ppm: 1_000_000, minimum_ready_ms: 3000, ..spec(1).update };
+    let mut harness = running(Spec { update, ..spec(1) }, 2, Scale::Count(1));
+    harness.run(4, |_| ());
+    let old = harness.instances("web");
+    harness.deploy("web", Spec { update, ..spec(2) }, Scale::Count(1));
+    harness.run(1, |_| ());
+    let new = harness.instances("web").into_iter().find(|it| it.id != old[0].id).expect("launched");
+    disconnect(&mut harness, new.agent, Cause::Closed);
+    harness.pass_ms(5000);
+    reconnect(&mut harness, new.agent);
+    harness.report(&new.tasks[0].id, TaskState::Failed, None);
+    assert!(!is_any_stopped(&harness, &old));
+}
+
+#[test]
 fn a_silent_agent_leaves_discovery_and_gets_no_launches_until_it_responds() {
     let mut harness = running(spec(1), 3, Scale::Count(3));
     report_silence(&mut harness, &AGENTS[..1]);
@@ -243,7 +260,7 @@ fn an_outage_does_not_count_against_the_deadline_of_an_update() {
     harness.pass_ms(RECONNECT_GRACE_MS);
     reconnect(&mut harness, AGENTS[0]);
     harness.report(&new.tasks[0].id, TaskState::Running, Some(true));
-    harness.run(4, |_| ());
+    harness.run(6, |_| ());
     assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
 }
 

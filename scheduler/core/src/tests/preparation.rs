@@ -112,6 +112,7 @@ fn the_replacement_starts_where_it_was_prepared_after_a_failover_and_a_reconnect
         disconnect(&mut harness, agent, Cause::Closed);
         harness.restart_scheduler();
         reconnect(&mut harness, agent);
+        harness.pass_ms(2000);
         assert_eq!(request(&mut harness), first);
         assert_eq!(settle(&mut harness), before);
         assert_eq!(request(&mut harness), first, "a lost request is repeated");

@@ -5,12 +5,14 @@
 mod launches;
 mod progress;
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
 
 use super::capacity::{Capacity, has_other_tasks, unreplaced};
+use super::contact::doubtful_until;
 use super::dependants::stops_after;
 use super::exits::Tally;
 use super::preparation::{preparer, successor};
@@ -26,8 +28,8 @@ use super::versions::{current_failure, is_rescaled, launched_version, was_deploy
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, is_eligible, policy};
+use crate::volumes::site;
 use crate::volumes::users::is_held;
-use crate::volumes::{doubtful_until, site};
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
@@ -103,6 +105,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         target,
         is_blocked,
         has_deferred: false,
+        doubtful_until: OnceCell::new(),
         timer,
         members,
         plan: Plan::default(),
@@ -137,6 +140,7 @@ struct Planner<'a> {
     is_blocked: bool,
     /// Whether a withdrawal waits until the other instances are known to serve.
     has_deferred: bool,
+    doubtful_until: OnceCell<Option<Time>>,
     timer: Timer,
     members: Vec<Member<'a>>,
     plan: Plan,
@@ -168,8 +172,10 @@ impl<'a> Planner<'a> {
         let needs_others =
             matches!(cause, StopCause::Surplus | StopCause::Outdated | StopCause::Evacuated);
         if needs_others
-            && !members.is_empty()
-            && let Some(until) = doubtful_until(self.state, self.view, self.service)
+            && members.iter().any(|it| it.condition != Condition::Staging)
+            && let Some(until) = *self
+                .doubtful_until
+                .get_or_init(|| doubtful_until(self.state, self.view, self.service))
         {
             self.has_deferred = true;
             self.timer.reached(until);
