@@ -60,15 +60,21 @@ class Shop:
         return next(it for it in self.hosts if it.name == name)
 
 
+def start_cluster(hosts: Hosts) -> Shop:
+    """Starts the hosts, and pushes the shop's image as a member of its team."""
+    hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "4secs"
+    shop = Shop(hosts, start_team(hosts))
+    save_all(hosts.registry)
+    shop.run("image", "push", str(hosts.registry / "plain.tar"), "team/plain:1")
+    return shop
+
+
 def run(mesolith: str, _: Random) -> None:
     require(nft="nftables", restic="restic", rsync="rsync")
     with Hosts(mesolith, 4) as hosts:
         spare = hosts.all.pop()
-        hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "4secs"
-        shop = Shop(hosts, start_team(hosts))
+        shop = start_cluster(hosts)
         hosts.all.append(spare)
-        save_all(hosts.registry)
-        shop.run("image", "push", str(hosts.registry / "plain.tar"), "team/plain:1")
         shop.up()
         shop.sh(ODD_FILES + "; echo kept >/anonymous/note")
         files = shop.sh(DESCRIBE)
@@ -89,10 +95,7 @@ def run_conflict(mesolith: str, _: Random) -> None:
     """Restored masters find two copies of a volume. The one that they retire does not expire."""
     require(nft="nftables", restic="restic", rsync="rsync")
     with Hosts(mesolith, 3) as hosts:
-        hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "4secs"
-        shop, master = Shop(hosts, start_team(hosts)), hosts.all[0]
-        save_all(hosts.registry)
-        shop.run("image", "push", str(hosts.registry / "plain.tar"), "team/plain:1")
+        shop, master = start_cluster(hosts), hosts.all[0]
         hosts.cli("agent", "deactivate", master.name)
         shop.up()
         hosts.cli("backup", "enable", hosts.directory / "repository")
