@@ -220,7 +220,14 @@ pub(crate) fn choose_target(
         users(transfer).flat_map(|(_, it)| member_agents(state, view, &it.template)).collect();
     let rank = |agent: &&Agent| {
         let neighbors = peers(agent) + members.iter().filter(|it| **it == agent.id).count();
-        (neighbors, arriving(agent).len(), -available_quantities(agent).get(&Name::Mem).0)
+        // It may have failed together with the former leader.
+        let is_awaited = !agent.connection.is_connected();
+        (
+            is_awaited,
+            neighbors,
+            arriving(agent).len(),
+            -available_quantities(agent).get(&Name::Mem).0,
+        )
     };
     let best = suitable.iter().copied().filter(has_room).min_by_key(rank);
     Ok(best.ok_or(if suitable.is_empty() { NONE_SUITABLE } else { NO_CAPACITY })?.id)
