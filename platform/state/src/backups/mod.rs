@@ -264,12 +264,6 @@ impl State {
         is_pruned || own.any(|it| it.at >= since || matches!(it.phase, Phase::Installing(_)))
     }
 
-    /// Returns whether a listed transfer that was requested at or after `since` has given these volumes to its target.
-    pub fn has_transferred(&self, labels: &[u8], since: Time) -> bool {
-        let mut own = self.transfers.values().filter(|it| it.at >= since && it.includes(labels));
-        own.any(|it| matches!(it.phase, Phase::Installing(_) | Phase::Done(_)))
-    }
-
     /// Iterates over the active transfers that have a target. The others can wait without limit.
     pub fn running(&self) -> impl Iterator<Item = &Arc<Transfer>> {
         self.active().map(|it| it.1).filter(|it| it.phase != Phase::Waiting)

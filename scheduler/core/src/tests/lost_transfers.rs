@@ -64,6 +64,18 @@ fn move_away(harness: &mut Harness) -> AgentId {
     complete(harness, transfer)
 }
 
+fn restore_elsewhere(harness: &mut Harness, source: AgentId) -> AgentId {
+    let all = [unit(harness)];
+    harness.host.world.disconnect(source);
+    let mut transfer = restores(harness, "/a").remove(0);
+    let target = choose_target(harness.state(), harness.host.view(), &all, &transfer);
+    transfer.phase = Phase::Copying(target.expect("a target"));
+    let target = complete(harness, transfer);
+    harness.pass_ms(600_000);
+    assert_eq!(serving_on(harness), [target]);
+    target
+}
+
 #[test]
 fn a_volume_stays_where_a_lost_move_has_put_it() {
     for (spec, count) in both_kinds().into_iter().flat_map(|it| [(it.clone(), 0), (it, 1)]) {
@@ -99,13 +111,7 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
         let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
         save(&mut harness, "saved", all[0].protected(source));
         let backup = harness.backup();
-        harness.host.world.disconnect(source);
-        let mut transfer = restores(&harness, "/a").remove(0);
-        let target = choose_target(harness.state(), harness.host.view(), &all, &transfer);
-        transfer.phase = Phase::Copying(target.expect("a target"));
-        let target = complete(&mut harness, transfer);
-        harness.pass_ms(600_000);
-        assert_eq!(serving_on(&mut harness), [target]);
+        let target = restore_elsewhere(&mut harness, source);
         let restore = harness.restore(&backup, true);
         for position in order {
             reconnect(&mut harness, &restore, [[source, target][position].0]);
@@ -113,6 +119,25 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
         harness.run(15, |_| ());
         assert_eq!(serving_on(&mut harness), [target], "{order:?}");
         assert_eq!(retirements(&harness), [(source, true)].into());
+    }
+}
+
+#[test]
+fn a_newer_copy_that_returns_after_a_further_move_does_not_expire() {
+    for spec in both_kinds() {
+        let mut harness = running(spec);
+        let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
+        save(&mut harness, "saved", all[0].protected(source));
+        let backup = harness.backup();
+        let newer = restore_elsewhere(&mut harness, source);
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, [source.0]);
+        add_host(&mut harness, "further");
+        harness.run(15, |_| ());
+        move_away(&mut harness);
+        reconnect(&mut harness, &restore, [newer.0]);
+        harness.run(15, |_| ());
+        assert_eq!(retirements(&harness), [(newer, true)].into());
     }
 }
 

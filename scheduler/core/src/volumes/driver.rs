@@ -9,7 +9,7 @@ use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
 use super::targets::{choose_target, has_volume};
-use super::transfers::{blocker, former_copies, is_connected, running_job};
+use super::transfers::{blocker, former_copies, is_connected, may_be_newer, running_job};
 use super::units::Unit;
 use crate::host::View;
 use crate::model::State;
@@ -116,10 +116,7 @@ impl Driver {
             }
         }
         for ((agent, labels), volumes) in former_copies(state, view.cluster) {
-            // Restored masters have only inferred the owner, unless they have made the transfer themselves.
-            let may_be_newer = state
-                .restored_at
-                .is_some_and(|it| !state.platform.backups.has_transferred(&labels, it));
+            let may_be_newer = may_be_newer(state, agent, &labels);
             if crate::planted("FormerCopyDeleted")
                 || agents.retire(agent, &volumes, may_be_newer) == Progress::Done
             {
