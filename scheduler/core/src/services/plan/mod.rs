@@ -4,9 +4,9 @@
 
 mod launches;
 mod progress;
+mod scaling;
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
@@ -20,14 +20,14 @@ use super::prerequisites::awaited;
 use super::replicas::is_pending;
 use super::sidecars::is_cut_off;
 use super::stateful::{self, DataHold};
-use super::surplus::{awaits_contact, awaits_start, sort_for_stopping};
+use super::surplus::sort_for_stopping;
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, never_surges, rollback_pace, survey,
 };
 use super::versions::{current_failure, is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
-use crate::placement::{Demand, Site, is_eligible, policy};
+use crate::placement::{Demand, Site, policy};
 use crate::volumes::site;
 use crate::volumes::users::is_held;
 
@@ -272,58 +272,6 @@ impl<'a> Planner<'a> {
         self.assess(desired.saturating_sub(self.plan.ended.succeeded), canaries);
     }
 
-    fn scale_down(&mut self, desired: usize, in_place: bool) {
-        let surplus = self.standing(Standing::Current).saturating_sub(desired);
-        if surplus == 0 {
-            return;
-        }
-        let mut stopped = self.select(|it| it.standing == Standing::Current);
-        if awaits_contact(self.view, &stopped, desired) {
-            self.has_deferred = true;
-            return;
-        }
-        let kept = stopped.split_off(surplus);
-        stopped.retain(|it| in_place || !awaits_start(it, &kept));
-        self.has_deferred |= stopped.len() < surplus;
-        self.withdraw(&stopped, StopCause::Surplus);
-    }
-
-    /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
-    /// instances, and the agents that have none.
-    fn cover_agents(&mut self) -> (usize, Option<BTreeSet<AgentId>>) {
-        let (view, constraints) = (self.view, &self.target.spec.needs.constraints);
-        let mut covered = BTreeSet::new();
-        let mut misplaced = Vec::new();
-        for member in self.members.iter().filter(|it| it.standing != Standing::Leaving) {
-            let agent = view.cluster.agents.get(&member.instance.agent);
-            let is_eligible = agent.is_none_or(|agent| is_eligible(view, constraints, agent));
-            if !is_eligible || !covered.insert(member.instance.agent) {
-                misplaced.push(*member);
-            }
-        }
-        // A mistyped constraint must not stop the service everywhere.
-        if self.service.active_rollout().is_some()
-            && !view.cluster.agents.values().any(|agent| is_eligible(view, constraints, agent))
-        {
-            for member in misplaced.drain(..) {
-                self.withdraw(&[member], StopCause::Surplus);
-                self.require_preparation(&member, self.target);
-            }
-        }
-        self.withdraw(&misplaced, StopCause::Surplus);
-        let active = view.cluster.agents.values().filter(|agent| {
-            agent.is_active()
-                && view.settings.is_whitelisted(agent)
-                && is_eligible(view, constraints, agent)
-        });
-        let mut vacant: BTreeSet<AgentId> = active.map(|agent| agent.id).collect();
-        let desired = covered.union(&vacant).count() + self.plan.preparers.len();
-        for member in &self.members {
-            vacant.remove(&member.instance.agent);
-        }
-        (desired, Some(vacant))
-    }
-
     /// Returns the number of new instances at which the update pauses, if it does.
     fn canaries(&self, desired: usize) -> Option<usize> {
         let rollout = self.service.active_rollout().filter(|it| !it.is_promoted)?;
@@ -335,15 +283,6 @@ impl<'a> Planner<'a> {
             && canaries > 0
             && !was_deployed(self.state, self.service, self.target, previous))
         .then_some(canaries)
-    }
-
-    /// Stops the old instances that are surplus after a scale-down beside canaries.
-    fn scale_down_outdated(&mut self, desired: usize) {
-        let in_place = is_replaced_in_place(self.service, self.target);
-        let replaced = if in_place { self.standing(Standing::Current) } else { 0 };
-        let outdated = self.select(|it| it.standing == Standing::Outdated);
-        let surplus = outdated.len().saturating_sub(desired.saturating_sub(replaced));
-        self.withdraw(&outdated[..surplus], StopCause::Surplus);
     }
 
     fn replace_outdated(&mut self, desired: usize, floor: usize, canaries: Option<usize>) {

@@ -1,0 +1,74 @@
+//! Stops the instances that a service's scale has no place for.
+
+use std::collections::BTreeSet;
+
+use statemachine::AgentId;
+
+use super::Planner;
+use crate::model::StopCause;
+use crate::placement::is_eligible;
+use crate::services::surplus::{awaits_contact, awaits_start};
+use crate::services::survey::{Standing, is_replaced_in_place};
+
+impl Planner<'_> {
+    pub(super) fn scale_down(&mut self, desired: usize, in_place: bool) {
+        let surplus = self.standing(Standing::Current).saturating_sub(desired);
+        if surplus == 0 {
+            return;
+        }
+        let mut stopped = self.select(|it| it.standing == Standing::Current);
+        if awaits_contact(self.view, &stopped, desired) {
+            self.has_deferred = true;
+            return;
+        }
+        let kept = stopped.split_off(surplus);
+        stopped.retain(|it| in_place || !awaits_start(it, &kept));
+        self.has_deferred |= stopped.len() < surplus;
+        self.withdraw(&stopped, StopCause::Surplus);
+    }
+
+    /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
+    /// instances, and the agents that have none.
+    pub(super) fn cover_agents(&mut self) -> (usize, Option<BTreeSet<AgentId>>) {
+        let (view, constraints) = (self.view, &self.target.spec.needs.constraints);
+        let mut covered = BTreeSet::new();
+        let mut misplaced = Vec::new();
+        for member in self.members.iter().filter(|it| it.standing != Standing::Leaving) {
+            let agent = view.cluster.agents.get(&member.instance.agent);
+            let is_eligible = agent.is_none_or(|agent| is_eligible(view, constraints, agent));
+            if !is_eligible || !covered.insert(member.instance.agent) {
+                misplaced.push(*member);
+            }
+        }
+        // A mistyped constraint must not stop the service everywhere.
+        if self.service.active_rollout().is_some()
+            && !view.cluster.agents.values().any(|agent| is_eligible(view, constraints, agent))
+        {
+            for member in misplaced.drain(..) {
+                self.withdraw(&[member], StopCause::Surplus);
+                self.require_preparation(&member, self.target);
+            }
+        }
+        self.withdraw(&misplaced, StopCause::Surplus);
+        let active = view.cluster.agents.values().filter(|agent| {
+            agent.is_active()
+                && view.settings.is_whitelisted(agent)
+                && is_eligible(view, constraints, agent)
+        });
+        let mut vacant: BTreeSet<AgentId> = active.map(|agent| agent.id).collect();
+        let desired = covered.union(&vacant).count() + self.plan.preparers.len();
+        for member in &self.members {
+            vacant.remove(&member.instance.agent);
+        }
+        (desired, Some(vacant))
+    }
+
+    /// Stops the old instances that are surplus after a scale-down beside canaries.
+    pub(super) fn scale_down_outdated(&mut self, desired: usize) {
+        let in_place = is_replaced_in_place(self.service, self.target);
+        let replaced = if in_place { self.standing(Standing::Current) } else { 0 };
+        let outdated = self.select(|it| it.standing == Standing::Outdated);
+        let surplus = outdated.len().saturating_sub(desired.saturating_sub(replaced));
+        self.withdraw(&outdated[..surplus], StopCause::Surplus);
+    }
+}
