@@ -11,6 +11,7 @@ use statemachine::{Role, TaskState};
 
 use crate::host::View;
 use crate::model::{Instance, Owner, Path, Scale, Service, State, Victim, Workload};
+use crate::services::doubtful_until;
 
 /// A task, or the tasks of a group, which terminate together.
 #[derive(Debug)]
@@ -139,6 +140,9 @@ impl<'a> Candidates<'a> {
 
     fn count_spare(&self, service: &Service) -> usize {
         let Scale::Count(count) = service.current.scale else { return 0 };
+        if doubtful_until(self.state, self.view, service).is_some() {
+            return 0;
+        }
         let (floor, _) = service.current.spec.update.limits(count as usize, false);
         let is_serving = |it: &Instance| {
             let mut tasks =

@@ -171,7 +171,7 @@ pub fn is_serving(state: &State, cluster: &statemachine::State, instance: &Insta
 }
 
 /// Returns until when a service may count instances as serving that have ended out of contact, or since a restored backup.
-pub(super) fn doubtful_until(state: &State, view: View<'_>, service: &Service) -> Option<Time> {
+pub(crate) fn doubtful_until(state: &State, view: View<'_>, service: &Service) -> Option<Time> {
     let reconnections = service.instances.values().filter_map(|instance| {
         view.cluster
             .agents

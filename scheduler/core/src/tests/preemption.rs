@@ -3,8 +3,9 @@
 use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::task::Task;
-use statemachine::{FrameworkId, TaskState};
+use statemachine::{AgentId, FrameworkId, TaskState};
 
+use super::contact::reconnect;
 use super::with_needs;
 use crate::model::{JobSpec, PREEMPTED, Scale, Spec, UpdatePolicy};
 use crate::services::Command;
@@ -129,6 +130,21 @@ fn a_service_keeps_its_minimum() {
     harness.deploy("web", urgent(1, 1), Scale::Count(4));
     harness.run(30, |it| assert!(it.serving("cache") >= 2));
     assert_eq!((harness.serving("web"), harness.serving("cache")), (2, 2));
+}
+
+#[test]
+fn an_eviction_waits_for_the_reports_of_an_agent_that_has_reconnected() {
+    let mut harness = Harness::new(&[AGENT]);
+    allow(&mut harness, "svc");
+    let update = UpdatePolicy { minimum_healthy_ppm: 500_000, ..spec(1).update };
+    harness.deploy("cache", Spec { update, ..spec(1) }, Scale::Count(4));
+    harness.run(2, |_| ());
+    harness.host.world.disconnect(AgentId(0));
+    reconnect(&mut harness, AgentId(0));
+    harness.deploy("web", urgent(1, 1), Scale::Count(1));
+    assert_eq!(victims(&harness).len(), 0);
+    harness.run(30, |_| ());
+    assert_eq!(harness.serving("web"), 1);
 }
 
 #[test]
