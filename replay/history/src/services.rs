@@ -186,6 +186,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .number("run", *run)
             .list("images", images.0.iter().map(|(name, digest)| format!("{name}@{digest}")))
             .text("pending", awaits),
+        Event::RunInterrupted { run, .. } => it.number("run", *run),
         Event::RunScaled { run, parallelism, .. } => {
             it.number("run", *run).number("parallelism", *parallelism)
         }

@@ -177,6 +177,7 @@ impl State {
                 let run = self.run_mut(job, *run)?;
                 (run.images, run.awaits_image) = (images.clone(), Some(*awaits));
             }
+            Event::RunInterrupted { job, run } => self.interrupt(job, *run)?,
             Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
             Event::AttemptLaunched { job, run, attempt } => {
                 self.launch_attempt(job, *run, attempt)?;

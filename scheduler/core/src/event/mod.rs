@@ -194,6 +194,8 @@ events! {
     RunScaled { job: JobName, run: u64, parallelism: u32 },
     /// A run got the digest of its image, or `awaits` its first task's. Requires feature level 6.
     RunImageChanged { job: JobName, run: u64, images: Images, awaits: bool },
+    /// A run launches no more tasks, because it may have done so after a restored backup. Requires feature level 6.
+    RunInterrupted { job: JobName, run: u64 },
     /// A run has no tasks left.
     RunEnded { job: JobName, run: u64, outcome: RunOutcome },
     /// A job's task was launched in this entry.
@@ -275,6 +277,7 @@ impl Event {
             | Self::RunStopped { job, .. }
             | Self::RunScaled { job, .. }
             | Self::RunImageChanged { job, .. }
+            | Self::RunInterrupted { job, .. }
             | Self::RunEnded { job, .. }
             | Self::TaskSlotAdvanced { job, .. }
             | Self::AttemptLaunched { job, .. }

@@ -45,7 +45,7 @@ impl State {
         self.interrupt(job, run)
     }
 
-    fn interrupt(&mut self, job: &JobName, run: u64) -> Option<()> {
+    pub(super) fn interrupt(&mut self, job: &JobName, run: u64) -> Option<()> {
         self.run_mut(job, run)?.is_interrupted = true;
         Some(())
     }

@@ -6,7 +6,7 @@ use platform_state::images::Reference;
 use statemachine::{TaskId, TaskState, Time};
 
 use super::gang;
-use super::strays::{blocking_stray, strays};
+use super::strays::{blocking_stray, may_have_continued, strays};
 use super::trigger::{fire, skip_until};
 use crate::event::Event;
 use crate::host::View;
@@ -50,6 +50,12 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     for run in job.started() {
         if plan.events.len() >= EVENTS_MAX {
             break;
+        }
+        if !run.is_interrupted
+            && view.has_level_6()
+            && may_have_continued(state, view.cluster, job, run)
+        {
+            plan.events.push(Event::RunInterrupted { job: job.name.clone(), run: run.number });
         }
         plan.events.extend(conclusion(job, run));
         let spec = job.spec_of(run);

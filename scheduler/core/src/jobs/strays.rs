@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use statemachine::{TaskId, TaskKey, TaskState};
 
-use crate::model::{Job, JobTask, State};
+use crate::model::{Job, JobTask, Run, State};
 
 /// Iterates over a job's tasks that belong to none of its runs, each with the run number in its id.
 pub(crate) fn strays<'a>(
@@ -35,4 +35,19 @@ pub fn blocking_stray<'a>(
         runs.insert(run);
         (runs.len() >= job.spec.concurrency()).then_some(task)
     })
+}
+
+/// Returns whether the history that a restore lost may have given up a run's task and launched others in its place: that
+/// task's agent is still unreachable, or an index is running that the run has yet to launch.
+pub(super) fn may_have_continued(
+    state: &State,
+    cluster: &statemachine::State,
+    job: &Job,
+    run: &Run,
+) -> bool {
+    let Some(restored_at) = state.restored_at.filter(|it| run.due < *it) else { return false };
+    let mut agents = run.running.values().filter_map(|it| cluster.agents.get(&it.agent));
+    let mut tasks = strays(state, cluster, &job.name).filter_map(|(it, _)| JobTask::parse(it));
+    agents.any(|it| it.unreachable_since.is_some() && it.is_absent_since(restored_at))
+        || tasks.any(|it| (it.due, it.run) == (run.due, run.number) && it.index >= run.next_index)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use statemachine::agent::MarkGone;
 use statemachine::task::Update;
 use statemachine::testing::Restore;
 use statemachine::{AgentId, Reason, Status, TaskId, TaskState, UpdateId};
@@ -140,6 +141,31 @@ fn slots_and_indexes_that_may_have_run_are_not_repeated() {
         assert_eq!(outcome.map(|it| it.1), Some(RunOutcome::Cancelled));
         harness.run(5, |_| ());
         assert_eq!(harness.job_tasks("report").len(), 1, "the next slot runs");
+    }
+}
+
+#[test]
+fn an_index_that_replaced_an_absent_one_after_the_backup_is_not_repeated() {
+    for has_finished in [false, true] {
+        let mut harness = Harness::new(&[AGENT, AGENT]);
+        harness.start_job("array", JobSpec { count: 2, unreachable_ms: 3_600_000, ..job_spec() });
+        let first = harness.job_tasks("array").remove(0);
+        harness.report(&first, TaskState::Running, None);
+        let absent = harness.state().task(harness.cluster(), &first).expect("launched").agent;
+        harness.run(2, |_| ());
+        let backup = harness.backup();
+        harness.call(MarkGone { agent: absent });
+        harness.run(2, |_| ());
+        while has_finished && let Some(task) = harness.job_tasks("array").pop() {
+            harness.report(&task, TaskState::Finished, None);
+        }
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, [1 - absent.0]);
+        harness.pass_ms(if has_finished { 600_000 } else { 1000 });
+        super::contact::reconnect(&mut harness, absent);
+        harness.report(&first, TaskState::Finished, None);
+        let outcome = harness.state().jobs["array"].history[0].outcome;
+        assert_eq!(outcome.map(|it| it.1), Some(RunOutcome::Cancelled), "{has_finished}");
     }
 }
 
