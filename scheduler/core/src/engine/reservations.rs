@@ -107,8 +107,11 @@ impl Step<'_> {
         // An agent can return under a new id, with its volumes.
         let is_settled = cluster.gone_agents.contains_key(&release.agent)
             || cluster.agents.get(&release.agent).is_some_and(|it| it.unreachable_since.is_none());
-        let found =
-            if is_settled { agents.get(&release.agent) } else { agents.iter().find(has_it) };
+        let found = match agents.get(&release.agent) {
+            recorded if is_settled => recorded,
+            Some(_) => cluster.agents.keys().find(has_it),
+            None => agents.iter().find(has_it),
+        };
         let Some(agent) = found.copied() else { return };
         if self.host.is_full() {
             self.scheduler.agenda.agents.insert(agent);
