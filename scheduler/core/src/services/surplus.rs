@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::survey::{Condition, Member};
+use super::survey::Member;
 use crate::host::View;
 use crate::model::{Operator, Spec};
 use crate::placement::field_value;
@@ -48,11 +48,4 @@ pub(super) fn awaits_contact(view: View<'_>, members: &[Member<'_>], desired: us
     let confirmed = members.iter().filter(|it| it.is_serving && !it.is_unconfirmed).count();
     let is_awaited = |it: &Member<'_>| it.is_unconfirmed && it.instance.silence.is_none();
     view.has_workloads_level() && confirmed < desired && members.iter().any(is_awaited)
-}
-
-/// Returns whether an unreachable instance stays until those that are `kept` have started, because it may return sooner.
-pub(super) fn awaits_start(member: &Member<'_>, kept: &[Member<'_>]) -> bool {
-    member.is_unconfirmed
-        && member.instance.silence.is_some()
-        && kept.iter().any(|it| !it.is_serving && it.condition >= Condition::Staging)
 }

@@ -131,6 +131,19 @@ fn all_unreachable_instances_are_kept_while_any_may_be_needed() {
 }
 
 #[test]
+fn a_scale_down_does_not_guess_which_absent_instance_returns() {
+    for survivor in [0, 1] {
+        let mut harness = running(spec(1), 3, Scale::Count(3));
+        report_silence(&mut harness, &AGENTS[..2]);
+        harness.deploy("web", spec(1), Scale::Count(2));
+        harness.run(3, |_| ());
+        report_silence(&mut harness, &[AGENTS[1 - survivor]]);
+        harness.run(3, |_| ());
+        assert_eq!(published(&harness), [AGENTS[survivor].0, 2]);
+    }
+}
+
+#[test]
 fn an_update_does_not_rely_on_an_instance_whose_agent_has_only_just_reconnected() {
     let update =
         UpdatePolicy { minimum_healthy_ppm: 1_000_000, minimum_ready_ms: 3000, ..spec(1).update };

@@ -7,7 +7,7 @@ use statemachine::AgentId;
 use super::Planner;
 use crate::model::StopCause;
 use crate::placement::is_eligible;
-use crate::services::surplus::{awaits_contact, awaits_start};
+use crate::services::surplus::awaits_contact;
 use crate::services::survey::{Standing, is_replaced_in_place};
 
 impl Planner<'_> {
@@ -22,7 +22,10 @@ impl Planner<'_> {
             return;
         }
         let kept = stopped.split_off(surplus);
-        stopped.retain(|it| in_place || !awaits_start(it, &kept));
+        // An absent instance may return before those that are kept serve.
+        if !in_place && kept.iter().any(|it| it.is_unconfirmed || !it.is_serving) {
+            stopped.retain(|it| !it.is_unconfirmed || it.instance.silence.is_none());
+        }
         self.has_deferred |= stopped.len() < surplus;
         self.withdraw(&stopped, StopCause::Surplus);
     }
