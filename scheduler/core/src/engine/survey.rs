@@ -9,7 +9,9 @@ use statemachine::task::Acknowledge;
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, JobTask, VolumeRecord, Workload};
-use crate::volumes::{former_frameworks, found_on, instance_of_task, locate, resembles};
+use crate::volumes::{
+    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate, resembles,
+};
 
 impl Step<'_> {
     pub(super) fn survey_agents(&mut self) {
@@ -122,6 +124,9 @@ impl Step<'_> {
                 }
                 (None, None) if state.releases.contains_key(&id) => continue,
                 (None, None) => {
+                    if let Some(instance) = destroyed_namesake(state, cluster, &found) {
+                        self.record(&Event::ReservationReleased { instance });
+                    }
                     // An adopted framework reserves with its own principal.
                     let own = self.framework().and_then(|it| it.description.principal.clone());
                     VolumeRecord {

@@ -47,7 +47,7 @@ pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
 pub use preparation::prepared_on;
 pub(crate) use preparation::{prepared_task, replaced_by, successor};
-pub(crate) use prerequisites::{awaited, is_gated};
+pub(crate) use prerequisites::{awaited, awaits_first_start, is_gated};
 pub use replicas::keeps_containers;
 pub use routes::{host_owner, may_serve};
 pub(crate) use sidecars::network_owner;

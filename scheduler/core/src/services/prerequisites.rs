@@ -38,6 +38,15 @@ pub(crate) fn awaited(
     service.prerequisites().filter(|_| starts).find(is_unmet).map(|(id, _)| id)
 }
 
+/// Returns whether a service must have no instance yet. Its target has never met its prerequisites.
+pub(crate) fn awaits_first_start(
+    state: &State,
+    cluster: &statemachine::State,
+    service: &Service,
+) -> bool {
+    service.is_new() && awaited(state, cluster, service).is_some()
+}
+
 fn has_started(state: &State, cluster: &statemachine::State, service: &Service) -> bool {
     let mut new =
         service.instances.values().filter(|it| !service.is_outdated(it, &service.current));

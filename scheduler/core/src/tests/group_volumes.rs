@@ -131,6 +131,23 @@ fn a_volume_that_the_backup_lacks_is_found() {
     assert_eq!((harness.serving("a/db"), ids(&harness)), (1, before));
 }
 
+#[test]
+fn a_volume_that_was_recreated_after_the_backup_replaces_the_destroyed_one() {
+    let (mut harness, db) = (Harness::new(&[AGENT]), mounting(1, &["data"], true));
+    harness.deploy("a/db", db.clone(), Scale::Count(1));
+    harness.run(2, |_| ());
+    let backup = harness.backup();
+    remove(&mut harness, "a/db");
+    wipe(&mut harness).expect("accepted");
+    harness.run(4, |_| ());
+    harness.deploy("a/db", db, Scale::Count(1));
+    harness.run(2, |_| ());
+    let (before, restore) = (ids(&harness), harness.restore(&backup, true));
+    reconnect(&mut harness, &restore, [0]);
+    harness.run(15, |_| ());
+    assert_eq!((states(&harness), ids(&harness)), (vec![VolumeState::InUse], before));
+}
+
 /// Whatever happens to their users, each volume is created once, its users are on its agent, and an exclusive service
 /// has one task.
 #[test]

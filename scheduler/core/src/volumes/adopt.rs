@@ -8,6 +8,7 @@ use statemachine::resources::Resources;
 use statemachine::task::Task;
 use statemachine::{TaskKey, Time};
 
+use super::group::find;
 use super::holding::{Holding, free_indexes, is_lost, locate};
 use super::name::{instance_of_task, instance_of_volume, is_group_volume};
 use super::resize::host_ports;
@@ -17,6 +18,7 @@ use crate::model::{
     VolumeOwner, VolumeRecord,
 };
 use crate::placement::volume_name;
+use crate::services::awaits_first_start;
 
 /// Describes every reservation that the scheduler made on an agent, as if it belonged to no instance.
 pub(crate) fn found_on(
@@ -54,6 +56,21 @@ pub(crate) fn found_on(
         found.insert(id, retained);
     }
     found
+}
+
+/// Returns the group volume whose place a found one has taken on its agent. It was destroyed after a restored backup.
+pub(crate) fn destroyed_namesake(
+    state: &State,
+    cluster: &statemachine::State,
+    found: &VolumeRecord,
+) -> Option<Uuid> {
+    let name = found.volumes.first().filter(|_| found.owner == VolumeOwner::Group)?;
+    let known = &find(state, &found.service, name)?.instance;
+    let is_destroyed = known.agent == found.instance.agent
+        && !known.awaits_restore()
+        && !state.platform.backups.holds(known.reservation.as_ref()?)
+        && locate(cluster, known).is_none();
+    is_destroyed.then_some(known.id)
 }
 
 /// Returns the events that remove a stateful instance and keep its volumes.
@@ -97,7 +114,9 @@ pub(crate) fn adoptions(
     service: &Service,
     has_strays: bool,
 ) -> Vec<Event> {
-    let target = service.target().filter(|_| !service.is_removed);
+    let target = service
+        .target()
+        .filter(|_| !service.is_removed && !awaits_first_start(state, cluster, service));
     let mut events = Vec::new();
     if service.current.spec.needs.is_stateful() {
         events = relocations(cluster, service);

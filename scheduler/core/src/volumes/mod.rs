@@ -23,7 +23,7 @@ pub mod transfers;
 pub mod units;
 pub(crate) mod users;
 
-pub(crate) use adopt::{adoptions, found_on, retention, strays};
+pub(crate) use adopt::{adoptions, destroyed_namesake, found_on, retention, strays};
 pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
 pub(crate) use former::{former_frameworks, former_tasks, resembles};

@@ -16,7 +16,7 @@ use super::contact::doubtful_until;
 use super::dependants::stops_after;
 use super::exits::Tally;
 use super::preparation::{preparer, successor};
-use super::prerequisites::awaited;
+use super::prerequisites::awaits_first_start;
 use super::replicas::is_pending;
 use super::sidecars::is_cut_off;
 use super::stateful::{self, DataHold};
@@ -93,7 +93,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         None if service.is_removed => &service.current,
         None => return Plan { hold: Some(Hold::Dependencies), ..Plan::default() },
     };
-    if service.is_new() && awaited(state, view.cluster, service).is_some() {
+    if awaits_first_start(state, view.cluster, service) {
         return Plan { hold: Some(Hold::Dependencies), ..Plan::default() };
     }
     let mut timer = Timer { now: view.now, next: None };
