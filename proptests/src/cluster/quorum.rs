@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex, mpsc};
 
 use journal::testing::{damage, files};
 use journal::{BackupScope, Config, Identity};
+use statemachine::Time;
 use statemachine::cluster::FeatureLevel;
 use tempfile::TempDir;
 
 use super::disk::SimulatedDisk;
 use super::process::{Process, Report, Reporter, change_membership};
 use super::transport::{Link, PeerNetwork};
-use super::{CLUSTER, Change, Master, Node};
+use super::{CLUSTER, Change, EPOCH_MS, Master, Node};
 use crate::environment::Environment;
 use crate::executor::lock;
 use crate::sim_event::Generation;
@@ -262,6 +263,8 @@ impl Quorum {
                 let skews = (0..id).map(|it| env.executor.faults(it).ahead_ms);
                 let ahead_ms = skews.filter(|it| *it <= RESTORE_MS).max().unwrap_or(0);
                 env.executor.faults(id).ahead_ms = ahead_ms;
+                let known = env.oracle.state().cluster.now.max(Time(EPOCH_MS + env.now + ahead_ms));
+                env.oracle.workloads.resumed_at(known);
                 (self.voters, self.change) = (vec![id], None);
                 self.masters[usize::from(id)].start(env);
             }

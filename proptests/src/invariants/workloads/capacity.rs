@@ -11,9 +11,7 @@ use crate::invariants::{Violation, require};
 /// a replacement is no violation.
 pub(super) fn cover(all: &mut Workloads, states: States<'_>, events: &[Event]) {
     let open = all.processes.values().filter(|it| it.is_condemned && !it.is_covered);
-    let spare = open.filter(|it| {
-        is_excused(all, it, states) || is_requested(it, events) || is_spare(all, it, states)
-    });
+    let spare = open.filter(|it| is_excused(all, it, states, events) || is_spare(all, it, states));
     for task in spare.map(|it| it.task.clone()).collect::<Vec<_>>() {
         all.processes.entry(task).and_modify(|it| it.is_covered = true);
     }
@@ -44,12 +42,9 @@ fn service<'a>(process: &Process, states: States<'a>) -> Option<&'a Service> {
 }
 
 /// Returns whether a user's request stops it. An instance with a volume cannot move, and is not interchangeable.
-fn is_excused(all: &Workloads, process: &Process, states: States<'_>) -> bool {
-    let Some((service, instance)) = states.scheduler.instance_of(&process.task.as_str().into())
-    else {
-        return false;
-    };
-    match instance.stopping.map(|it| it.cause) {
+fn is_excused(all: &Workloads, process: &Process, states: States<'_>, events: &[Event]) -> bool {
+    let Some(service) = service(process, states) else { return false };
+    match stop_cause(process, states, events) {
         Some(StopCause::Requested | StopCause::Wiped) => true,
         Some(StopCause::Evacuated) if process.start.shared.is_some() => true,
         Some(StopCause::Evacuated | StopCause::Surplus) => {
@@ -60,13 +55,18 @@ fn is_excused(all: &Workloads, process: &Process, states: States<'_>) -> bool {
     }
 }
 
-/// Returns whether a user's request stops it in this entry. An unreachable instance is removed in the same entry.
-fn is_requested(process: &Process, events: &[Event]) -> bool {
-    events.iter().any(|event| {
-        matches!(event, Event::InstanceWithdrawn { instance, stopping, .. }
-            if matches!(stopping.cause, StopCause::Requested | StopCause::Wiped)
-                && process.task.contains(&instance.to_string()))
-    })
+/// An unreachable instance is removed in the entry that withdraws it, so only the event has its cause.
+fn stop_cause(process: &Process, states: States<'_>, events: &[Event]) -> Option<StopCause> {
+    let withdrawal = events.iter().find_map(|event| match event {
+        Event::InstanceWithdrawn { instance, stopping, .. }
+            if process.task.contains(&instance.to_string()) =>
+        {
+            Some(*stopping)
+        }
+        _ => None,
+    });
+    let stored = || states.scheduler.instance_of(&process.task.as_str().into())?.1.stopping;
+    withdrawal.or_else(stored).map(|it| it.cause)
 }
 
 fn is_spare(all: &Workloads, process: &Process, states: States<'_>) -> bool {

@@ -18,6 +18,7 @@ pub(super) mod secrets;
 
 use std::collections::BTreeMap;
 
+use statemachine::Time;
 use statemachine::cluster::FeatureLevel;
 
 use self::process::Process;
@@ -68,6 +69,11 @@ impl Workloads {
         if destroys {
             self.data.destroy_requested(workload, now);
         }
+    }
+
+    /// Records the latest time that a restored master can know of, from its clock or its backup.
+    pub(crate) fn resumed_at(&mut self, time: Time) {
+        self.runs.forget_after(time);
     }
 
     /// Records that a user requests a restart of a service.

@@ -1,9 +1,9 @@
 //! A request starts at most one run of a job, a finished index never runs again, and a retry prefers another agent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use scheduler_core::model::JobTask;
-use statemachine::{State, TaskState};
+use statemachine::{State, TaskState, Time};
 
 use super::process::{End, Process};
 use crate::client::GANG;
@@ -14,8 +14,8 @@ use crate::invariants::{Violation, require};
 pub(super) struct Runs {
     /// The run that each request started.
     requests: BTreeMap<u64, String>,
-    /// The indexes whose success the masters have recorded.
-    finished: BTreeSet<String>,
+    /// The indexes whose success the masters have recorded, with the time at which their run was due.
+    finished: BTreeMap<String, Time>,
     /// The host on which each index last failed while another had room, and how often in a row.
     streaks: BTreeMap<String, (u8, usize)>,
 }
@@ -33,7 +33,7 @@ impl Runs {
     pub(super) fn started(&mut self, process: &Process) -> Result<(), Violation> {
         let task = &process.task;
         let Some(index) = index_of(task) else { return Ok(()) };
-        require(!self.finished.contains(&index), "a finished run is not repeated", || {
+        require(!self.finished.contains_key(&index), "a finished run is not repeated", || {
             task.clone()
         })?;
         let streak =
@@ -47,6 +47,11 @@ impl Runs {
         require(first == run, "one request starts one run", || format!("{task} follows {first}"))
     }
 
+    /// Forgets the runs that only a wrong clock has reached.
+    pub(super) fn forget_after(&mut self, time: Time) {
+        self.finished.retain(|_, due| *due <= time);
+    }
+
     /// Records a process whose end the masters have just learned.
     pub(super) fn ended(&mut self, process: &Process, cluster: &State) {
         let Some(index) = index_of(&process.task).filter(|_| !process.is_condemned) else { return };
@@ -54,7 +59,9 @@ impl Runs {
         let mut completed = framework.into_iter().flat_map(|it| &it.completed);
         if completed.any(|it| *it.key.task == *process.task && it.state == TaskState::Finished) {
             // A rank that has finished runs again if a peer fails.
-            self.finished.extend((process.start.program.workload != GANG).then_some(index));
+            let task =
+                JobTask::parse(&process.task).filter(|_| process.start.program.workload != GANG);
+            self.finished.extend(task.map(|it| (index, it.due)));
             return;
         }
         let host = process.start.host;
