@@ -1,4 +1,4 @@
-"""The rows of the qualification. Each part is a shell script, with the variables that `Results` sets."""
+"""The rows of the qualification. Each part is a shell script, with the variables that `Candidate` sets."""
 
 import itertools
 import subprocess
@@ -16,12 +16,15 @@ class Row:
     parts: dict[str, str]
     # Whether its parts have no timeouts, and may therefore share the machine.
     is_parallel: bool = False
+    # The only built file that it runs. Its results hold for every commit that builds the same bytes.
+    program: str | None = None
 
 
 # `bench` selects the features of the benchmarks, so that they can use the same build.
 BUILD_SCRIPT = """
 cargo build --locked --release -p cli -p libmesos -p proptests -p bench --bin mesolith --bin proptests --lib
 cp "$CARGO_TARGET_DIR"/release/{mesolith,proptests,libmesos.so} "$BUILT"
+cp "$(tests/fuzz/run --build)" "$BUILT"
 """
 BUILD = Row("build", {"build": BUILD_SCRIPT})
 # The earlier release is built without optimization, which takes a third of the time.
@@ -43,7 +46,7 @@ def seeds(first: int) -> Row:
         flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"
         parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
     parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "shares")}
-    return Row("seeds", parts, is_parallel=True)
+    return Row("seeds", parts, is_parallel=True, program="proptests")
 
 
 def live(name: str, *scenarios: str) -> Row:
@@ -55,8 +58,13 @@ def framework(name: str) -> Row:
     return Row(name, {name: f'tests/frameworks/install "$TOOLS" jdk8 {name}; tests/frameworks/run {flags}'})
 
 
-def rows(seed: int) -> list[Row]:
+def fuzzing() -> Row:
     parsers = subprocess.check_output(["tests/fuzz/run", "--list"], text=True).split()
+    parts = {f"fuzz-{it}": f"tests/fuzz/run --seconds 600 {it}" for it in parsers}
+    return Row("fuzzing", parts, is_parallel=True, program="fuzz")
+
+
+def rows(seed: int) -> list[Row]:
     return [
         BUILD,
         seeds(seed),
@@ -66,5 +74,5 @@ def rows(seed: int) -> list[Row]:
         framework("singularity"),
         Row("upgrade", {"upgrade": UPGRADE}),
         Row("systemd", {"package": "tests/host/run --short limits shutdown", "managed": "tests/host/run managed"}),
-        Row("fuzzing", {f"fuzz-{it}": f"tests/fuzz/run --seconds 600 {it}" for it in parsers}, is_parallel=True),
+        fuzzing(),
     ]

@@ -1,6 +1,7 @@
 """Runs the rows of the qualification on one release build of the current commit, and prints their results."""
 
 import argparse
+import hashlib
 import json
 import os
 import random
@@ -19,8 +20,8 @@ from rows import BUILD, Row, rows
 SKIP = re.compile(r"^SKIPPED|^live \S+ \.\.\. skipped", re.MULTILINE)
 
 
-class Results:
-    """The directory with a commit's binaries, and with the log and the attempts of each part."""
+class Candidate:
+    """A commit, with the directory of its binaries and the variables for the rows' scripts."""
 
     def __init__(self, target: Path, commit: str, version: str) -> None:
         self.directory = target / "qualify" / commit
@@ -33,6 +34,20 @@ class Results:
         variables |= {"MESOLITH": self.directory / "mesolith", "SECOND_DAY_CACHE": target / "qualify/images"}
         self.environment = os.environ | {name: str(it) for name, it in variables.items()}
 
+    def directory_of(self, row: Row) -> Path:
+        if not row.program or not (program := self.directory / row.program).exists():
+            return self.directory
+        digest = hashlib.sha256(program.read_bytes() + json.dumps(row.parts).encode()).hexdigest()
+        return self.directory.with_name(f"{row.name}-{digest[:12]}")
+
+
+class Results:
+    """The log and the attempts of each part of a row."""
+
+    def __init__(self, candidate: Candidate, row: Row) -> None:
+        self.row, self.environment, self.directory = row, candidate.environment, candidate.directory_of(row)
+        self.directory.mkdir(exist_ok=True)
+
     def attempts(self, part: str) -> list[dict]:
         file = self.directory / f"{part}.jsonl"
         return [json.loads(it) for it in file.read_text().splitlines()] if file.exists() else []
@@ -40,12 +55,12 @@ class Results:
     def has_passed(self, part: str) -> bool:
         return any(it["passed"] for it in self.attempts(part))
 
-    def run(self, part: str, script: str) -> None:
+    def run(self, part: str) -> None:
         if self.has_passed(part):
             return
         log, began = self.directory / f"{part}.{len(self.attempts(part)) + 1}.log", time.monotonic()
         with log.open("w") as output:
-            command = ["bash", "-euo", "pipefail", "-c", script]
+            command = ["bash", "-euo", "pipefail", "-c", self.row.parts[part]]
             status = subprocess.call(command, env=self.environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         if status in (-signal.SIGINT, 128 + signal.SIGINT):
             return
@@ -54,14 +69,15 @@ class Results:
             print(json.dumps({"passed": passed, "seconds": time.monotonic() - began}), file=file)
         print(f"{part}: {'passed' if passed else f'failed; see {log}'}", flush=True)
 
-    def is_complete(self, row: Row) -> bool:
-        return all(map(self.has_passed, row.parts))
+    def is_complete(self) -> bool:
+        return all(map(self.has_passed, self.row.parts))
 
-    def describe(self, row: Row) -> str:
+    def describe(self) -> str:
         """Failed attempts stay in the table, so that a repetition cannot hide an intermittent failure."""
+        row = self.row
         attempts = [it for part in row.parts for it in self.attempts(part)]
         has_failed = any(self.attempts(it) and not self.has_passed(it) for it in row.parts)
-        result = "passed" if self.is_complete(row) else "FAILED" if has_failed else "incomplete"
+        result = "passed" if self.is_complete() else "FAILED" if has_failed else "incomplete"
         cells = [row.name, result, f"{sum(map(self.has_passed, row.parts))} of {len(row.parts)}"]
         cells += [str(sum(not it["passed"] for it in attempts)), f"{sum(it['seconds'] for it in attempts) / 60:.0f}"]
         return f"| {' | '.join(cells)} |"
@@ -77,19 +93,20 @@ def main() -> None:
     # The results outlast a commit that only records them in the manual.
     commit = subprocess.check_output(["git", "log", "-1", "--format=%H", "--", ".", ":!*.md"], text=True)[:12]
     version = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["version"]
-    results = Results(Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve(), commit, version)
-    table, names = rows(results.seed), set(arguments.names)
+    candidate = Candidate(Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve(), commit, version)
+    table, names = rows(candidate.seed), set(arguments.names)
     if unknown := names - {name for row in table for name in (row.name, *row.parts)}:
         parser.error(f"unknown row {', '.join(unknown)}; choose from {', '.join(it.name for it in table)}")
     for row in [] if arguments.table else table:
-        parts = {name: it for name, it in row.parts.items() if row is BUILD or not names or names & {name, row.name}}
+        parts = [it for it in row.parts if row is BUILD or not names or names & {it, row.name}]
         with ThreadPoolExecutor(os.cpu_count() if row.is_parallel else 1) as pool:
-            list(pool.map(results.run, parts, parts.values()))
-        if not results.is_complete(BUILD):
+            list(pool.map(Results(candidate, row).run, parts))
+        if not Results(candidate, BUILD).is_complete():
             break
-    print(f"\nCommit {commit}, seeds from {results.seed}\n\n| row | result | parts | failed attempts | minutes |\n|---|---|---|---|---|")
-    print("\n".join(map(results.describe, table)))
-    sys.exit(0 if all(map(results.is_complete, table)) else 1)
+    print(f"\nCommit {commit}, seeds from {candidate.seed}\n\n| row | result | parts | failed attempts | minutes |\n|---|---|---|---|---|")
+    results = [Results(candidate, it) for it in table]
+    print("\n".join(it.describe() for it in results))
+    sys.exit(0 if all(it.is_complete() for it in results) else 1)
 
 
 if __name__ == "__main__":
