@@ -222,12 +222,8 @@ pub(crate) fn choose_target(
         let neighbors = peers(agent) + members.iter().filter(|it| **it == agent.id).count();
         // It may have failed together with the former leader.
         let is_awaited = !agent.connection.is_connected();
-        (
-            is_awaited,
-            neighbors,
-            arriving(agent).len(),
-            -available_quantities(agent).get(&Name::Mem).0,
-        )
+        let free_memory = available_quantities(agent).get(&Name::Mem).0;
+        (is_awaited, neighbors, arriving(agent).len(), -free_memory)
     };
     let best = suitable.iter().copied().filter(has_room).min_by_key(rank);
     Ok(best.ok_or(if suitable.is_empty() { NONE_SUITABLE } else { NO_CAPACITY })?.id)
