@@ -11,6 +11,7 @@
 //! - [`model`]: the replicated state.
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
+//! - `reconciliation`: how long the state may lag behind the agents.
 //! - [`placement`]: constraints and resource matching.
 //! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
@@ -34,6 +35,7 @@ pub mod pattern;
 pub mod placement;
 pub mod preemption;
 pub mod queue;
+mod reconciliation;
 pub mod services;
 pub mod template;
 #[cfg(any(test, feature = "testing"))]

@@ -22,8 +22,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
         "scheduler/core",
-        "mutation pattern template model event codec host placement volumes preemption services jobs \
-         queue drain ingress engine",
+        "mutation pattern template model event codec host reconciliation placement volumes preemption \
+         services jobs queue drain ingress engine",
     ),
     ("scheduler/chronos", "schema template definition describe views statistics api"),
     ("scheduler/marathon", "schema definition views api events"),

@@ -8,7 +8,9 @@ use statemachine::{AgentId, TaskId, TaskKey};
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Scale, Service, StopCause, Version, Workload};
-use crate::services::{is_discarded, is_unfenced, launched_version, return_order};
+use crate::services::{
+    awaits_first_start, is_discarded, is_unfenced, launched_version, return_order,
+};
 use crate::volumes::{
     Resize, adoptions, excess, former_tasks, instance_of_task, is_lost, locate, retention, strays,
 };
@@ -35,7 +37,11 @@ impl Step<'_> {
 
     fn adopt_instances(&mut self, service: &Service) -> bool {
         let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
-        let events = adoptions(state, cluster, service, self.scheduler.agenda.survey.has_adoptions);
+        let target = service
+            .target()
+            .filter(|_| !service.is_removed && !awaits_first_start(state, cluster, service));
+        let has_strays = self.scheduler.agenda.survey.has_adoptions;
+        let events = adoptions(state, cluster, service, target, has_strays);
         for event in &events {
             match event {
                 Event::InstanceStopped { instance, .. } => {

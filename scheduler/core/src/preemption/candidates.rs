@@ -11,7 +11,7 @@ use statemachine::{Role, TaskState};
 
 use crate::host::View;
 use crate::model::{Instance, Owner, Path, Scale, Service, State, Victim, Workload};
-use crate::services::doubtful_until;
+use crate::reconciliation::doubtful_until;
 
 /// A task, or the tasks of a group, which terminate together.
 #[derive(Debug)]

@@ -11,7 +11,6 @@ use super::versions::launched_version;
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Service, Silence, State};
-use crate::volumes::RESTORE_GRACE_MS;
 
 /// The time that an agent has to reconnect, after its stream closed or after an election, before its instances leave
 /// discovery.
@@ -20,8 +19,6 @@ pub const RECONNECT_GRACE_MS: u64 = 6000;
 const SLOW_RECONNECT_GRACE_MS: u64 = 25_000;
 /// The number of agents that get heartbeats.
 const HEARTBEAT_AGENTS_MAX: usize = 1000;
-/// The time after its reconnection in which an agent reports the tasks that have ended meanwhile.
-const RECONCILIATION_MS: u64 = 2_000;
 
 /// What the leader knows about its contact with agents, beyond the replicated state.
 #[derive(Debug, Default)]
@@ -168,20 +165,4 @@ pub fn is_serving(state: &State, cluster: &statemachine::State, instance: &Insta
     instance.is_ready()
         && is_in_contact(cluster, instance)
         && condition(state, cluster, instance) == Condition::Running
-}
-
-/// Returns until when a service may count instances as serving that have ended out of contact, or since a restored backup.
-pub(crate) fn doubtful_until(state: &State, view: View<'_>, service: &Service) -> Option<Time> {
-    let reconnections = service.instances.values().filter_map(|instance| {
-        view.cluster
-            .agents
-            .get(&instance.agent)?
-            .reregistered_at
-            .filter(|it| instance.launched_at < *it)
-    });
-    let reconciled = reconnections.map(|it| it.after_ms(RECONCILIATION_MS));
-    // A later time was recorded before the clock was set back.
-    let latest = view.now.after_ms(RESTORE_GRACE_MS);
-    let ends = reconciled.chain(state.restored_at.map(|it| it.after_ms(RESTORE_GRACE_MS)));
-    ends.filter(|it| view.now < *it && *it <= latest).max()
 }

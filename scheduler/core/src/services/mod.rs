@@ -35,7 +35,7 @@ pub use command::{
     Adoption, CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE,
     Treatment,
 };
-pub(crate) use contact::{Contacts, doubtful_until};
+pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
 pub(crate) use decide::at_level_5;
 pub use decide::decide;

@@ -18,7 +18,6 @@ use crate::model::{
     VolumeOwner, VolumeRecord,
 };
 use crate::placement::volume_name;
-use crate::services::awaits_first_start;
 
 /// Describes every reservation that the scheduler made on an agent, as if it belonged to no instance.
 pub(crate) fn found_on(
@@ -107,16 +106,14 @@ pub(crate) fn strays<'a>(
 }
 
 /// Returns the next events that give a service what the agents hold for it. Each group assumes that the earlier ones
-/// are applied, so the caller repeats until none are left.
+/// are applied, so the caller repeats until none are left. Without a `target`, it gets no new instances.
 pub(crate) fn adoptions(
     state: &State,
     cluster: &statemachine::State,
     service: &Service,
+    target: Option<&Arc<Version>>,
     has_strays: bool,
 ) -> Vec<Event> {
-    let target = service
-        .target()
-        .filter(|_| !service.is_removed && !awaits_first_start(state, cluster, service));
     let mut events = Vec::new();
     if service.current.spec.needs.is_stateful() {
         events = relocations(cluster, service);

@@ -9,10 +9,10 @@ use statemachine::agent::Agent;
 
 use super::holding::{Holding, locate};
 use super::name::{instance_of_task, is_group_volume};
-use super::restore::RESTORE_GRACE_MS;
 use super::units::{Part, owners, units};
 use crate::host::View;
 use crate::model::{Instance, State};
+use crate::reconciliation::RESTORE_GRACE_MS;
 
 /// The copies on one agent that are newer than those of their recorded owners.
 #[derive(Debug, Default)]

@@ -3,9 +3,7 @@
 use statemachine::{AgentId, Time};
 
 use crate::host::View;
-
-/// The time after a restore in which agents that the backup lacks can register.
-pub(crate) const RESTORE_GRACE_MS: u64 = 10_000;
+use crate::reconciliation::RESTORE_GRACE_MS;
 
 /// An agent that has not reported its volumes since a restore. `None` is one that the backup lacks.
 pub(crate) struct Unreported(pub(crate) Option<AgentId>);

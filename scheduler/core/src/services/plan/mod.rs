@@ -12,7 +12,6 @@ use std::sync::Arc;
 use statemachine::{AgentId, Time};
 
 use super::capacity::{Capacity, has_other_tasks, unreplaced};
-use super::contact::doubtful_until;
 use super::dependants::stops_after;
 use super::exits::Tally;
 use super::preparation::{preparer, successor};
@@ -28,6 +27,7 @@ use super::versions::{current_failure, is_rescaled, launched_version, was_deploy
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, policy};
+use crate::reconciliation::doubtful_until;
 use crate::volumes::site;
 use crate::volumes::users::is_held;
 
