@@ -258,7 +258,7 @@ impl Model {
                 match agent.and_then(|agent| self.agents.get(&agent)) {
                     _ if !self.is_aware(id) => TaskState::Lost,
                     _ if is_gone => TaskState::GoneByOperator,
-                    Some(agent) if agent.is_unreachable => TaskState::Unreachable,
+                    Some(agent) if agent.is_unreachable || held.is_some() => TaskState::Unreachable,
                     Some(_) => TaskState::Gone,
                     None => TaskState::Unknown,
                 }

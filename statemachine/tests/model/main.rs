@@ -1,8 +1,8 @@
 //! Model-based test: random calls run against the state machine and a reference model ([`model::Model`]). After
 //! each call, their results, messages and states must match.
 //!
-//! `MODEL_CASES=5000 cargo test -p statemachine --test model` runs more cases, and `MODEL_SEED=…` reproduces a
-//! failure. Add the calls that a failure prints to `regressions.rs`.
+//! `MODEL_CASES=5000 cargo test -p statemachine --test model` runs more cases, and `MODEL_SEED=…` other
+//! ones. Add the calls that a failure prints to `regressions.rs`.
 
 mod agents;
 mod amounts;
@@ -18,8 +18,6 @@ mod operator_calls;
 mod operators;
 mod regressions;
 mod tasks;
-
-use std::hash::{BuildHasher, RandomState};
 
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 
@@ -52,7 +50,7 @@ fn check(calls: &[Call]) {
 
 #[test]
 fn the_state_machine_matches_the_model() {
-    let seed = number("MODEL_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));
+    let seed = number("MODEL_SEED").unwrap_or(0);
     let cases = number("MODEL_CASES").map_or(CASES, |cases| cases as u32);
     let bytes: Vec<u8> = seed.to_be_bytes().repeat(4);
     let config = Config { cases, failure_persistence: None, ..Config::default() };

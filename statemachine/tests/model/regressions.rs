@@ -41,5 +41,38 @@ pub(crate) fn cases() -> Vec<(&'static str, Vec<Call>)> {
                 Call::Reregister { agent: 22, tasks: 0, executors: 0, last_launch: 188 },
             ],
         ),
+        (
+            "a task stays unreachable after its agent has returned, until the agent's update arrives",
+            vec![
+                Call::Suppress { client_number: 0, roles: 9 },
+                Call::Allocate { only: None },
+                Call::Accept {
+                    client_number: 2,
+                    offers: vec![0],
+                    operations: vec![OperationChoice::Launch(vec![
+                        TaskChoice { id: 0, part: 2, is_misplaced: false },
+                        TaskChoice { id: 23, part: 3, is_misplaced: false },
+                    ])],
+                    refuse: 0,
+                },
+                Call::Allocate { only: None },
+                Call::Suppress { client_number: 0, roles: 0 },
+                Call::Suppress { client_number: 0, roles: 0 },
+                Call::BringDown { machine: 0 },
+                Call::Accept {
+                    client_number: 2,
+                    offers: vec![0],
+                    operations: vec![OperationChoice::Launch(vec![TaskChoice {
+                        id: 1,
+                        part: 1,
+                        is_misplaced: false,
+                    }])],
+                    refuse: 0,
+                },
+                Call::AgentDisconnect { agent: 97, is_old: false, is_silent: true },
+                Call::Reregister { agent: 175, tasks: 20, executors: 0, last_launch: 1 },
+                Call::Reconcile { client_number: 110, tasks: vec![(72, None)] },
+            ],
+        ),
     ]
 }
