@@ -60,7 +60,7 @@ impl Step<'_> {
     /// Makes an agent the owner of the volumes that it has received after a restored backup.
     pub(super) fn follow_lost_transfers(&mut self, agent: &Agent) {
         let copies = newer_copies(&self.scheduler.state, self.host.view(), agent);
-        self.scheduler.agenda.survey.postponed.extend(copies.recheck_at.map(|at| (at, agent.id)));
+        self.scheduler.agenda.survey.undecided.extend(copies.awaits_owner.then_some(agent.id));
         if copies.labels.is_empty() || crate::planted("LostTransferIgnored") {
             return;
         }

@@ -24,6 +24,9 @@ impl Step<'_> {
         while agenda.survey.postponed.first().is_some_and(|(at, _)| *at <= self.host.view().now) {
             agenda.survey.agents.extend(agenda.survey.postponed.pop_first().map(|(_, id)| id));
         }
+        if agenda.survey.has_removals || !agenda.survey.agents.is_empty() {
+            agenda.survey.agents.append(&mut agenda.survey.undecided);
+        }
         if std::mem::take(&mut agenda.survey.has_removals) || is_complete {
             agenda.survey.agents.extend(state.absent_strays.keys());
             let unknown = state.owners.keys().filter(|it| state.task(cluster, it).is_none());

@@ -15,6 +15,8 @@ pub(super) struct Survey {
     pub(super) agents: BTreeSet<AgentId>,
     /// The agents that are surveyed again when their time to reconnect ends.
     pub(super) postponed: BTreeSet<(Time, AgentId)>,
+    /// The agents with a copy of another agent's volumes. They are surveyed again when that one may have returned or left.
+    pub(super) undecided: BTreeSet<AgentId>,
     /// Whether all agents must be surveyed.
     pub(super) is_complete: bool,
     /// Whether an agent was removed, possibly without updates of its tasks.

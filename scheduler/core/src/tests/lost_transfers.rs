@@ -91,7 +91,8 @@ fn a_volume_stays_where_a_lost_move_has_put_it() {
                 harness.run(3, |it| assert!(former_copies(it.state(), it.cluster()).is_empty()));
             }
             harness.run(10, |_| ());
-            assert_eq!(unit(&harness).agent(), Some(target), "{count} {order:?}");
+            let owner = if count == 0 && order == [1] { source } else { target };
+            assert_eq!(unit(&harness).agent(), Some(owner), "{count} {order:?}");
             for it in
                 harness.cluster().agents.clone().values().filter(|it| !it.connection.is_connected())
             {
@@ -99,6 +100,42 @@ fn a_volume_stays_where_a_lost_move_has_put_it() {
             }
             assert_eq!(serving_on(&mut harness), [target], "{count} {order:?}");
         }
+    }
+}
+
+#[test]
+fn the_copy_of_a_failed_move_does_not_replace_a_late_owner() {
+    for (spec, has_moved) in
+        both_kinds().into_iter().flat_map(|it| [(it.clone(), false), (it, true)])
+    {
+        let mut harness = running(spec);
+        if has_moved {
+            move_away(&mut harness);
+        }
+        let (backup, all) = (harness.backup(), [unit(&harness)]);
+        let transfer =
+            plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
+        let (source, target) = all[0].agent().zip(transfer.phase.target()).expect("two agents");
+        let number = start(&mut harness, transfer);
+        for phase in [
+            Phase::Stopping(target),
+            Phase::Installing(target),
+            Phase::Failed("no response".into()),
+        ] {
+            request(&mut harness, Command::AdvanceTransfer { number, phase })
+                .expect("the next phase");
+            serving_on(&mut harness);
+        }
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, [target.0]);
+        for _ in 0..3 {
+            harness.pass_ms(600_000);
+            assert!(!serving_on(&mut harness).contains(&target), "{has_moved}");
+            assert_eq!(unit(&harness).agent(), Some(source), "{has_moved}");
+        }
+        reconnect(&mut harness, &restore, [source.0]);
+        harness.run(15, |_| ());
+        assert_eq!(unit(&harness).agent(), Some(source), "{has_moved}");
     }
 }
 

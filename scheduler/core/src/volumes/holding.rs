@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Resources};
 use statemachine::task::Task;
+use statemachine::{AgentId, Time};
 
 use crate::model::{Instance, Needs, Service};
 use crate::placement::{match_volumes, reserved_by};
@@ -70,7 +70,8 @@ pub(crate) fn locate<'a>(
         .filter(|it| it.connection.is_connected() || recorded.is_none() && it.id > instance.agent);
     let succeeds = |it: &Holding<'_>| {
         recorded.is_none_or(|Holding { agent: former, .. }| {
-            former.unreachable_since.is_some()
+            // A transfer in a lost history may have left an empty copy.
+            former.unreachable_since.is_some() && lost_history_end(cluster, it.agent).is_none()
                 || former.description.hostname == it.agent.description.hostname
                 || it.is_used()
         })
@@ -80,6 +81,11 @@ pub(crate) fn locate<'a>(
             || crate::planted("FormerCopyAdopted")
     });
     later.filter_map(|it| Holding::on(it, labels)).find(succeeds).or(recorded)
+}
+
+/// Returns the time of the restore that has lost history which an agent has seen.
+pub(super) fn lost_history_end(cluster: &statemachine::State, agent: &Agent) -> Option<Time> {
+    cluster.cluster.epoch_that_skipped(agent.adoption?.position).map(|(at, _)| at)
 }
 
 /// Returns whether no agent has all volumes that a stateful instance ran with.

@@ -1,25 +1,24 @@
 //! Recognizes the volumes that a move or a restore has brought to an agent in the history that a restore of the journal lost.
 //!
 //! Masters retire an outdated copy as soon as its agent is connected. An agent that has seen the lost history therefore has
-//! none, unless that history ended during a transfer. A task on the copy rules that out.
+//! none, unless that history ended during a transfer, or before a failed one was cleaned up. A task on the copy rules that
+//! out. An unused copy may be empty, and so takes over only once the recorded owner has reported none, or is given up.
 
 use bytes::Bytes;
-use statemachine::Time;
 use statemachine::agent::Agent;
 
-use super::holding::{Holding, locate};
+use super::holding::{Holding, locate, lost_history_end};
 use super::name::{instance_of_task, is_group_volume};
 use super::units::{Part, owners, units};
 use crate::host::View;
 use crate::model::{Instance, State};
-use crate::reconciliation::RESTORE_GRACE_MS;
 
 /// The copies on one agent that are newer than those of their recorded owners.
 #[derive(Debug, Default)]
 pub(crate) struct NewerCopies {
     pub(crate) labels: Vec<Bytes>,
-    /// When to check again, because a recorded owner may still reconnect.
-    pub(crate) recheck_at: Option<Time>,
+    /// Whether a further one depends on a recorded owner that is disconnected.
+    pub(crate) awaits_owner: bool,
 }
 
 /// Finds the volumes on an adopted agent that the journal assigns to another host, or to none.
@@ -28,8 +27,6 @@ pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> Newe
     if candidates.is_empty() {
         return copies;
     }
-    let connected_at = agent.reregistered_at.unwrap_or(agent.registered_at);
-    let deadline = connected_at.after_ms(RESTORE_GRACE_MS);
     for unit in units(state, view.cluster) {
         let is_used = unit.parts.iter().any(|it| is_used_on(view, agent, it));
         for (labels, instance) in
@@ -39,11 +36,8 @@ pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> Newe
             match owner.filter(|it| it.id != agent.id) {
                 _ if is_used => copies.labels.push((*labels).clone()),
                 _ if instance.awaits_restore() => {}
-                Some(owner) if owner.connection.is_connected() => {}
-                Some(_) if (connected_at..deadline).contains(&view.now) => {
-                    copies.recheck_at = Some(deadline);
-                }
-                _ => copies.labels.push((*labels).clone()),
+                Some(owner) => copies.awaits_owner |= !owner.connection.is_connected(),
+                None => copies.labels.push((*labels).clone()),
             }
         }
     }
@@ -57,8 +51,8 @@ fn candidates<'a>(
     agent: &Agent,
 ) -> Vec<(&'a Bytes, &'a Instance)> {
     let position = |it: &Agent| it.adoption.map(|it| it.position);
-    let epoch = position(agent).and_then(|it| view.cluster.cluster.epoch_that_skipped(it));
-    let Some((restored_at, _)) = epoch.filter(|_| agent.connection.is_connected()) else {
+    let restored_at = lost_history_end(view.cluster, agent);
+    let Some(restored_at) = restored_at.filter(|_| agent.connection.is_connected()) else {
         return Vec::new();
     };
     let reserved = owners(state).filter_map(|(_, it, _)| Some((it.reservation.as_ref()?, it)));
