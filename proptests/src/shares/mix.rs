@@ -119,6 +119,12 @@ impl Mix {
             (mix(&[a, b, Tenant { has_filter: true, ..late }]), None),
             (mix(&[silent, gangs]), None),
             (mix(&[silent, b]), Some("OffersKeptForGood")),
+            // The array takes what the gangs free while those wait for a framework's offers.
+            (Self::generate(540_573_280_925), None),
+            (Self::generate(540_573_281_021), None),
+            (Self::generate(540_573_281_213), None),
+            // A silent framework has few CPUs, and most of the memory.
+            (Self::generate(243), None),
         ]
     }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use platform_state::network::Event as Network;
 use statemachine::{AgentId, Event as ClusterEvent, FrameworkId, TaskId, Time};
 
-use super::crowding::OfferAges;
 use super::gangs::Formation;
+use super::overdue::OfferAges;
 use super::queue::{Class, ClassId, Queue, Waiting};
 use super::unsurveyed::Survey;
 use super::vacancies::Vacancies;

@@ -5,39 +5,16 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use statemachine::{OfferId, Time};
-
 use super::holds::HOLDS_MAX;
 use super::queue::{ClassId, Position};
 use super::search::Gate;
 use super::vacancies::Vacancies;
 use super::{Scheduler, Step};
 use crate::model::Amounts;
-use crate::placement::{Demand, assign};
-use crate::preemption::{foreign_offers, own_pool};
+use crate::placement::{Demand, assign, foreign_offers, own_pool};
 
-/// How long a bound framework may keep an offer that a holder needs.
-const OFFER_PATIENCE_MS: u64 = 5000;
 /// The number of agents, beyond one for each task, after which work counts as crowded.
 const SAMPLE_MAX: usize = 32;
-
-/// Finds old offers by their ids, which ascend.
-#[derive(Debug, Default)]
-pub(super) struct OfferAges {
-    /// The newest offer that is known to be older than [`OFFER_PATIENCE_MS`].
-    overdue: Option<OfferId>,
-    /// The offer that was the newest at some time.
-    next: Option<(OfferId, Time)>,
-}
-
-impl OfferAges {
-    fn advance(&mut self, newest: Option<OfferId>, now: Time) {
-        if let Some((id, _)) = self.next.take_if(|(_, at)| now.since_ms(*at) >= OFFER_PATIENCE_MS) {
-            self.overdue = Some(id);
-        }
-        self.next = self.next.or(newest.map(|id| (id, now)));
-    }
-}
 
 impl Step<'_> {
     /// Returns the first ready class of each role, if it is crowded and may get a hold.
@@ -67,32 +44,6 @@ impl Step<'_> {
             })
         });
         crowded.collect()
-    }
-
-    /// Rescinds the overdue offers of bound roles on the held agents that lack room without them.
-    pub(super) fn rescind_overdue_offers(&mut self) {
-        let (Scheduler { state, agenda, .. }, view) = (&mut *self.scheduler, self.host.view());
-        agenda.offer_ages.advance(view.cluster.offers.get_max().map(|(id, _)| *id), view.now);
-        let is_overdue = |id: OfferId| Some(id) <= agenda.offer_ages.overdue;
-        if !view.cluster.offers.get_min().is_some_and(|(id, _)| is_overdue(*id))
-            || crate::planted("OffersKeptForGood")
-        {
-            return;
-        }
-        let mut rescinded = BTreeSet::new();
-        for (id, hold) in &state.holds {
-            let Some((bound, waiting)) = hold.bound.as_ref().zip(agenda.waiting.get(id)) else {
-                continue;
-            };
-            for (agent, tasks) in &hold.agents {
-                let Some(agent) = view.cluster.agents.get(agent) else { continue };
-                let overdue = foreign_offers(state, view, agent)
-                    .filter(|offer| bound.contains(&offer.role) && is_overdue(offer.id));
-                let fitting = || waiting.demand.copies(view, agent, &own_pool(state, view, agent));
-                rescinded.extend(overdue.filter(|_| fitting() < *tasks as usize).map(|it| it.id));
-            }
-        }
-        self.rescind(rescinded.into_iter().collect());
     }
 }
 

@@ -15,8 +15,7 @@ use super::search::Gate;
 use super::{Scheduler, Step};
 use crate::jobs::head;
 use crate::model::{Amounts, JobName, Workload};
-use crate::placement::{Demand, assign, usable};
-use crate::preemption::own_pool;
+use crate::placement::{Demand, assign, own_pool, usable};
 use crate::queue::Shares;
 
 /// A gang whose tasks are being launched.

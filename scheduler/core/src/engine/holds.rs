@@ -39,7 +39,12 @@ fn prefer_bound(
     };
     let proposal = attempt(roles.is_some());
     let is_late = |start| proposal.as_ref().is_none_or(|it| it.wait > Wait::Until(start));
-    if roles.is_some() && promised.is_some_and(is_late) { attempt(false) } else { proposal }
+    if roles.is_none() || !promised.is_some_and(is_late) {
+        return proposal;
+    }
+    // The tasks that fit only into offers are still missing, so that the holder collects what is freed elsewhere.
+    let kept = attempt(false)?;
+    Some(Proposal { missing: proposal.map_or(kept.missing, |it| it.missing), ..kept })
 }
 
 impl Step<'_> {
@@ -231,9 +236,9 @@ impl Step<'_> {
         if hold.agents.is_empty() {
             return self.review_limit((id, hold), &demand.clone(), is_periodic);
         }
-        // A gang collects what is freed anywhere. A bound role would otherwise get it, and might be slow to return it.
+        // A holder collects what is freed anywhere. A bound role would otherwise get it, and might be slow to return it.
         let bound = hold.bound.as_deref();
-        let is_collecting = hold.tasks > 1 && bound.is_some_and(|roles| !roles.is_empty());
+        let is_collecting = bound.is_some_and(|roles| !roles.is_empty());
         let mut concerned =
             changed.iter().filter(|it| is_collecting || hold.agents.contains_key(it));
         if !is_periodic && concerned.next().is_none() {
@@ -253,8 +258,7 @@ impl Step<'_> {
         if !freed.is_empty() {
             current = propose_with(&freed)
                 .filter(|it| {
-                    it.missing < current.missing
-                        && (hold.start.is_none() || it.wait <= current.wait)
+                    it.is_closer_than(&current) && (hold.start.is_none() || it.wait <= current.wait)
                 })
                 .unwrap_or(current);
         }

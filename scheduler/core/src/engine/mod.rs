@@ -17,6 +17,7 @@ mod launch;
 mod lifecycle;
 mod matcher;
 mod offers;
+mod overdue;
 mod ownership;
 mod preparation;
 mod queue;

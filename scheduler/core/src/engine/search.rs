@@ -16,7 +16,8 @@ use super::{Scheduler, Step};
 use crate::host::View;
 use crate::model::{Amounts, State, Workload};
 use crate::placement::{
-    Demand, allowance, assign, available, available_quantities, consumption, quota_allowance,
+    Demand, allowance, allowance_after_offers, assign, available, available_quantities,
+    consumption, quota_allowance,
 };
 use crate::preemption::is_withheld;
 use crate::services::Contacts;
@@ -49,8 +50,8 @@ impl Gate<'_> {
             return 0;
         }
         match demand.copies(self.view, agent, &available(agent)) {
-            0 => 0,
-            copies => copies.min(self.allowance(demand, agent, Amounts::default())),
+            copies if copies == 0 || self.contacts.is_silent(agent) => 0,
+            copies => copies.min(allowance_after_offers((self.state, self.view), demand, agent)),
         }
     }
 

@@ -33,6 +33,15 @@ pub(super) fn outranks(state: &State, urgency: Urgency, (role, other): (&Role, U
             || crate::planted("PriorityCrossesRoles"))
 }
 
+/// Counts the tasks that remain of a job's gangs that have begun to end. The next gang replaces them, so it adds only the rest
+/// to its role's share. Other roles would otherwise take what the first tasks free.
+fn ending_tasks(state: &State, workload: &Workload) -> usize {
+    let Workload::Job(name) = workload else { return 0 };
+    let runs = state.jobs.get(name).into_iter().flat_map(|job| job.started());
+    let ending = runs.filter(|run| !run.gang_ends.is_empty());
+    ending.map(|run| run.running.len().saturating_sub(run.gang_ends.len())).sum()
+}
+
 impl Step<'_> {
     /// Moves a workload that was just planned to the position that its tasks give it.
     pub(super) fn note_usage(&mut self, workload: &Workload) {
@@ -54,7 +63,8 @@ impl Step<'_> {
         if foreign.is_empty() && queue.roles().nth(1).is_none() {
             return;
         }
-        let shares = Shares::new(state, view);
+        let shares =
+            Shares::with_offers_up_to(state, view, self.scheduler.agenda.offer_ages.overdue);
         let mut extended = Vec::new();
         for (id, hold) in
             state.holds.iter().filter(|(_, hold)| !hold.is_restart && view.has_level_6())
@@ -163,12 +173,15 @@ impl Step<'_> {
         let (own, none) = (&demand.needs.role, Amounts::default());
         let is_overdue = now.since_ms(waiting_since(state, now, id)) >= OVERSHOOT_DELAY_MS;
         let whole = LazyCell::new(|| Shares::with_whole_offers(state, self.host.view()));
-        // A framework may be keeping the memory that the workload waits for.
-        let shares = if is_overdue && !foreign.is_empty() { &*whole } else { shares };
+        // A framework may be keeping the memory or disk space that the workload waits for.
+        let counts_offers =
+            !foreign.is_empty() && (is_overdue || !shares.is_cpu_bound(demand.needs.total()));
+        let shares = if counts_offers { &*whole } else { shares };
         let more = if is_overdue || shares.is_idle(own) {
             none
         } else {
-            none.plus(demand.together() as i64, demand.needs.total())
+            let tasks = demand.together().saturating_sub(ending_tasks(state, id)).max(1);
+            none.plus(tasks as i64, demand.needs.total())
         };
         let rivals = queue.roles().filter(|role| *role != own).chain(foreign);
         let larger = rivals.filter(|role| {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use statemachine::agent::Agent;
-use statemachine::resources::{Quantities, Resource};
+use statemachine::resources::{Quantities, Resource, Resources};
 use statemachine::task::Task;
 use statemachine::{Role, TaskState, Time};
 
 use super::demand::{Demand, available};
+use super::offers::own_pool;
 use crate::host::View;
 use crate::model::{Amounts, CapacityHold, Owner, State, Urgency, Workload};
 
@@ -119,12 +120,35 @@ pub(crate) fn binding_holds<'a>(
     state.holds.iter().map(|(holder, hold)| (holder, &**hold)).filter(is_binding)
 }
 
-/// Counts the instances of a demand that leave enough of an agent for its holds, once `taken` is in use too.
+/// Counts the instances of a demand that leave enough of an agent for its holds, once `taken` is in use too. The offers
+/// of other frameworks do not count as left for another role, which might have to wait for them.
 pub(crate) fn allowance(
     (state, view): (&State, View<'_>),
     demand: &Demand,
     agent: &Agent,
     taken: Amounts,
+) -> usize {
+    let unused = |holder: &Role| {
+        if *holder == demand.needs.role { available(agent) } else { own_pool(state, view, agent) }
+    };
+    allowance_of((state, view), demand, agent, taken, unused)
+}
+
+/// Returns the [`allowance`] once other frameworks have declined their offers.
+pub(crate) fn allowance_after_offers(
+    (state, view): (&State, View<'_>),
+    demand: &Demand,
+    agent: &Agent,
+) -> usize {
+    allowance_of((state, view), demand, agent, Amounts::default(), |_| available(agent))
+}
+
+fn allowance_of(
+    (state, view): (&State, View<'_>),
+    demand: &Demand,
+    agent: &Agent,
+    taken: Amounts,
+    unused: impl Fn(&Role) -> Resources,
 ) -> usize {
     // A stateful instance returns to its own reservation.
     if state.holds.is_empty() || demand.pinned.iter().any(|it| it.agent == agent.id) {
@@ -141,7 +165,7 @@ pub(crate) fn allowance(
         let is_credited =
             |it: &Departure<'_>| demand.needs.role == hold.role || it.task.role != hold.role;
         let freed = departures(state, view, agent).filter(is_gone).filter(is_credited);
-        let unused = available(agent);
+        let unused = unused(&hold.role);
         let resources = unused.iter().chain(freed.flat_map(|it| it.task.resources.iter()));
         usable(&hold.role, resources).plus(-1, held).copies(demand.needs.total())
     };

@@ -6,6 +6,7 @@ mod backfill;
 mod demand;
 mod explain;
 mod fit;
+mod offers;
 mod oversize;
 mod permissions;
 mod requirement;
@@ -15,7 +16,8 @@ mod spread;
 pub(crate) use assign::{assign, copies_when_empty, fits_when_empty};
 pub use avoidance::Avoidance;
 pub(crate) use backfill::{
-    Departure, allowance, binding_holds, binds, consumption, departures, quota_allowance, usable,
+    Departure, allowance, allowance_after_offers, binding_holds, binds, consumption, departures,
+    quota_allowance, usable,
 };
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
 pub(crate) use demand::{available, available_quantities, maintenance_period};
@@ -25,6 +27,7 @@ pub(crate) use fit::{
     Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
 };
 pub use fit::{Shortage, accepts_any};
+pub(crate) use offers::{foreign_offers, own_pool};
 pub use oversize::never_fits;
 pub(crate) use permissions::policy;
 pub use permissions::prohibition;

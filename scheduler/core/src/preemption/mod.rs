@@ -14,7 +14,7 @@ use self::candidates::{Candidate, Candidates};
 use self::quota::Quotas;
 use crate::host::View;
 use crate::model::{Eviction, State, Victim, Workload};
-use crate::placement::{Demand, Explanation, binding_holds, explain};
+use crate::placement::{Demand, Explanation, binding_holds, explain, foreign_offers, own_pool};
 
 /// The number of agents with a solution, beyond those needed, after which the search takes the best so far.
 const ALTERNATIVES_MAX: usize = 32;
@@ -44,16 +44,6 @@ pub(crate) fn lowest_priority(state: &State) -> Option<i32> {
     let specs = services.chain(runs);
     let preemptible = specs.filter(|it| state.preemptible_priority(&it.needs.role).is_some());
     state.preemptible.values().copied().chain(preemptible.map(|it| it.priority)).min()
-}
-
-/// Iterates over the offers of an agent that other frameworks have.
-pub(crate) fn foreign_offers<'a>(
-    state: &'a State,
-    view: View<'a>,
-    agent: &'a Agent,
-) -> impl Iterator<Item = &'a Offer> {
-    let offers = agent.offers.iter().filter_map(move |id| view.cluster.offers.get(id));
-    offers.map(|offer| &**offer).filter(move |offer| Some(offer.framework) != state.framework)
 }
 
 /// Iterates over the offers of an agent that other frameworks have in preemptible roles.
@@ -102,16 +92,6 @@ pub(crate) fn rescissions(
         }
     }
     rescinded
-}
-
-/// Returns the resources of an agent that are free, or on offer to the scheduler.
-pub(crate) fn own_pool(state: &State, view: View<'_>, agent: &Agent) -> Resources {
-    let mut pool = agent.free();
-    let offers = agent.offers.iter().filter_map(|it| view.cluster.offers.get(it));
-    offers
-        .filter(|it| Some(it.framework) == state.framework)
-        .for_each(|it| pool.add_all(&it.resources));
-    pool
 }
 
 /// Returns evictions on different agents that together make room for up to `count` waiting instances. Agents where the

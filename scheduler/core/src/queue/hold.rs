@@ -9,9 +9,8 @@ use statemachine::{AgentId, Role, Time};
 use crate::host::View;
 use crate::model::{Amounts, CapacityHold, State};
 use crate::placement::{
-    Demand, Departure, assign, available, consumption, departures, quota_allowance,
+    Demand, Departure, assign, available, consumption, departures, foreign_offers, quota_allowance,
 };
-use crate::preemption::foreign_offers;
 
 /// The number of suitable agents, beyond those needed, after which the search takes the best so far.
 const ALTERNATIVES_MAX: usize = 32;
@@ -63,6 +62,19 @@ pub(crate) struct Awaited<'a> {
 }
 
 impl Proposal {
+    /// Returns whether more of its tasks fit already, or it awaits fewer tasks that are no older. A hold can move for
+    /// that reason only a few times.
+    pub(crate) fn is_closer_than(&self, other: &Self) -> bool {
+        match (self.wait, other.wait) {
+            _ if self.missing != other.missing => self.missing < other.missing,
+            (
+                Wait::Unknown { age, tasks },
+                Wait::Unknown { age: other_age, tasks: other_tasks },
+            ) => age <= other_age && tasks < other_tasks,
+            _ => false,
+        }
+    }
+
     pub(crate) fn into_hold(self, demand: &Demand, now: Time) -> CapacityHold {
         CapacityHold {
             urgency: demand.urgency(),

@@ -4,8 +4,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use statemachine::Role;
 use statemachine::resources::{Name, Quantities};
+use statemachine::{OfferId, Role};
 
 use crate::host::View;
 use crate::model::{Amounts, State, Workload};
@@ -62,15 +62,16 @@ impl<'a> Shares<'a> {
     /// Counts only the CPUs and GPUs of other frameworks' offers. An offer also has all free memory and disk space of its
     /// agent, of which its framework uses little.
     pub(crate) fn new(state: &State, view: View<'a>) -> Self {
-        Self::count(state, view, true)
+        Self::with_offers_up_to(state, view, None)
     }
 
     /// Counts all of other frameworks' offers, as the allocator does.
     pub(crate) fn with_whole_offers(state: &State, view: View<'a>) -> Self {
-        Self::count(state, view, false)
+        Self::with_offers_up_to(state, view, Some(OfferId(u64::MAX)))
     }
 
-    fn count(state: &State, view: View<'a>, omits_rest: bool) -> Self {
+    /// Counts all of the offers up to `last`, and only the CPUs and GPUs of later ones.
+    pub(crate) fn with_offers_up_to(state: &State, view: View<'a>, last: Option<OfferId>) -> Self {
         let mut roles: BTreeMap<&'a str, Usage> = BTreeMap::new();
         for ((framework, role), holding) in view.cluster.book.held.iter() {
             let usage = roles.entry(&**role).or_default();
@@ -83,7 +84,7 @@ impl<'a> Shares<'a> {
             let is_own = Some(offer.framework) == state.framework;
             let omitted = offer.resources.iter().filter(|resource| {
                 let is_rest = !matches!(resource.name, Name::Cpus | Name::Gpus);
-                !resource.shared && (is_own || omits_rest && is_rest)
+                !resource.shared && (is_own || is_rest && Some(offer.id) > last)
             });
             let (omitted, usage) =
                 (Quantities::of(omitted), roles.entry(&*offer.role).or_default());
@@ -126,6 +127,12 @@ impl<'a> Shares<'a> {
         let weight = self.view.cluster.weights.get(&Role::from(node)).copied().unwrap_or(1000);
         self.dominant(self.roles.get(node).map(|usage| &usage.subtree), more)
             / (weight.max(1) as f64 / 1000.0)
+    }
+
+    /// Returns whether CPUs or GPUs are the dominant resource of a task.
+    pub(crate) fn is_cpu_bound(&self, task: Amounts) -> bool {
+        let processors = Amounts { cpus: task.cpus, gpus: task.gpus, ..Amounts::default() };
+        self.dominant(None, processors) >= self.dominant(None, task)
     }
 
     /// Returns whether no service or job of a role has a task.

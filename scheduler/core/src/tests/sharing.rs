@@ -177,3 +177,30 @@ fn an_offer_that_a_larger_role_keeps_is_rescinded_for_a_holder() {
     harness.run(60, |_| ());
     assert_eq!((running(&harness, ["more"]), harness.host.world.offers(framework)), ([0], kept));
 }
+
+#[test]
+fn a_framework_that_has_ignored_an_offer_loses_the_next_at_once() {
+    for responds in [false, true] {
+        let mut harness = Harness::new(&["cpus:8;mem:800;ports:[31000-31009]"]);
+        let framework = harness.host.world.framework(&["batch"]);
+        harness.run(1, |_| ());
+        harness.start_job("first", job(1, 1, 0));
+        let start = (0..21).find(|_| {
+            harness.run(1, |_| ());
+            running(&harness, ["first"]) == [1]
+        });
+        assert!(start >= Some(4), "{start:?}");
+        harness.run(1, |_| ());
+        if responds {
+            decline(&mut harness, framework);
+            harness.run(1, |_| ());
+        }
+        harness.start_job("second", job(1, 1, 0));
+        harness.run(2, |_| ());
+        assert_eq!(running(&harness, ["second"]), [usize::from(!responds)]);
+        // It keeps what the holder does not need.
+        let kept = harness.host.world.offers(framework);
+        harness.run(1, |_| ());
+        assert!(!kept.is_empty() && kept == harness.host.world.offers(framework));
+    }
+}
