@@ -4,6 +4,7 @@ use crate::call::{Call, OperationChoice, TaskChoice};
 
 /// Returns each case with the rule that it checks.
 pub(crate) fn cases() -> Vec<(&'static str, Vec<Call>)> {
+    let task = |id, part| TaskChoice { id, part, is_misplaced: false };
     vec![
         (
             "a framework's filters for a role are cleared when it leaves the role",
@@ -49,10 +50,7 @@ pub(crate) fn cases() -> Vec<(&'static str, Vec<Call>)> {
                 Call::Accept {
                     client_number: 2,
                     offers: vec![0],
-                    operations: vec![OperationChoice::Launch(vec![
-                        TaskChoice { id: 0, part: 2, is_misplaced: false },
-                        TaskChoice { id: 23, part: 3, is_misplaced: false },
-                    ])],
+                    operations: vec![OperationChoice::Launch(vec![task(0, 2), task(23, 3)])],
                     refuse: 0,
                 },
                 Call::Allocate { only: None },
@@ -62,11 +60,7 @@ pub(crate) fn cases() -> Vec<(&'static str, Vec<Call>)> {
                 Call::Accept {
                     client_number: 2,
                     offers: vec![0],
-                    operations: vec![OperationChoice::Launch(vec![TaskChoice {
-                        id: 1,
-                        part: 1,
-                        is_misplaced: false,
-                    }])],
+                    operations: vec![OperationChoice::Launch(vec![task(1, 1)])],
                     refuse: 0,
                 },
                 Call::AgentDisconnect { agent: 97, is_old: false, is_silent: true },
