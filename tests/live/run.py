@@ -204,6 +204,7 @@ SCENARIOS = {
     "availability": availability.run,
     "backups": backups.run,
     "backups-conflict": backups.run_conflict,
+    "backups-interrupted": backups.run_interrupted,
     "etcd": etcd.run,
     "service-checks": service_checks.run,
     "services-access": services_access.run,

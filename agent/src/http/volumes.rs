@@ -149,6 +149,10 @@ fn changed_at(directory: &Path) -> io::Result<(i64, i64)> {
 pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
     let transfer = Transfer::start(api, query)?;
     transfer.replicas.check_complete(&transfer.volume.id).map_err(|error| failed(&error))?;
+    if let Some(host) = &api.volumes {
+        let checked = block_in_place(|| host.directories.check_data(&transfer.volume));
+        checked.map_err(|error| failed(&error))?;
+    }
     let directory = block_in_place(|| transfer.open(&api.config.work_dir))?;
     let path = proc_fd_path(&directory);
     let check = |uid: u32| {
@@ -213,10 +217,16 @@ pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming
         Transfer::start(api, &query)
     });
     let (work_dir, data) = (api.config.work_dir.clone(), api.data.clone());
+    let directories = api.volumes.as_ref().map(|it| it.directories.clone());
     // The body is fed by the connection's task, which therefore must not block.
     let imported = spawn_blocking(move || {
-        let imported =
-            transfer.and_then(|it| extract((&work_dir, &data), &it, &query, &mut reader));
+        let imported = transfer.and_then(|it| {
+            extract((&work_dir, &data), &it, &query, &mut reader)?;
+            if let Some(directories) = directories {
+                directories.set_lacks_data(&it.volume, false);
+            }
+            Ok(())
+        });
         (imported, reader)
     });
     let Ok((imported, mut reader)) = imported.await else {

@@ -6,7 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use agent_containers::storage::volume_directories::{ARRIVALS, GENERATION_XATTR, INCOMPLETE};
+use agent_containers::storage::volume_directories::{
+    ARRIVAL_ROLES, ARRIVALS, GENERATION_XATTR, INCOMPLETE,
+};
 use agent_model::volume::Volume;
 use agent_sys::file::optional;
 use backup::orders;
@@ -35,6 +37,13 @@ impl Arrival {
     pub(super) fn open(host: &Host, name: &str) -> io::Result<Self> {
         let directory = host.create(&format!("{ARRIVALS}/{}", component(name)?))?;
         fs::create_dir_all(directory.join("data").join(RECORDS)).map(|()| Self(directory))
+    }
+
+    /// Makes the agent mark a volume as lacking its data, if it creates it before the installation.
+    pub(super) fn announce(&self, volume: &orders::Volume) -> io::Result<()> {
+        let roles = self.0.join(ARRIVAL_ROLES);
+        fs::create_dir_all(&roles)?;
+        fs::write(roles.join(component(&volume.id)?), &volume.role)
     }
 
     pub(super) fn volume(&self, id: &str) -> io::Result<PathBuf> {
@@ -103,6 +112,7 @@ pub(super) fn restore(
     };
     repository.restore(&snapshot.id, &extracted, &mut watch)?;
     for (volume, saved) in volumes {
+        arrival.announce(volume)?;
         let renamed = fs::rename(extracted.join(component(saved)?), arrival.volume(&volume.id)?);
         renamed.map_err(|error| io::Error::other(format!("the backup lacks {saved}: {error}")))?;
         optional(fs::rename(extracted.join(RECORDS).join(saved), arrival.record(&volume.id)?))?;
@@ -125,6 +135,7 @@ pub(super) fn install(
             "the copied data has disappeared from the agent; run the command again",
         ));
     }
+    mark_before_rename(host, wanted)?;
     let volumes = while_unused(host, wanted, |volume, directory| {
         let (data, record) = (arrival.volume(&volume.id)?, host.directories.merge_record(volume));
         if !data.exists() {
@@ -142,24 +153,28 @@ pub(super) fn install(
         fs::rename(data, directory)
     })?;
     // A PATH or MOUNT disk need not have space for both versions, so its volume is overwritten.
-    for (volume, directory) in volumes {
+    for (volume, directory) in &volumes {
         let (data, notes) =
             (arrival.volume(&volume.id)?, arrival.0.join(INCOMPLETE).join(&volume.id));
         if !data.exists() {
             continue;
         }
         if !notes.join("saved").exists() {
-            copy_aside(host, (&volume, &directory), REPLACED, work)?;
+            copy_aside(host, (volume, directory), REPLACED, work)?;
             File::create(notes.join("saved"))?;
             flush(&notes)?;
         }
         work.say("copying the data to its disk");
-        agent_sys::remove::clear(&directory)?;
-        rsync::copy(&data, &directory, Pass::FINAL, &mut || work.check())?;
-        allocation::fill_holes(&directory, &allocation::sparse_files(&data)?)?;
-        flush(&directory)?;
+        host.directories.set_lacks_data(volume, true);
+        agent_sys::remove::clear(directory)?;
+        rsync::copy(&data, directory, Pass::FINAL, &mut || work.check())?;
+        allocation::fill_holes(directory, &allocation::sparse_files(&data)?)?;
+        flush(directory)?;
         fs::rename(data, notes.join("installed"))?;
         flush(&notes)?;
+    }
+    for (volume, _) in &volumes {
+        host.directories.set_lacks_data(volume, false);
     }
     Ok(())
 }
@@ -171,11 +186,21 @@ pub(super) fn retire(
     work: &Work,
 ) -> io::Result<()> {
     let parent = if may_be_newer { CONFLICTS } else { REPLACED };
+    mark_before_rename(host, wanted)?;
     let volumes = while_unused(host, wanted, |volume, directory| {
         if volume.disk.is_work_dirs() { set_aside(host, directory, parent) } else { Ok(()) }
     })?;
     let mut others = volumes.iter().filter(|(it, _)| !it.disk.is_work_dirs());
     others.try_for_each(|(volume, directory)| copy_aside(host, (volume, directory), parent, work))
+}
+
+/// Marks the volumes in the work directory as lacking their data. That waits for the disk, so the state must not be locked.
+fn mark_before_rename(host: &Host, wanted: &[orders::Volume]) -> io::Result<()> {
+    let volumes = while_unused(host, wanted, |_, _| Ok(()))?;
+    for (volume, _) in volumes.iter().filter(|(it, _)| it.disk.is_work_dirs()) {
+        host.directories.set_lacks_data(volume, true);
+    }
+    Ok(())
 }
 
 /// Changes the directories of volumes durably, if no task uses any of them. Returns the volumes with their directories.

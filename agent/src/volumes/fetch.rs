@@ -123,6 +123,7 @@ pub(super) fn fetch(
     let (arrival, received_bytes) = (Arrival::open(host, name)?, Arc::default());
     arrival.unseal()?;
     for (position, volume) in volumes.iter().enumerate() {
+        arrival.announce(volume)?;
         let (source, tls, id) = (source.clone(), host.tls.clone(), volume.id.clone());
         let remote =
             Remote { source, tls, id, position, received_bytes: Arc::clone(&received_bytes) };

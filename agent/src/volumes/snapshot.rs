@@ -46,6 +46,7 @@ pub(super) fn back_up(
     wanted.iter().try_for_each(|it| host.replicas.check_complete(&it.id))?;
     work.say("opening the repository");
     let (volumes, directories): (Vec<_>, Vec<_>) = host.find_all(wanted)?.into_iter().unzip();
+    volumes.iter().try_for_each(|it| host.directories.check_data(it))?;
     std::thread::scope(|scope| {
         // The disk is idle meanwhile. The snapshot flushes again, and reports any error.
         let flushing = || directories.iter().try_for_each(|it: &PathBuf| flush(it));

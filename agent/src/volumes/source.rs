@@ -54,6 +54,7 @@ pub(crate) fn respond(
 ) -> io::Result<Body> {
     let (volume, directory) = host.find(wanted)?;
     host.replicas.check_complete(&volume.id)?;
+    host.directories.check_data(&volume)?;
     let content = match step {
         "rsync" => return connect(&directory, ticket, request),
         "begin" => {

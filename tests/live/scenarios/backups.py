@@ -108,6 +108,45 @@ def run_conflict(mesolith: str, _: Random) -> None:
         shop.sh("test ! -e /a/diverged")
 
 
+def run_interrupted(mesolith: str, _: Random) -> None:
+    """A move fails, and then the masters and its source are lost. Nothing uses the empty copy that it has left."""
+    require(nft="nftables", restic="restic", rsync="rsync", chattr="e2fsprogs")
+    with Hosts(mesolith, 3) as hosts:
+        shop, master = start_cluster(hosts), hosts.all[0]
+        hosts.cli("agent", "deactivate", master.name)
+        shop.up()
+        shop.sh("echo kept >/a/note; echo kept >/anonymous/note")
+        wait("the anonymous volume", lambda: len(json.loads(shop.run("service", "volumes", "--json"))) == 3)
+        hosts.cli("backup", "enable", hosts.directory / "repository")
+        shop.run("backup", "now", "team/shop")
+        back_up(master)
+        source = shop.host()
+        [target] = [it for it in hosts.all[1:] if it is not source]
+        [role] = source.work_dir.glob("agent/volumes/roles/*")
+        copies = target.work_dir / role.relative_to(source.work_dir)
+        copies.mkdir(parents=True, exist_ok=True)
+        # The agent can create volumes in an append-only directory, but neither replace nor remove them.
+        target.run("chattr", "+a", copies)
+        try:
+            assert hosts.cli("node", "drain", source.name, "--wait", check=False, timeout=300).returncode == 1
+            source.stop(signal.SIGKILL)
+            restore_masters(master)
+            wait("the target", lambda: hosts.cli("agent", "list", check=False).stdout and hosts.nodes()[target.name]["agent"])
+        finally:
+            target.run("chattr", "-a", copies)
+        hosts.cli("agent", "gone", source.name, "--yes")
+
+        def is_refused() -> bool:
+            assert not list(copies.glob("*/rows")), "the service has started on an empty volume"
+            return "without its data" in shop.run("why", "team/shop/db")
+
+        wait("the refused launch", is_refused)
+        assert "without its data" in shop.run("backup", "now", "team/shop", status=1)
+        shop.compose("restore")
+        assert shop.sh("cat /a/note /anonymous/note").split() == ["kept", "kept"]
+        shop.run("backup", "now", "team/shop")
+
+
 def check_settings(shop: Shop, repository: Path) -> str:
     hosts = shop.hosts
     assert "get no backups" in problems(hosts) and "backups are off" in shop.run("backup", "now", "team", status=1)

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
+use agent_model::volume::{DiskSource, Volume};
 use agent_shim::container::image_root::{self, Backend};
 use agent_shim::container::spec::Spec;
 use agent_sys::file::Durability;
@@ -23,6 +24,12 @@ impl Components {
         let (Some(replica), Some(image)) = (&container.message.replica, &container.image) else {
             return Ok(());
         };
+        if let Some(support) = &self.isolation.docker {
+            let disk = DiskSource::Shared(PathBuf::new());
+            let volume = Volume { role: replica.role.clone(), id: replica.volume.clone(), disk };
+            block_in_place(|| support.directories.check_data(&volume))
+                .map_err(|error| rejected(error.to_string()))?;
+        }
         let acquired = self.replicas.acquire(&container.id, replica).await;
         acquired
             .and_then(|()| block_in_place(|| self.replicas.open(&container.id, replica, image)))

@@ -5,6 +5,7 @@
 //! disk may be unresponsive.
 
 mod disk;
+mod missing_data;
 #[cfg(test)]
 mod tests;
 
@@ -26,15 +27,12 @@ use tokio::sync::Semaphore;
 
 use self::disk::Disk;
 pub use self::disk::clear_trash;
+pub use self::missing_data::{ARRIVAL_ROLES, ARRIVALS, INCOMPLETE};
 use super::root_volumes;
 use super::volume_paths::{DiskPath, VolumePath};
 
 /// Path of the volume list in the work directory.
 const FILE: &str = "meta/volumes";
-/// The directory, beside the volumes, in which `NAME/data/ID` waits for its installation.
-pub const ARRIVALS: &str = ".arrivals";
-/// The directory of an arrival with an entry for each volume that is being overwritten.
-pub const INCOMPLETE: &str = "incomplete";
 /// The attribute of a volume's directory that holds its generation. Only root can change it (xattr(7)).
 pub const GENERATION_XATTR: &str = "trusted.mesolith.began";
 
@@ -45,6 +43,14 @@ struct TrackedVolume {
     since: u64,
     /// The id of its disk. Older agents did not record it.
     disk: Option<String>,
+    /// See [`VolumeDirectories::check_data`].
+    lacks_data: bool,
+}
+
+impl TrackedVolume {
+    fn new(since: u64) -> Self {
+        Self { since, disk: None, lacks_data: false }
+    }
 }
 
 /// The stored form. Older agents wrote only the generation.
@@ -52,14 +58,16 @@ struct TrackedVolume {
 #[serde(untagged)]
 enum StoredVolume {
     Old(u64),
-    New { since: u64, disk: Option<String> },
+    New { since: u64, disk: Option<String>, lacks_data: Option<bool> },
 }
 
 impl From<StoredVolume> for TrackedVolume {
     fn from(stored: StoredVolume) -> Self {
         match stored {
-            StoredVolume::Old(since) => Self { since, disk: None },
-            StoredVolume::New { since, disk } => Self { since, disk },
+            StoredVolume::Old(since) => Self::new(since),
+            StoredVolume::New { since, disk, lacks_data } => {
+                Self { since, disk, lacks_data: lacks_data == Some(true) }
+            }
         }
     }
 }
@@ -207,17 +215,13 @@ impl VolumeDirectories {
     /// Opens a volume's directory for a container. It contains no data of an earlier generation.
     pub fn find(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
         // A framework can be offered a restored volume as soon as it is created.
-        let arrivals = DiskSource::Shared(PathBuf::new()).volumes(&self.work_dir).join(ARRIVALS);
-        let is_in = |part: &str| {
-            let mut all = fs::read_dir(&arrivals).into_iter().flatten().flatten();
-            all.any(|it| it.path().join(part).join(&volume.id).exists())
-        };
+        let is_in = |part: &str| self.any_arrival(part, volume, Path::exists);
         let is_awaited = is_in("data");
         let (path, directory) = self.find_unguarded(volume)?;
         if is_awaited && (is_in(INCOMPLETE) || fs::read_dir(&path)?.next().is_none()) {
             return Err(io::Error::other("the volume's data is being restored"));
         }
-        Ok((path, directory))
+        self.check_data(volume).map(|()| (path, directory))
     }
 
     /// Like [`Self::find`], also for an empty volume whose data is about to be installed.
@@ -296,9 +300,8 @@ impl VolumeDirectories {
         let read = read(&self.work_dir);
         let has_file = read.is_some();
         // Without a list, the volumes come from an older agent or a discarded checkpoint.
-        let of_older = |(volume, since): (&Volume, &u64)| {
-            (volume.clone(), TrackedVolume { since: *since, disk: None })
-        };
+        let of_older =
+            |(volume, since): (&Volume, &u64)| (volume.clone(), TrackedVolume::new(*since));
         volume_list.existing = read.unwrap_or_else(|| desired.iter().map(of_older).collect());
         let tracked = volume_list.existing.len();
         volume_list.existing.retain(|volume, tracked_volume| {
@@ -345,7 +348,7 @@ impl VolumeDirectories {
         existing: &mut VolumeMap,
     ) -> io::Result<File> {
         if since == 0 && root_volumes::contains(&self.work_dir, volume)? {
-            existing.insert(volume.clone(), TrackedVolume { since, disk: None });
+            existing.insert(volume.clone(), TrackedVolume::new(since));
             return root_volumes::open(&volume.directory(&self.work_dir));
         }
         let disk = self.open(&volume.disk)?;
@@ -373,13 +376,15 @@ impl VolumeDirectories {
             _ => {}
         }
         let since = tracked_volume.map_or(since, |tracked_volume| tracked_volume.since);
+        let lacks_data = tracked_volume
+            .map_or_else(|| !directory.exists() && self.is_expected(volume), |it| it.lacks_data);
         fs::create_dir_all(&directory)?;
         let opened = File::open(&directory)?;
         if since != 0 {
             // Some filesystems have no extended attributes.
             let _ = fsetxattr(&opened, GENERATION_XATTR, &since.to_le_bytes(), XattrFlags::CREATE);
         }
-        existing.insert(volume.clone(), TrackedVolume { since, disk: Some(disk.id) });
+        existing.insert(volume.clone(), TrackedVolume { since, disk: Some(disk.id), lacks_data });
         Ok(opened)
     }
 

@@ -195,3 +195,47 @@ fn a_stale_or_lost_checkpoint_deletes_no_volume() {
         assert!(fixture.file("a").exists() && fixture.file("b").exists());
     }
 }
+
+#[test]
+fn a_volume_whose_data_has_not_arrived_is_refused_until_it_does() {
+    let fixture = Fixture::new();
+    let arrival = fixture.0.path().join("volumes").join(ARRIVALS).join("1");
+    fs::create_dir_all(arrival.join(ARRIVAL_ROLES)).expect("created");
+    fixture.check(&[("in-place", 1)], &[]);
+    for (id, role) in [("in-place", "r"), ("a", "r"), ("b", "r"), ("namesake", "other")] {
+        fs::write(arrival.join(ARRIVAL_ROLES).join(id), role).expect("written");
+    }
+    let mut desired = [("in-place", 1), ("a", 2), ("b", 2), ("namesake", 2)];
+    let refused = |desired: &[(&'static str, u64)]| -> Vec<&str> {
+        let agent = fixture.agent(desired);
+        desired
+            .iter()
+            .map(|it| it.0)
+            .filter(|id| agent.find(&Fixture::volume(id)).is_err())
+            .collect()
+    };
+    assert_eq!(refused(&desired), ["a", "b"]);
+    // The transfer is abandoned during the installation.
+    remove(&arrival).expect("removed");
+    fs::write(fixture.file("a"), "a part").expect("written");
+    assert_eq!(refused(&desired), ["a", "b"]);
+    fixture.agent(&desired).set_lacks_data(&Fixture::volume("a"), false);
+    assert_eq!(refused(&desired), ["b"]);
+    desired[2] = ("b", 3);
+    assert!(refused(&desired).is_empty());
+}
+
+#[test]
+fn a_marked_volume_in_the_work_directory_is_refused_only_once_it_is_empty() {
+    let fixture = Fixture::new();
+    let volume = Volume { disk: DiskSource::Shared(PathBuf::new()), ..Fixture::volume("a") };
+    let agent = fixture.agent(&[]);
+    agent.set_desired([(volume.clone(), 1)].into());
+    let (directory, _) = agent.find(&volume).expect("found");
+    fs::write(directory.join("file"), "x").expect("written");
+    agent.set_lacks_data(&volume, true);
+    agent.find(&volume).expect("it still has its data");
+    remove(&directory).expect("removed");
+    agent.check_data(&volume).expect_err("its data has left");
+    agent.find(&volume).expect_err("its directory is new");
+}
