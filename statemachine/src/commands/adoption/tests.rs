@@ -1,7 +1,7 @@
 //! Tests of restore detection, id uniqueness and the conflicts that adoption resolves.
 
 use crate::adoption::AdmitAgent;
-use crate::agent::{DrainAgent, MarkGone};
+use crate::agent::{DrainAgent, MarkGone, Unregister};
 use crate::cluster::{FeatureLevel, RaiseFeatureLevel};
 use crate::framework::Disconnect;
 use crate::offer::Operation;
@@ -325,4 +325,28 @@ fn a_gone_agent_is_not_adopted_after_the_retention_period() {
     world.pass_ms(100 * world.settings.agent_memory_ms);
     let hello = restore.hello(&mut world, AGENT);
     assert_eq!(world.ask(hello), Err(Rejection::AgentGone("c-S0".into())));
+}
+
+#[test]
+fn a_removed_agent_is_adopted_with_its_unacknowledged_tasks() {
+    for is_reported in [false, true] {
+        let mut world = cluster();
+        world.run(FRAMEWORK, "cpus:6");
+        world.update(FRAMEWORK, "t", TaskState::Finished, 2).expect("accepted");
+        let lost = world.state.clone();
+        let session = lost.agents[&AGENT].session().expect("connected");
+        world.must(Unregister { agent: AGENT, session });
+        let backup = world.state.clone();
+        (world.state, world.replica) = (lost.clone(), lost);
+        if !is_reported {
+            world.acknowledge(FRAMEWORK, "t", 2);
+        }
+        create_volume(&mut world, AGENT);
+        let restore = world.restore(&backup);
+        adopt(&mut world, &restore);
+        assert_eq!(world.state.agents[&AGENT].tasks.len(), 1, "{is_reported}");
+        resubscribe(&mut world);
+        world.acknowledge(FRAMEWORK, "t", 2);
+        assert!(world.state.tasks.is_empty() && world.state.agents[&AGENT].tasks.is_empty());
+    }
 }

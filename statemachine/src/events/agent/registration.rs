@@ -75,6 +75,13 @@ pub struct AgentReregistered {
 
 impl Apply for AgentRegistered {
     fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+        // A removed agent that is adopted again may have left tasks with unacknowledged updates.
+        let tasks = if self.id.0 < state.cluster.agents {
+            let left = state.tasks.values().filter(|it| it.agent == self.id);
+            left.map(|it| it.key.clone()).collect()
+        } else {
+            OrdSet::new()
+        };
         state.cluster.agents = state.cluster.agents.max(self.id.0 + 1);
         state.agent_counts.registered += 1;
         let agent = Agent {
@@ -91,7 +98,7 @@ impl Apply for AgentRegistered {
             estimate: Resources::default(),
             used: Resources::default(),
             offered: Resources::default(),
-            tasks: OrdSet::new(),
+            tasks,
             operations: OrdSet::new(),
             offers: OrdSet::new(),
             lingering: OrdMap::new(),
