@@ -54,7 +54,7 @@ pub(crate) fn brief(run: &Run) -> types::Run {
         ended_at: run.outcome.map(|(at, _)| timestamp(at)),
         count: run.count,
         size: run.size(),
-        running: run.running.len() - run.gang_ends.len(),
+        running: run.active_tasks(),
         succeeded: run.succeeded,
         failed: run.failed,
         usage: usage(run.trail.usage),

@@ -1,5 +1,6 @@
 //! Rescinds the offers that bound frameworks keep while a holder needs them.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::offer::Offer;
@@ -62,12 +63,12 @@ impl Step<'_> {
             };
             for (agent, tasks) in &hold.agents {
                 let Some(agent) = view.cluster.agents.get(agent) else { continue };
-                let pool = || own_pool(state, view, agent);
+                let pool = LazyCell::new(|| own_pool(state, view, agent));
                 // The allocator withholds these amounts, so the offer that follows a rescinded one is not rescinded too.
                 let has_held_amounts = |offer: &Offer| {
                     let held = Amounts::default().plus((*tasks).into(), hold.amounts);
                     let offered = offer.resources.iter().filter(|it| it.role().is_none());
-                    let lacking = held.plus(-1, usable(&hold.role, &pool()));
+                    let lacking = held.plus(-1, usable(&hold.role, &*pool));
                     let needed = lacking.merge(usable(&hold.role, offered), i64::min);
                     needed.thousandths().iter().any(|it| *it > 0)
                 };
@@ -76,7 +77,7 @@ impl Step<'_> {
                         && (ages.is_overdue(offer.id)
                             || ages.unresponsive.contains_key(&offer.framework)
                                 && has_held_amounts(offer))
-                        && waiting.demand.copies(view, agent, &pool()) < *tasks as usize
+                        && waiting.demand.copies(view, agent, &pool) < *tasks as usize
                 });
                 rescinded.extend(due.map(|it| (it.id, it.framework)));
             }

@@ -39,7 +39,7 @@ fn ending_tasks(state: &State, workload: &Workload) -> usize {
     let Workload::Job(name) = workload else { return 0 };
     let runs = state.jobs.get(name).into_iter().flat_map(|job| job.started());
     let ending = runs.filter(|run| !run.gang_ends.is_empty());
-    ending.map(|run| run.running.len().saturating_sub(run.gang_ends.len())).sum()
+    ending.fold(0, |sum, run| sum + run.active_tasks())
 }
 
 impl Step<'_> {

@@ -10,7 +10,8 @@ use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, JobTask, VolumeRecord, Workload};
 use crate::volumes::{
-    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate, resembles,
+    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate, lost_history_end,
+    resembles,
 };
 
 impl Step<'_> {
@@ -61,7 +62,9 @@ impl Step<'_> {
     }
 
     fn survey_adoption(&mut self, agent: &Agent) {
-        let Some(adoption) = agent.adoption else { return };
+        if agent.adoption.is_none() {
+            return;
+        }
         self.scheduler.agenda.survey.has_adoptions = true;
         self.resume_framework(agent);
         let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
@@ -71,8 +74,7 @@ impl Step<'_> {
         let jobs = agent.tasks.iter().filter_map(|it| state.job(JobTask::parse(&it.task)?.job));
         self.scheduler.agenda.workloads.extend(jobs.map(|it| Workload::Job(it.name.clone())));
         // A copy of a data directory is recognized only by the agents that are ahead of it.
-        let epoch = cluster.cluster.epoch_that_skipped(adoption.position);
-        if let Some((at, _)) = epoch.filter(|_| !state.is_unused()) {
+        if let Some(at) = lost_history_end(cluster, agent).filter(|_| !state.is_unused()) {
             self.note_restore(at);
         }
     }

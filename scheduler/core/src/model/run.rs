@@ -194,6 +194,11 @@ impl Run {
         self.selection.as_ref().map_or(self.count, |it| it.size)
     }
 
+    /// Counts its tasks that have not ended. The ended tasks of a gang stay in `running` until all have.
+    pub fn active_tasks(&self) -> usize {
+        self.running.len().saturating_sub(self.gang_ends.len())
+    }
+
     /// Returns the number of indexes that were never launched.
     pub fn fresh_count(&self) -> u32 {
         self.selection.as_ref().map_or(self.count.saturating_sub(self.next_index), |it| it.fresh)

@@ -28,8 +28,7 @@ pub(crate) fn used_by(state: &State, workload: &Workload) -> Amounts {
         }),
         Workload::Job(name) => state.jobs.get(name).map_or(none, |job| {
             job.started().fold(none, |sum, run| {
-                let tasks = run.running.len().saturating_sub(run.gang_ends.len());
-                sum.plus(tasks as i64, job.spec_of(run).task.needs.total())
+                sum.plus(run.active_tasks() as i64, job.spec_of(run).task.needs.total())
             })
         }),
     }

@@ -84,7 +84,7 @@ pub(crate) fn locate<'a>(
 }
 
 /// Returns the time of the restore that has lost history which an agent has seen.
-pub(super) fn lost_history_end(cluster: &statemachine::State, agent: &Agent) -> Option<Time> {
+pub(crate) fn lost_history_end(cluster: &statemachine::State, agent: &Agent) -> Option<Time> {
     cluster.cluster.epoch_that_skipped(agent.adoption?.position).map(|(at, _)| at)
 }
 

@@ -28,7 +28,7 @@ pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
 pub(crate) use former::{former_frameworks, former_tasks, resembles};
 pub use group::{group_volume_on, site};
-pub(crate) use holding::{Holding, free_index, is_lost, locate};
+pub(crate) use holding::{Holding, free_index, is_lost, locate, lost_history_end};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, named_owner, volume_id};
 pub use resize::Lack;
