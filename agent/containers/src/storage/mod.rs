@@ -8,5 +8,6 @@ pub(crate) mod sandbox;
 pub mod secret_resolver;
 pub(crate) mod seed;
 pub(crate) mod tree;
+pub(crate) mod volume_content;
 pub mod volume_directories;
 pub mod volume_paths;

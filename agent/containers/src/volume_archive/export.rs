@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use agent_sys::file::proc_fd_path;
 use tar::{Builder, EntryType, Header};
 
-use super::STAGING;
+use crate::storage::volume_content::STAGING;
 
 /// The maximum nesting of directories.
 const DEPTH_MAX: usize = 128;

@@ -1,6 +1,5 @@
 //! Extracts a tar stream into a volume. The volume's files change only once the whole stream is on disk.
 
-use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -11,8 +10,8 @@ use agent_sys::file::proc_fd_path;
 use agent_sys::remove::remove;
 use nix::unistd::syncfs;
 
-use super::STAGING;
 use crate::images::layer;
+use crate::storage::volume_content::{STAGING, names};
 
 /// An extracted archive inside its volume. Dropping it removes whichever content is not the volume's.
 #[derive(Debug)]
@@ -22,11 +21,6 @@ pub struct StagedImport {
     old: File,
     /// Set while the volume has a part of each content, so that neither is deleted.
     is_mixed: bool,
-}
-
-/// Returns whether a volume has no files.
-pub fn is_empty(volume: &Path) -> io::Result<bool> {
-    Ok(names(volume)?.is_empty())
 }
 
 impl StagedImport {
@@ -88,11 +82,6 @@ impl Drop for StagedImport {
 fn create(path: &Path) -> io::Result<File> {
     DirBuilder::new().mode(0o700).create(path)?;
     File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path)
-}
-
-fn names(directory: &Path) -> io::Result<Vec<OsString>> {
-    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
-    names.filter(|name| !matches!(name, Ok(name) if name == STAGING)).collect()
 }
 
 /// Limits an archive to the size of its volume and to the free space of the disk.

@@ -6,7 +6,5 @@ mod import;
 mod tests;
 
 pub use self::export::{export, owners};
-pub use self::import::{StagedImport, is_empty};
-
-/// The directory in a volume that holds an import until it is complete.
-const STAGING: &str = ".mesolith-import";
+pub use self::import::StagedImport;
+pub use crate::storage::volume_content::is_empty;

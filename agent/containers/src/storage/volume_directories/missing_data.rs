@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use agent_model::volume::{DiskSource, Volume};
 
 use super::{VolumeDirectories, lock};
+use crate::storage::volume_content::is_empty;
 use crate::storage::volume_paths::{DiskPath, VolumePath};
-use crate::volume_archive::is_empty;
 
 /// The directory, beside the volumes, in which `NAME/data/ID` waits for its installation.
 pub const ARRIVALS: &str = ".arrivals";
