@@ -66,6 +66,10 @@ impl Images {
         });
         let is_early = |it: &Time| Some(*it) > served.first_secret && *it <= served.since;
         served.early_secrets.extend(process.secret.filter(is_early));
+        // Restored masters do not know its version. The lost ones may have launched several before they had a digest.
+        if instance.is_some_and(|it| it.1.is_adopted) {
+            return Ok(());
+        }
         let superseded = process.secret.filter(|it| Some(*it) < served.first_secret);
         let digests = served.digests.entry(version.or(superseded)).or_default();
         digests.insert(digest.clone());
