@@ -165,7 +165,7 @@ pub(super) fn install(
             flush(&notes)?;
         }
         work.say("copying the data to its disk");
-        host.directories.set_lacks_data(volume, true);
+        host.directories.set_lacks_data(volume, true)?;
         agent_sys::remove::clear(directory)?;
         rsync::copy(&data, directory, Pass::FINAL, &mut || work.check())?;
         allocation::fill_holes(directory, &allocation::sparse_files(&data)?)?;
@@ -173,10 +173,7 @@ pub(super) fn install(
         fs::rename(data, notes.join("installed"))?;
         flush(&notes)?;
     }
-    for (volume, _) in &volumes {
-        host.directories.set_lacks_data(volume, false);
-    }
-    Ok(())
+    volumes.iter().try_for_each(|(volume, _)| host.directories.set_lacks_data(volume, false))
 }
 
 pub(super) fn retire(
@@ -198,7 +195,7 @@ pub(super) fn retire(
 fn mark_before_rename(host: &Host, wanted: &[orders::Volume]) -> io::Result<()> {
     let volumes = while_unused(host, wanted, |_, _| Ok(()))?;
     for (volume, _) in volumes.iter().filter(|(it, _)| it.disk.is_work_dirs()) {
-        host.directories.set_lacks_data(volume, true);
+        host.directories.set_lacks_data(volume, true)?;
     }
     Ok(())
 }
@@ -263,8 +260,19 @@ fn set_aside(host: &Host, directory: &Path, parent: &str) -> io::Result<()> {
 /// Deletes the arrivals that no order names.
 pub(super) fn keep_only(host: &Host, names: &BTreeSet<&str>) {
     for entry in fs::read_dir(host.path(ARRIVALS)).into_iter().flatten().flatten() {
-        if !names.contains(&*entry.file_name().to_string_lossy()) {
-            host.discard(&entry.path());
+        let arrival = entry.path();
+        if names.contains(&*entry.file_name().to_string_lossy()) {
+            continue;
+        }
+        if !host.directories.needs_roles_of(&arrival) {
+            host.discard(&arrival);
+            continue;
+        }
+        // Its data may be what fills the disk. An arrival without data must not remain sealed.
+        if Arrival(arrival.clone()).unseal().is_ok() {
+            let parts = fs::read_dir(arrival).into_iter().flatten().flatten();
+            let others = parts.filter(|it| it.file_name() != ARRIVAL_ROLES);
+            others.for_each(|it| host.discard(&it.path()));
         }
     }
 }

@@ -130,6 +130,10 @@ def run_interrupted(mesolith: str, _: Random) -> None:
         try:
             assert hosts.cli("node", "drain", source.name, "--wait", check=False, timeout=300).returncode == 1
             source.stop(signal.SIGKILL)
+            # An agent deletes its list of volumes when the disk is too full to update it.
+            target.stop(signal.SIGKILL)
+            (target.work_dir / "agent/meta/volumes").unlink()
+            target.start()
             restore_masters(master)
             wait("the target", lambda: hosts.cli("agent", "list", check=False).stdout and hosts.nodes()[target.name]["agent"])
         finally:
@@ -142,6 +146,7 @@ def run_interrupted(mesolith: str, _: Random) -> None:
 
         wait("the refused launch", is_refused)
         assert "without its data" in shop.run("backup", "now", "team/shop", status=1)
+        assert "without its data" in shop.run("service", "export-volume", "team/shop", "empty.tar", "--volume", "data", status=1)
         shop.compose("restore")
         assert shop.sh("cat /a/note /anonymous/note").split() == ["kept", "kept"]
         shop.run("backup", "now", "team/shop")

@@ -43,13 +43,11 @@ struct TrackedVolume {
     since: u64,
     /// The id of its disk. Older agents did not record it.
     disk: Option<String>,
-    /// See [`VolumeDirectories::check_data`].
-    lacks_data: bool,
 }
 
 impl TrackedVolume {
     fn new(since: u64) -> Self {
-        Self { since, disk: None, lacks_data: false }
+        Self { since, disk: None }
     }
 }
 
@@ -58,16 +56,14 @@ impl TrackedVolume {
 #[serde(untagged)]
 enum StoredVolume {
     Old(u64),
-    New { since: u64, disk: Option<String>, lacks_data: Option<bool> },
+    New { since: u64, disk: Option<String> },
 }
 
 impl From<StoredVolume> for TrackedVolume {
     fn from(stored: StoredVolume) -> Self {
         match stored {
             StoredVolume::Old(since) => Self::new(since),
-            StoredVolume::New { since, disk, lacks_data } => {
-                Self { since, disk, lacks_data: lacks_data == Some(true) }
-            }
+            StoredVolume::New { since, disk } => Self { since, disk },
         }
     }
 }
@@ -376,15 +372,16 @@ impl VolumeDirectories {
             _ => {}
         }
         let since = tracked_volume.map_or(since, |tracked_volume| tracked_volume.since);
-        let lacks_data = tracked_volume
-            .map_or_else(|| !directory.exists() && self.is_expected(volume), |it| it.lacks_data);
+        if !directory.exists() && self.is_expected(volume) {
+            self.mark(volume, since)?;
+        }
         fs::create_dir_all(&directory)?;
         let opened = File::open(&directory)?;
         if since != 0 {
             // Some filesystems have no extended attributes.
             let _ = fsetxattr(&opened, GENERATION_XATTR, &since.to_le_bytes(), XattrFlags::CREATE);
         }
-        existing.insert(volume.clone(), TrackedVolume { since, disk: Some(disk.id), lacks_data });
+        existing.insert(volume.clone(), TrackedVolume { since, disk: Some(disk.id) });
         Ok(opened)
     }
 
@@ -401,7 +398,7 @@ impl VolumeDirectories {
             }
             disk.move_to_trash(&disk.path_of(volume))
         };
-        let discarded = discard();
+        let discarded = discard().and_then(|()| self.unmark(volume, tracked_volume.since));
         if let Err(error) = &discarded {
             tracing::warn!(?volume, %error, "cannot delete destroyed volume yet");
         }

@@ -219,10 +219,48 @@ fn a_volume_whose_data_has_not_arrived_is_refused_until_it_does() {
     remove(&arrival).expect("removed");
     fs::write(fixture.file("a"), "a part").expect("written");
     assert_eq!(refused(&desired), ["a", "b"]);
-    fixture.agent(&desired).set_lacks_data(&Fixture::volume("a"), false);
+    fixture.agent(&desired).set_lacks_data(&Fixture::volume("a"), false).expect("recorded");
     assert_eq!(refused(&desired), ["b"]);
     desired[2] = ("b", 3);
     assert!(refused(&desired).is_empty());
+}
+
+#[test]
+fn a_mark_outlives_the_volume_list_and_precedes_the_directory() {
+    let fixture = Fixture::new();
+    let work = fixture.0.path();
+    let volume = Volume { disk: DiskSource::Shared(PathBuf::new()), ..Fixture::volume("a") };
+    let restart = |since| {
+        let agent = VolumeDirectories::new(work);
+        agent.set_desired([(volume.clone(), since)].into());
+        agent
+    };
+    let arrival = work.join("volumes").join(ARRIVALS).join("1");
+    fs::create_dir_all(arrival.join(ARRIVAL_ROLES)).expect("created");
+    fs::write(arrival.join(ARRIVAL_ROLES).join("a"), "r").expect("written");
+    // As on a full disk, neither the list nor the mark can be written.
+    let draft = work.join("meta/volumes.new");
+    fs::remove_file(&draft).and_then(|()| fs::create_dir(draft)).expect("created");
+    let marks = work.join("meta/missing-data");
+    std::os::unix::fs::symlink("nowhere", &marks).expect("created");
+    forget(work).expect("forgotten");
+    let agent = restart(1);
+    agent.find_unguarded(&volume).expect_err("it cannot be marked");
+    agent.set_lacks_data(&volume, true).expect_err("it cannot be marked");
+    assert!(!volume.directory(work).exists() && !work.join(FILE).exists());
+    assert!(agent.needs_roles_of(&arrival) && restart(1).needs_roles_of(&arrival));
+
+    fs::remove_file(marks).expect("removed");
+    let agent = restart(1);
+    agent.find_unguarded(&volume).expect("created");
+    assert!(!agent.needs_roles_of(&arrival));
+    remove(&arrival).expect("removed");
+    assert!(!work.join(FILE).exists());
+    for since in [1, 0] {
+        let error = restart(since).find(&volume).expect_err("it is still empty");
+        assert!(error.to_string().contains("without its data"), "{error}");
+    }
+    restart(2).find(&volume).expect("it is another volume");
 }
 
 #[test]
@@ -233,7 +271,7 @@ fn a_marked_volume_in_the_work_directory_is_refused_only_once_it_is_empty() {
     agent.set_desired([(volume.clone(), 1)].into());
     let (directory, _) = agent.find(&volume).expect("found");
     fs::write(directory.join("file"), "x").expect("written");
-    agent.set_lacks_data(&volume, true);
+    agent.set_lacks_data(&volume, true).expect("recorded");
     agent.find(&volume).expect("it still has its data");
     remove(&directory).expect("removed");
     agent.check_data(&volume).expect_err("its data has left");
