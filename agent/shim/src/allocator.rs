@@ -3,7 +3,6 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::CStr;
-use std::sync::LazyLock;
 
 /// The environment variable that marks the fork server and its shims.
 pub(crate) const IS_SHIM: &CStr = c"MESOLITH_IS_SHIM";
@@ -19,11 +18,18 @@ pub struct ExceptInShims<A>(pub A);
 /// Returns whether this process is a shim. The result is constant from before `main`, and it does not allocate.
 #[inline]
 fn is_shim() -> bool {
-    // SAFETY: the name ends with NUL, and the value is not read. At the first allocation there is no other thread that
-    // could change the environment.
-    static IS: LazyLock<bool> =
-        LazyLock::new(|| !unsafe { libc::getenv(IS_SHIM.as_ptr()) }.is_null());
-    *IS
+    // A binary that is optimized for size would call a function for each atomic load.
+    static mut IS: Option<bool> = None;
+    // SAFETY: the name ends with NUL, and the value is not read. Starting a thread allocates, so at the first allocation,
+    // the only one that writes `IS`, no other thread could read it or change the environment.
+    unsafe {
+        if let Some(is) = IS {
+            return is;
+        }
+        let is = !libc::getenv(IS_SHIM.as_ptr()).is_null();
+        IS = Some(is);
+        is
+    }
 }
 
 // SAFETY: all calls of a process are forwarded to the same allocator.

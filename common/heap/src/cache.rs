@@ -72,6 +72,12 @@ impl Stack {
         let block = Some(self.top.get()).filter(|it| !it.is_null())?;
         // SAFETY: `put` has written the address, and nothing else has used the block since.
         self.top.set(unsafe { block.cast::<*mut u8>().read_unaligned() });
+        // SAFETY: a prefetch cannot fault, whatever its address.
+        #[cfg(target_arch = "x86_64")]
+        unsafe {
+            use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+            _mm_prefetch::<_MM_HINT_T0>(self.top.get().cast());
+        }
         self.capacity.set(self.capacity.get() + 1);
         Some(block)
     }

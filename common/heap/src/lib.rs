@@ -19,9 +19,9 @@ pub struct Heap;
 
 // SAFETY: a block with a class is always allocated and freed with the layout of that class, which fits all of its layouts.
 // A cache has only freed blocks, and returns each once. Everything else is forwarded.
-// Debug builds optimize this crate but not its callers, so they must not inline it.
+// The binaries are optimized less than this crate, so they must not inline it.
 unsafe impl GlobalAlloc for Heap {
-    #[cfg_attr(not(debug_assertions), inline)]
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: see above.
         unsafe {
@@ -55,7 +55,7 @@ unsafe impl GlobalAlloc for Heap {
         }
     }
 
-    #[cfg_attr(not(debug_assertions), inline)]
+    #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: see above.
         unsafe {
