@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use journal::runtime::planted;
 use journal::{ApplyError, Committed, Machine, SnapshotSource};
 use scheduler::stored;
-use statemachine::State;
+use scheduler_core::Entry;
+use statemachine::{Event, State};
 use tokio::sync::broadcast;
 
 /// The committed state at one index. Clones share it.
@@ -26,6 +26,16 @@ pub struct CommittedState {
 pub(crate) struct Machines {
     pub(crate) cluster: Arc<CommittedState>,
     pub(crate) scheduler: scheduler_core::State,
+}
+
+impl Machines {
+    fn apply(&mut self, index: u64, entry: &Entry) {
+        let cluster = Arc::make_mut(&mut self.cluster);
+        if !(planted("ReplicaSkipsEvents") && index.is_multiple_of(10)) {
+            entry.apply(&mut cluster.state, &mut self.scheduler);
+        }
+        cluster.index = index;
+    }
 }
 
 impl AsRef<platform_state::State> for Machines {
@@ -46,13 +56,14 @@ pub(crate) enum Applied {
     Snapshot,
 }
 
-/// Gives readers the newest committed state without blocking, and notifies them of applied entries.
+/// Gives readers the newest committed state, and notifies them of applied entries.
 #[derive(Clone, Debug)]
 pub struct Reader {
-    newest: Arc<ArcSwap<Machines>>,
+    /// Locked for writing only to replace the state, or for an entry that [`is_brief`].
+    newest: Arc<RwLock<Arc<Machines>>>,
     proposed: Arc<Mutex<ProposedStates>>,
     /// The states that cached ones have replaced. The leader loop frees them, because that can take long.
-    replaced: Arc<Mutex<Vec<States>>>,
+    replaced: Arc<Mutex<Vec<Arc<Machines>>>>,
     applied: broadcast::Sender<Applied>,
 }
 
@@ -74,7 +85,33 @@ fn position(proposed: &ProposedStates, payload: &Bytes) -> Option<usize> {
     proposed.iter().position(|(known, _)| is_same(known))
 }
 
+/// Returns whether applying an entry takes a time that depends on its size, and hardly on that of the state.
+fn is_brief(entry: &Entry) -> bool {
+    let mut events = entry.cluster.records.iter().flat_map(|record| &record.events);
+    entry.scheduler.is_empty()
+        && events.all(|event| {
+            matches!(
+                event,
+                Event::OffersMade(_)
+                    | Event::OffersAccepted(_)
+                    | Event::OffersDeclined(_)
+                    | Event::OffersFiltered(_)
+                    | Event::TaskLaunched(_)
+                    | Event::TaskUpdated(_)
+                    | Event::TaskAcknowledged(_)
+            )
+        })
+}
+
 impl Reader {
+    fn newest(&self) -> RwLockReadGuard<'_, Arc<Machines>> {
+        self.newest.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn newest_mut(&self) -> RwLockWriteGuard<'_, Arc<Machines>> {
+        self.newest.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Caches the state after a proposed entry, so that the replica need not apply it again on commit.
     pub(crate) fn cache_proposed_state(&self, payload: Bytes, state: States) {
         self.lock().push_back((payload, state));
@@ -92,7 +129,7 @@ impl Reader {
         drop(replaced);
     }
 
-    fn lock_replaced(&self) -> MutexGuard<'_, Vec<States>> {
+    fn lock_replaced(&self) -> MutexGuard<'_, Vec<Arc<Machines>>> {
         self.replaced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -109,23 +146,23 @@ impl Reader {
 
     /// Returns the newest committed state with its index.
     pub fn load(&self) -> Arc<CommittedState> {
-        self.newest.load().cluster.clone()
+        self.newest().cluster.clone()
     }
 
     /// Returns the newest committed states of both state machines.
     pub(crate) fn machines(&self) -> Arc<Machines> {
-        self.newest.load_full()
+        self.newest().clone()
     }
 
     /// Returns the built-in scheduler's newest committed state.
     #[cfg(feature = "simulation")]
     pub fn scheduler(&self) -> scheduler_core::State {
-        self.newest.load().scheduler.clone()
+        self.machines().scheduler.clone()
     }
 
     /// Returns the newest committed state. The clone costs a few reference counts.
     pub fn state(&self) -> State {
-        self.newest.load().cluster.state.clone()
+        self.load().state.clone()
     }
 
     /// Subscribes to the entries that are applied from now on.
@@ -137,12 +174,12 @@ impl Reader {
 /// The journal's state machine: applies batches and publishes the state.
 #[derive(Debug, Default)]
 pub struct Replica {
-    current: CommittedState,
-    scheduler: scheduler_core::State,
+    /// The state, if it is ahead of the published one.
+    draft: Option<Arc<Machines>>,
     /// Applied entries that subscribers have not been notified of.
     unpublished: Vec<Committed>,
     /// The states that cached ones have replaced since the last publication.
-    replaced: Vec<States>,
+    replaced: Vec<Arc<Machines>>,
     published: Reader,
 }
 
@@ -153,25 +190,31 @@ impl Replica {
         let reader = replica.published.clone();
         (replica, reader)
     }
+
+    fn current(&self) -> Arc<Machines> {
+        self.draft.clone().unwrap_or_else(|| self.published.machines())
+    }
 }
 
 impl Machine for Replica {
     fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError> {
         if let Some((state, scheduler)) = self.published.after(&entry.payload) {
-            self.replaced.push((
-                std::mem::replace(&mut self.current.state, state),
-                std::mem::replace(&mut self.scheduler, scheduler),
-            ));
+            self.replaced.push(self.current());
+            let cluster = Arc::new(CommittedState { index: entry.index, state });
+            self.draft = Some(Arc::new(Machines { cluster, scheduler }));
         } else {
             // No leader loop may be running.
             self.published.free_replaced_states();
             let decoded = stored::entry(&entry.payload);
             let decoded = decoded.map_err(|error| ApplyError(error.to_string()))?;
-            if !(planted("ReplicaSkipsEvents") && entry.index.is_multiple_of(10)) {
-                decoded.apply(&mut self.current.state, &mut self.scheduler);
+            if self.draft.is_none() && is_brief(&decoded) {
+                // A draft would copy every task that the entry changes.
+                Arc::make_mut(&mut self.published.newest_mut()).apply(entry.index, &decoded);
+            } else {
+                let draft = self.draft.get_or_insert_with(|| self.published.machines());
+                Arc::make_mut(draft).apply(entry.index, &decoded);
             }
         }
-        self.current.index = entry.index;
         self.unpublished.push(entry.clone());
         Ok(())
     }
@@ -181,10 +224,11 @@ impl Machine for Replica {
     }
 
     fn publish(&mut self) {
-        self.published.newest.store(Arc::new(Machines {
-            cluster: Arc::new(self.current.clone()),
-            scheduler: self.scheduler.clone(),
-        }));
+        if let Some(draft) = self.draft.take() {
+            let previous = std::mem::replace(&mut *self.published.newest_mut(), draft);
+            // This can take long, so the lock must have been released.
+            drop(previous);
+        }
         self.published.lock_replaced().append(&mut self.replaced);
         for entry in self.unpublished.drain(..) {
             // There may be no subscriber.
@@ -193,11 +237,11 @@ impl Machine for Replica {
     }
 
     fn snapshot(&self) -> Box<dyn SnapshotSource> {
-        let mut captured = self.current.clone();
+        let mut captured = Machines::clone(&self.current());
         if planted("SnapshotIncomplete") {
-            captured.state.deadlines.clear();
+            Arc::make_mut(&mut captured.cluster).state.deadlines.clear();
         }
-        Box::new(Machines { cluster: Arc::new(captured), scheduler: self.scheduler.clone() })
+        Box::new(captured)
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
@@ -205,8 +249,8 @@ impl Machine for Replica {
         let mut index = [0; 8];
         from.read_exact(&mut index).map_err(|error| failed(&error))?;
         let (state, scheduler) = super::snapshot::read(from).map_err(|error| failed(&error))?;
-        self.scheduler = scheduler;
-        self.current = CommittedState { index: u64::from_le_bytes(index), state };
+        let cluster = Arc::new(CommittedState { index: u64::from_le_bytes(index), state });
+        self.draft = Some(Arc::new(Machines { cluster, scheduler }));
         self.publish();
         let _ = self.published.applied.send(Applied::Snapshot);
         Ok(())
@@ -273,6 +317,24 @@ mod tests {
         other.restore(&mut &*bytes).expect("our own snapshot");
         assert_eq!(reader.load().index, 3);
         assert_eq!(reader.load().state.digest(), committed.state.digest());
+    }
+
+    #[test]
+    fn a_brief_entry_changes_only_a_state_that_no_reader_holds() {
+        let (mut replica, reader) = Replica::new();
+        let brief = |index| entry(index, Batch { at: Time(index), records: Vec::new() }.encode());
+        let address = Arc::as_ptr(&reader.load());
+        replica.apply(&brief(1)).expect("a batch");
+        let held = reader.load();
+        assert_eq!((held.index, Arc::as_ptr(&held)), (1, address));
+        replica.apply(&brief(2)).expect("a batch");
+        assert_eq!((held.index, reader.load().index), (1, 2));
+        // It must not overtake an unpublished entry.
+        replica.apply(&entry(3, elected())).expect("a batch");
+        replica.apply(&brief(4)).expect("a batch");
+        assert_eq!(reader.load().index, 2);
+        replica.publish();
+        assert_eq!((reader.load().index, &*reader.state().cluster.id), (4, "c"));
     }
 
     #[test]

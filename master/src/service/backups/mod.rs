@@ -61,6 +61,7 @@ async fn lead(master: &Arc<Master>, term: u64) -> Option<()> {
         let (own, snapshot) = (master.clone(), Snapshot::latest(master));
         let state = &snapshot.machines.scheduler.platform.backups;
         if state.policy.is_none() && state.transfers.is_empty() {
+            drop(snapshot);
             sleep(IDLE_INTERVAL).await;
             continue;
         }
