@@ -9,8 +9,6 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderValue, Response};
 use hyper::body::Frame;
-use prost::Message;
-use protocol::agents::ToAgent;
 
 use crate::frontends::http::{Body, boxed};
 use crate::sessions::streams::Opened;
@@ -18,7 +16,7 @@ use crate::sessions::streams::Opened;
 /// Queued messages are sent together up to this size.
 const FRAME_BYTES: usize = 32 << 10;
 
-type Queue = Opened<Box<ToAgent>>;
+type Queue = Opened<Vec<u8>>;
 
 /// Carries the queue through tonic, whose response extensions must be cloneable.
 #[derive(Clone)]
@@ -68,10 +66,10 @@ impl hyper::body::Body for Directives {
 }
 
 /// Appends the flag for no compression, the length and the message.
-fn append(frame: &mut Vec<u8>, message: &ToAgent) {
-    let length = message.encoded_len();
+fn append(frame: &mut Vec<u8>, message: &[u8]) {
+    let length = message.len();
     frame.reserve(1 + size_of::<u32>() + length);
     frame.push(0);
     frame.extend_from_slice(&(length as u32).to_be_bytes());
-    message.encode_raw(frame);
+    frame.extend_from_slice(message);
 }

@@ -143,7 +143,7 @@ async fn register_agent(
     (hello, fault): (Hello, Option<HealthFault>),
     address: String,
     principal: Option<Principal>,
-) -> Result<Opened<Box<ToAgent>>, to_agent::Message> {
+) -> Result<Opened<Vec<u8>>, to_agent::Message> {
     let bytes = prost::Message::encoded_len(&hello);
     let is_new = hello.agent_id.is_empty();
     master.counters.count_either(is_new, ["messages_register_slave", "messages_reregister_slave"]);
@@ -226,7 +226,7 @@ async fn run_session(
                 Ok(None) | Err(_) => break agent::Cause::Closed,
             },
             _ = heartbeats.tick() => {
-                master.streams.direct(session, ToAgent::default());
+                master.streams.direct(session, &ToAgent::default());
                 continue;
             }
             _ = pings.tick() => {
@@ -236,7 +236,7 @@ async fn run_session(
                     break agent::Cause::Silent;
                 }
                 let ping = to_agent::Message::Ping(Ping {});
-                master.streams.direct(session, ToAgent { message: Some(ping) });
+                master.streams.direct(session, &ToAgent { message: Some(ping) });
                 continue;
             }
         };

@@ -21,6 +21,7 @@ use crate::service::master::Master;
 use crate::service::scheduler::events;
 use crate::views::operator;
 use crate::wire::convert::kill::kill_policy;
+use crate::wire::convert::launch::LaunchEncoder;
 use crate::wire::convert::{agent, framework, resources, task, time_info};
 
 /// Interval between heartbeats on scheduler and operator streams.
@@ -45,7 +46,7 @@ pub(crate) async fn send(master: Arc<Master>, mut outgoing: mpsc::Receiver<Outgo
 }
 
 fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
-    let mut listeners = Vec::new();
+    let (mut listeners, mut launches) = (Vec::new(), LaunchEncoder::new(&release.state));
     for Decided { ticket, outcome, effects } in release.decided {
         match ticket {
             Some(ReplyTo::Operator(session, caller)) => listeners.push((session, caller)),
@@ -55,7 +56,7 @@ fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
             None => {}
         }
         for effect in effects {
-            dispatch(master, &release.state, effect);
+            dispatch(master, &release.state, &mut launches, effect);
         }
     }
     // The state includes this whole release, so a subscriber's events start after it.
@@ -147,12 +148,17 @@ pub(crate) fn refused(reason: &Rejection) -> to_agent::Message {
     to_agent::Message::Refused(agents::Refused { reason, shutdown, gone })
 }
 
-fn dispatch(master: &Master, state: &State, effect: Effect) {
+fn dispatch(master: &Master, state: &State, launches: &mut LaunchEncoder<'_>, effect: Effect) {
     match effect {
         Effect::Framework { to, session, message } => {
             events::deliver(master, state, to, session, message);
         }
         Effect::Agent { session, directive, .. } => {
+            if let Directive::Launch(task, executor) = &directive
+                && let Some(message) = launches.encode(task, executor.as_deref())
+            {
+                return master.streams.direct_encoded(session, message);
+            }
             let is_last = matches!(directive, Directive::Leave { .. });
             direct(master, session, directive_message(state, directive));
             if is_last {
@@ -305,5 +311,5 @@ where
 }
 
 pub(crate) fn direct(master: &Master, session: Session, message: to_agent::Message) {
-    master.streams.direct(session, ToAgent { message: Some(message) });
+    master.streams.direct(session, &ToAgent { message: Some(message) });
 }

@@ -64,8 +64,8 @@ struct Scheduler {
 #[derive(Debug)]
 #[expect(clippy::struct_field_names, reason = "the id is named as in the other streams")]
 struct Agent {
-    /// Boxed, because the channel allocates 32 slots at a time.
-    outbox: Outbox<Box<ToAgent>>,
+    /// Encoded [`ToAgent`] messages.
+    outbox: Outbox<Vec<u8>>,
     /// Set once the registration is committed.
     agent: Option<AgentId>,
     /// The number of probes since the agent's latest message.
@@ -117,7 +117,7 @@ impl Streams {
     }
 
     /// Opens an agent's stream to the leader of `term`.
-    pub(crate) fn open_agent(&self, term: u64) -> Opened<Box<ToAgent>> {
+    pub(crate) fn open_agent(&self, term: u64) -> Opened<Vec<u8>> {
         let (outbox, opened) = self.opened(term);
         self.lock().agents.insert(opened.session, Agent { outbox, agent: None, unanswered: 0 });
         opened
@@ -182,7 +182,7 @@ impl Streams {
         if unanswered < limit {
             stream.unanswered += 1;
             drop(open);
-            self.direct(session, ToAgent { message: Some(to_agent::Message::Ping(Ping {})) });
+            self.direct(session, &ToAgent { message: Some(to_agent::Message::Ping(Ping {})) });
         }
         Some((session, unanswered))
     }
@@ -223,11 +223,15 @@ impl Streams {
     }
 
     /// Sends a message to an agent.
-    pub(crate) fn direct(&self, session: Session, message: ToAgent) {
+    pub(crate) fn direct(&self, session: Session, message: &ToAgent) {
+        self.direct_encoded(session, pb::to_vec(message));
+    }
+
+    /// Sends an encoded [`ToAgent`].
+    pub(crate) fn direct_encoded(&self, session: Session, message: Vec<u8>) {
         let open = self.lock();
         let Some(agent) = open.agents.get(&session) else { return };
-        let bytes = prost::Message::encoded_len(&message);
-        let is_full = agent.outbox.push(bytes, Box::new(message)).is_err();
+        let is_full = agent.outbox.push(message.len(), message).is_err();
         drop(open);
         if is_full {
             tracing::warn!(%session, "closing agent stream: its send queue is full");

@@ -174,7 +174,7 @@ impl Route {
         if path.is_empty() {
             return Some(Self::Ui);
         }
-        if path.split('/').any(|segment| segment == "..") {
+        if path.contains('.') && path.split('/').any(|segment| segment == "..") {
             return None;
         }
         let (prefix, route) = ROUTES.iter().find(|(prefix, _)| {

@@ -195,7 +195,7 @@ impl Endpoint {
     async fn submit(
         &self,
         Candidate { principal, registration, lease: _lease }: Candidate,
-    ) -> Result<(Opened<Box<ToAgent>>, Translator), String> {
+    ) -> Result<(Opened<Vec<u8>>, Translator), String> {
         let master = &self.master;
         let mut hello = report::hello(*registration, &self.pid, self.origin.is_tls)?;
         probe::add_missing_features(master, &self.pid, &mut hello).await;
@@ -268,7 +268,7 @@ struct Relay<'a> {
     endpoint: &'a Endpoint,
     observer: Pid,
     link: Link,
-    opened: Opened<Box<ToAgent>>,
+    opened: Opened<Vec<u8>>,
     translator: Translator,
     phase: Phase,
     /// For each ping without a pong, oldest first, the directive that its pong confirms.
@@ -286,7 +286,7 @@ impl Relay<'_> {
             if !self.link.is_full()
                 && let Some(directive) = self.opened.drain.try_next()
             {
-                match self.forward(*directive) {
+                match self.forward(&directive) {
                     Ok(()) => continue,
                     Err(reason) => return self.end(&reason),
                 }
@@ -297,7 +297,7 @@ impl Relay<'_> {
             let result = tokio::select! {
                 error = self.link.broken() => break error,
                 directive = self.opened.drain.next() => match directive {
-                    Some(directive) => self.forward(*directive),
+                    Some(directive) => self.forward(&directive),
                     None => return Cause::Closed,
                 },
                 message = messages.recv() => match message {
@@ -341,9 +341,9 @@ impl Relay<'_> {
     }
 
     /// Queues the messages for one directive.
-    fn forward(&mut self, directive: ToAgent) -> Result<(), String> {
+    fn forward(&mut self, directive: &[u8]) -> Result<(), String> {
         let Endpoint { master, registered, pid, .. } = self.endpoint;
-        match directive.message {
+        match convert::decode_own::<ToAgent>(directive).message {
             Some(to_agent::Message::Welcome(welcome)) => {
                 tracing::info!(%pid, agent = welcome.agent_id, "registered a Mesos agent");
                 registered.lock().insert(pid.clone(), self.opened.session);

@@ -5,6 +5,7 @@ pub(crate) mod constraints;
 pub(crate) mod framework;
 mod inventory;
 pub(crate) mod kill;
+pub(crate) mod launch;
 pub(crate) mod maintenance;
 pub(crate) mod offer;
 pub(crate) mod operation;
