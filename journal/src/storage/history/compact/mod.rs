@@ -19,6 +19,8 @@ const PLAIN: u8 = 0;
 const PREDICTED: u8 = 1;
 /// The number of plain blocks that follow an unsuccessful attempt at prediction.
 const PLAIN_RUN: u32 = 32;
+/// The kind, term and length before a payload in a plain block.
+const PLAIN_HEADER_BYTES: usize = 13;
 /// Every master compresses every entry, and on task events higher levels save little.
 const LEVEL: i32 = 1;
 
@@ -33,15 +35,24 @@ pub(super) fn compress(
     let mut compressor = zstd::bulk::Compressor::new(LEVEL)?;
     compressor.include_checksum(true)?;
     let (mut blocks, mut plain_blocks) = (Vec::new(), 0);
+    // Fresh memory for each block would cost more than the copies.
+    let (mut block, mut compressed) = (Vec::new(), Vec::new());
     while let Some(first) = entries.first() {
         let predicted = (plain_blocks % PLAIN_RUN == 0).then(|| predict(entries)).flatten();
         let method = if predicted.is_some() { PREDICTED } else { PLAIN };
         plain_blocks += u32::from(method == PLAIN);
-        let (count, body) = predicted.unwrap_or_else(|| encode_plain(entries));
+        let count = predicted.as_ref().map_or_else(|| plain_count(entries), |(count, _)| *count);
         let last = entries[count - 1].hash;
-        let block =
-            [&base.0[..], &last.0, &[method], &(count as u16).to_le_bytes(), &body].concat();
-        blocks.push((first.index, compressor.compress(&block)?));
+        block.clear();
+        block.extend([&base.0[..], &last.0, &[method], &(count as u16).to_le_bytes()].concat());
+        match predicted {
+            Some((_, body)) => block.extend(body),
+            None => entries[..count].iter().for_each(|entry| encode_plain(entry, &mut block)),
+        }
+        compressed.clear();
+        compressed.reserve(zstd::zstd_safe::compress_bound(block.len()));
+        compressor.compress_to_buffer(&block, &mut compressed)?;
+        blocks.push((first.index, compressed.clone()));
         (base, entries) = (last, &entries[count..]);
     }
     Ok(blocks)
@@ -54,16 +65,22 @@ fn predict(entries: &[Entry]) -> Option<(usize, Vec<u8>)> {
     expected.eq(predicted::decode(&body, count)?).then_some((count, body))
 }
 
-fn encode_plain(entries: &[Entry]) -> (usize, Vec<u8>) {
-    let (mut count, mut body) = (0, Vec::new());
-    while let Some(entry) = entries.get(count).filter(|_| (body.len() as u64) < BLOCK_BYTES) {
-        body.put_u8(entry.kind as u8);
-        body.put_u64_le(entry.term);
-        body.put_u32_le(entry.payload.len() as u32);
-        body.put_slice(&entry.payload);
-        count += 1;
-    }
-    (count, body)
+/// Returns how many of the entries the next plain block holds.
+fn plain_count(entries: &[Entry]) -> usize {
+    let mut bytes = 0;
+    let fitting = entries.iter().take_while(|entry| {
+        let before = bytes;
+        bytes += (PLAIN_HEADER_BYTES + entry.payload.len()) as u64;
+        before < BLOCK_BYTES
+    });
+    fitting.count()
+}
+
+fn encode_plain(entry: &Entry, block: &mut Vec<u8>) {
+    block.put_u8(entry.kind as u8);
+    block.put_u64_le(entry.term);
+    block.put_u32_le(entry.payload.len() as u32);
+    block.put_slice(&entry.payload);
 }
 
 fn decode_plain(body: &mut Bytes) -> Option<Record> {
