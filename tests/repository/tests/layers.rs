@@ -35,7 +35,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers released dispatch change"),
     ("platform/backup", "program restic orders api"),
-    ("platform/compose", "node yaml syntax model load translate"),
+    ("scheduler/compose", "node yaml syntax model load translate"),
     ("platform/identity", "token session api oidc contexts"),
     (
         "platform/images",

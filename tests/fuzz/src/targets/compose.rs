@@ -42,7 +42,7 @@ pub(super) fn run(input: &[u8]) -> bool {
 pub(super) fn seeds() -> Seeds {
     let mut all = seeds::inline(INLINE);
     all.extend(PROJECTS.map(|path| seeds::read(&format!("{path}/compose.yaml")).into_bytes()));
-    let keys = seeds::read("platform/compose/tests/loader/keys.txt");
+    let keys = seeds::read("scheduler/compose/tests/loader/keys.txt");
     let keys = keys.lines().filter_map(|line| line.split_once(": "));
     for (key, values) in keys.filter(|(key, _)| *key != "env_file") {
         all.extend(values.split(" | ").map(|value| project_with(key, value).into_bytes()));
