@@ -49,6 +49,11 @@ impl View<'_> {
         self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::TYPED_LAUNCH
     }
 
+    /// Returns whether all masters read the events and fields that release 0.4.0 lacks.
+    pub fn has_level_7(&self) -> bool {
+        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::CONDITIONS
+    }
+
     /// Returns whether the feature level allows the events that release 0.2.0 lacks.
     pub fn has_workloads_level(&self) -> bool {
         self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::WORKLOADS

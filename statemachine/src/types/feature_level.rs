@@ -23,8 +23,10 @@ impl FeatureLevel {
     pub const WORKLOADS: Self = Self(5);
     /// Adds the launch message, and the scheduler's events and fields that release 0.3.0 lacks.
     pub const TYPED_LAUNCH: Self = Self(6);
+    /// Adds conditions, and the scheduler's events and fields that release 0.4.0 lacks.
+    pub const CONDITIONS: Self = Self(7);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::TYPED_LAUNCH;
+    pub const LATEST: Self = Self::CONDITIONS;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {
