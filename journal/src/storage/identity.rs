@@ -47,6 +47,8 @@ const EXTENDED_FORMAT: u32 = 5;
 const WORKLOADS_FORMAT: u32 = 6;
 /// The format of a directory whose entries and snapshots may have parts that release 0.3.0 would skip.
 const TYPED_LAUNCH_FORMAT: u32 = 7;
+/// The format of a directory whose entries and snapshots may have parts that release 0.4.0 would skip.
+const CONDITIONS_FORMAT: u32 = 8;
 /// Entries that filesystems create, which a data directory may hold before its identity is written.
 const IGNORED: [&str; 1] = ["lost+found"];
 
@@ -97,7 +99,7 @@ impl Identity {
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
         if identity.format != FORMAT
-            && !(FENCED_FORMAT..=TYPED_LAUNCH_FORMAT).contains(&identity.format)
+            && !(FENCED_FORMAT..=CONDITIONS_FORMAT).contains(&identity.format)
         {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
@@ -167,6 +169,14 @@ impl Identity {
     /// When the identity cannot be read or written.
     pub fn allow_typed_launches(dir: &Path) -> Result<(), OpenError> {
         Self::raise_format(dir, TYPED_LAUNCH_FORMAT)
+    }
+
+    /// Marks `dir` so that versions without conditions refuse to open it.
+    ///
+    /// # Errors
+    /// When the identity cannot be read or written.
+    pub fn allow_conditions(dir: &Path) -> Result<(), OpenError> {
+        Self::raise_format(dir, CONDITIONS_FORMAT)
     }
 
     fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {

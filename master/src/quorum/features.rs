@@ -181,6 +181,7 @@ pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
     fence_at(FeatureLevel::SCHEDULER, &committed, &dir, Identity::allow_extended_entries).await;
     fence_at(FeatureLevel::WORKLOADS, &committed, &dir, Identity::allow_typed_workloads).await;
     fence_at(FeatureLevel::TYPED_LAUNCH, &committed, &dir, Identity::allow_typed_launches).await;
+    fence_at(FeatureLevel::CONDITIONS, &committed, &dir, Identity::allow_conditions).await;
 }
 
 async fn fence_at(

@@ -1,4 +1,4 @@
-//! Keeps what release 0.3.0 cannot read out of the journal, until all masters are upgraded.
+//! Keeps what earlier releases cannot read out of the journal, until all masters are upgraded.
 
 use std::sync::Arc;
 
@@ -6,6 +6,13 @@ use crate::people::Addresses;
 use crate::{Event, Rejection, ingress, network, nodes, people};
 
 impl Event {
+    /// Returns what to record instead at feature level 6, which is what release 0.4.0 would have done.
+    pub fn at_level_6(self) -> Result<Option<Self>, Rejection> {
+        Ok(Some(match self {
+            other => other,
+        }))
+    }
+
     /// Returns what to record instead at feature level 5, which is what release 0.3.0 would have done.
     pub fn at_level_5(self) -> Result<Option<Self>, Rejection> {
         let requires = |what: &str| {

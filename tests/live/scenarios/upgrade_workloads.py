@@ -122,7 +122,7 @@ def run(mesolith: str, _: Random) -> None:
 
         for name in ("master-2", "master-3", "agent-1", "agent-2"):
             cluster.switch(name, mesolith)
-        wait("the feature level to rise", lambda: cluster.quorum("show")["feature_level"] == 6)
+        wait("the feature level to rise", lambda: cluster.quorum("show")["feature_level"] == 7)
         for name in cluster.agents:
             wait(f"{name} to register", lambda name=name: Path(cluster.agents[name]["log"]).read_bytes().count(b"registered with the") > 1)
         check_contains(responses(cluster.lead("master-3")), before)

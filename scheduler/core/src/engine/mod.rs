@@ -158,9 +158,7 @@ impl Scheduler {
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
         let level = view.cluster.cluster.feature_level;
         services::complete(&self.state, (level, caller), command, &mut decision.events)?;
-        if !view.has_level_6() {
-            decision.events = services::at_level_5(decision.events)?;
-        }
+        decision.events = services::at_level(view, decision.events)?;
         services::keep_writers(&self.state, view.cluster, &mut decision.events);
         let mut step = Step { scheduler: self, host };
         if let Command::Platform(platform_state::Command::Backups(command)) = command {
