@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use journal::{ClusterClock, runtime};
+use journal::{ClusterClock, Journal, runtime};
 use statemachine::Time;
+
+use crate::config::clock::{unix_time, wall};
 
 /// Small errors are corrected by changing the rate by one part in this many.
 const SLEW_DIVISOR: u32 = 20;
@@ -90,6 +92,12 @@ impl Slew {
             _ => {}
         }
     }
+}
+
+/// Returns the cluster's time, or this host's while that is unknown.
+pub(crate) fn calendar_time(journal: &Journal, last_entry: Time) -> Time {
+    let cluster = journal.clock().now(UNIX_EPOCH + Duration::from_millis(last_entry.0));
+    cluster.map_or_else(wall, unix_time)
 }
 
 fn since_epoch(time: SystemTime) -> Duration {

@@ -6,6 +6,7 @@
 mod allocation;
 mod allocator_module;
 mod clock;
+mod control;
 mod core;
 mod deferred;
 mod discovery;
@@ -19,6 +20,8 @@ mod unhealthy;
 
 pub(crate) use allocator_module::AllocatorModule;
 pub use allocator_module::AllocatorSession;
+pub(crate) use clock::calendar_time;
+pub(crate) use control::{Runner, changes_of};
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use discovery::Discovery;
 pub(crate) use inbox::{Inbox, REASON, ReplyTo, SubmitError, inbox};

@@ -68,7 +68,7 @@ impl LeadershipWatch {
             if self.serving.load(Ordering::Acquire) == 0 {
                 began.await;
             } else {
-                tokio::time::sleep(LEASE_INTERVAL).await;
+                journal::runtime::sleep(LEASE_INTERVAL).await;
             }
         }
     }

@@ -352,6 +352,7 @@ fn start(
 
 /// Starts the background tasks, which run until the result is dropped.
 fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
+    let runner = crate::service::builtin::runner(master.clone());
     (
         discovery::spawn(master.clone()),
         crate::service::probes::spawn(master.clone()),

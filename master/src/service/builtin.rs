@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use super::master::Master;
 use crate::auth::Permissions;
 use crate::config::Flags;
-use crate::leader::{Caller, SubmitError};
+use crate::leader::{Caller, Runner, SubmitError};
 use crate::quorum::replica::Machines;
 use crate::wire::builtin::BuiltinWire;
 
@@ -69,11 +69,29 @@ impl Builtin {
     }
 }
 
+fn settings(master: &Master) -> Settings {
+    let whitelist = master.config.allowlists.whitelist.as_ref().map(|it| it.hosts.get());
+    Settings { whitelist, ..master.builtin.settings.clone() }
+}
+
+/// Returns the runner of this master's controllers.
+pub(crate) fn runner(master: Arc<Master>) -> Runner {
+    Runner {
+        journal: master.journal.clone(),
+        committed: master.committed.clone(),
+        inbox: master.inbox.clone(),
+        leadership: master.leadership.clone(),
+        settings: Arc::new(move || Arc::new(settings(&master))),
+    }
+}
+
 impl Snapshot {
     pub(crate) fn latest(master: &Master) -> Self {
-        let whitelist = master.config.allowlists.whitelist.as_ref().map(|it| it.hosts.get());
-        let settings = Settings { whitelist, ..master.builtin.settings.clone() };
-        Self { machines: master.committed.machines(), settings, now: master.now() }
+        Self {
+            machines: master.committed.machines(),
+            settings: settings(master),
+            now: master.now(),
+        }
     }
 
     pub(crate) fn context<'a>(

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use history::JournalError;
 use journal::{Journal, ReadError};
@@ -15,8 +14,8 @@ use tokio::sync::Semaphore;
 use crate::auth::Access;
 use crate::auth::committed::{Committed, Platform};
 use crate::auth::rate_limit::Admission;
-use crate::config::{Flags, clock};
-use crate::leader::{AgentFaults, Caller, Discovery, Inbox, SubmitError};
+use crate::config::Flags;
+use crate::leader::{AgentFaults, Caller, Discovery, Inbox, SubmitError, calendar_time};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
 use crate::service::builtin::Builtin;
@@ -95,9 +94,7 @@ impl Master {
     /// Returns the cluster's time, for dates that others compare with their own clocks. Unlike the journal's time, it
     /// goes back when the clocks are corrected.
     pub(crate) fn calendar_time(&self) -> Time {
-        let last_entry = self.committed.load().state.cluster.now;
-        let cluster = self.journal.clock().now(UNIX_EPOCH + Duration::from_millis(last_entry.0));
-        cluster.map_or_else(clock::wall, clock::unix_time)
+        calendar_time(&self.journal, self.committed.load().state.cluster.now)
     }
 
     /// Submits a command, and waits until its result is committed.

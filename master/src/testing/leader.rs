@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use controllers::{Adapter, Controller};
 use futures::FutureExt;
 use journal::{Journal, runtime};
 use protocol::access::Rights;
@@ -14,8 +15,8 @@ use statemachine::{Command, Session, Settings};
 use tokio::sync::mpsc;
 
 use crate::leader::{
-    AgentFaults, Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Shell, WINDOW_BATCHES, inbox,
-    lead,
+    AgentFaults, Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Runner, Shell, WINDOW_BATCHES,
+    inbox, lead,
 };
 use crate::quorum::features::FeatureGate;
 pub use crate::quorum::features::SimulatedPeers;
@@ -26,6 +27,7 @@ use crate::wire::builtin::BuiltinWire;
 /// A handle on a running leader loop.
 #[derive(Clone, Debug)]
 pub struct LeaderLoop {
+    journal: Journal,
     inbox: Inbox,
     status: LeadershipWatch,
     faults: AgentFaults,
@@ -51,6 +53,7 @@ impl LeaderLoop {
         features.simulated_peers = Some(peers);
         features.attach(&committed);
         let handle = Self {
+            journal: journal.clone(),
             inbox,
             status: status.clone(),
             committed: committed.clone(),
@@ -85,6 +88,14 @@ impl LeaderLoop {
             }
         });
         handle
+    }
+
+    /// Runs a controller for the life of the current process.
+    pub fn control<C: Controller>(&self, adapter: impl Adapter<C>) {
+        let Self { journal, committed, inbox, status: leadership, settings, .. } = self.clone();
+        let settings = Arc::new(move || settings.clone());
+        let runner = Runner { journal, committed, inbox, leadership, settings };
+        runtime::spawn(runner.run(Arc::new(adapter)));
     }
 
     /// Returns the term in which this master serves.
@@ -172,6 +183,10 @@ fn numbered(release: Release<ReplyTo>, status: &LeadershipWatch) -> Release<u64>
         }
         let ticket = match ticket {
             Some(ReplyTo::Scheduler(Session(number))) => Some(number),
+            Some(ReplyTo::Committed(completion)) => {
+                (completion.0)();
+                None
+            }
             _ => None,
         };
         Decided { ticket, outcome, effects }
