@@ -24,7 +24,6 @@ use crate::frontends::http::{caller, leader, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Snapshot};
-use crate::service::ingress::hosts::routed;
 use crate::service::ingress::overview::overview;
 use crate::service::ingress::store::Store;
 use crate::service::master::Master;
@@ -48,7 +47,7 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
         ENABLE_ACME(given) => commit(enable_acme(store, given).await?).await?,
         DISABLE_ACME => commit(Command::ConfigureAcme { acme: None }).await?,
         ASSIGN_HOST(given) => commit(assignment(host, &given)?).await?,
-        RELEASE_HOST => commit(Command::ReleaseHost { host }).await?,
+        RELEASE_HOST => commit(Command::ReleaseHost { host, unless_reserved: false }).await?,
         UPLOAD_CERTIFICATE(api::Upload { chain, key }) =>
             commit(store.prepare(&host, &Pair { chain, key }, Issuer::Uploaded).await.map_err(ApiError::BadRequest)?).await?,
         DELETE_CERTIFICATE => commit(Command::DeleteCertificate { host }).await?,
@@ -209,13 +208,6 @@ fn assignment(
 
 async fn commit(store: Store<'_>, parts: &Parts, command: Command) -> Result<(), ApiError> {
     let deciding = store.master.inbox.transact(store.term, 0, caller::operator(parts), move |it| {
-        if let Command::ReleaseHost { host } = &command
-            && let Some(service) = routed(it.states().0).get(&**host)
-        {
-            return Err(services::Rejection::Conflict(format!(
-                "the service {service} routes {host}"
-            )));
-        }
         it.decide(&services::Command::Platform(command.into())).map(drop)
     });
     Ok(deciding.await.map_err(|_| ApiError::OutcomeUnknown)??)

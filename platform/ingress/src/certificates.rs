@@ -18,6 +18,8 @@ const AUTHORITY_LIFETIME: u64 = 20 * 365 * DAY;
 const HOST_LIFETIME: u64 = 90 * DAY;
 /// How far a client's clock may lag.
 const BACKDATING: u64 = 3600;
+/// The length of the validity that [`sign`] gives. Clients do not accept a certificate yet that expires later than this from now.
+pub const SIGNED_VALIDITY: u64 = BACKDATING + HOST_LIFETIME;
 /// The start of a CA's validity, in 2020. Clients keep the CA, so it must not depend on a clock that may be ahead.
 const AUTHORITY_START: u64 = 1_577_836_800;
 /// Certificates with a shorter life are renewed after half of it, as Let's Encrypt advises.
@@ -104,11 +106,6 @@ pub fn sign(authority: &Pair, host: &str, now: u64) -> Result<Pair, Error> {
     Ok(Pair { chain: all.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
 }
 
-/// Returns whether [`sign`] was called with a time so far ahead that clients do not accept its certificate yet.
-pub fn is_postdated(expires_at: u64, now: u64) -> bool {
-    expires_at > now + HOST_LIFETIME + BACKDATING
-}
-
 /// Creates a self-signed certificate for a name that cannot exist.
 pub(crate) fn placeholder() -> Result<Pair, Error> {
     let (key, mut all) =
@@ -182,7 +179,7 @@ mod tests {
         assert!(period(&authority.chain)?[0] < NOW);
         for (signed_at, expected) in [(ahead, true), (NOW + 60, false)] {
             let [start, end] = period(&sign(&authority, "a.example.org", signed_at)?.chain)?;
-            assert_eq!((is_postdated(end, NOW), start > NOW), (expected, expected));
+            assert_eq!((end > NOW + SIGNED_VALIDITY, start > NOW), (expected, expected));
         }
         Ok(())
     }

@@ -96,7 +96,7 @@ fn needs_signature(state: &State, host: &str, now: Time) -> bool {
     state.uploaded(host).is_none()
         && state.certificates.get(host).is_none_or(|it| {
             let is_requested = it.renew_at == Time(0) && !is_ordered_by_acme(state, host);
-            let is_postdated = certificates::is_postdated(it.expires_at.0 / 1000, now.0 / 1000);
+            let is_postdated = it.expires_at > now.after_ms(certificates::SIGNED_VALIDITY * 1000);
             it.expires_at <= now
                 || is_requested
                 || it.issuer == Issuer::Cluster && (it.renew_at <= now || is_postdated)
@@ -130,7 +130,9 @@ async fn release(store: Store<'_>, host: Arc<str>) {
         let is_reserved = state.platform.ingress.hosts.get(&host).is_some_and(|it| it.is_reserved);
         if !is_reserved && !routed(state).contains_key(&*host) {
             // An operator may have released it meanwhile.
-            let _ = it.decide(&services::Command::Platform(Command::ReleaseHost { host }.into()));
+            let _ = it.decide(&services::Command::Platform(
+                Command::ReleaseHost { host, unless_reserved: true }.into(),
+            ));
         }
     });
     // The next leader tries again.

@@ -19,8 +19,6 @@ use crate::service::master::Master;
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long an order waits for all proxies to serve its challenge.
 const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The type of problem with which a server reports that it has lost or deleted the account.
-const ACCOUNT_MISSING: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn state(master: &Master) -> State {
@@ -37,8 +35,8 @@ pub(super) async fn run(master: Arc<Master>, term: u64, host: Arc<str>) {
         Ok(()) => tracing::info!(%host, "obtained a certificate"),
         // The settings that replaced these start without a backoff.
         Err(_) if state(&master).acme.is_none_or(|it| it.directory != acme.directory) => {}
-        Err(Error { mut cause, is_final, retry_after }) => {
-            if cause.contains(ACCOUNT_MISSING)
+        Err(Error { mut cause, is_final, retry_after, is_account_missing }) => {
+            if is_account_missing
                 && let Ok(Ok(())) = timeout(ORDER_TIMEOUT, Box::pin(register(store, acme))).await
             {
                 cause.push_str("; the next order uses a new account");

@@ -28,6 +28,8 @@ const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(250), Duration::fro
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The types of problem that come with a 4xx status, and that a later attempt can avoid.
 const TEMPORARY_PROBLEMS: [&str; 3] = [":badNonce", ":orderNotReady", ":rateLimited"];
+/// The type of problem with which a server reports that it has lost or deleted the account.
+const ACCOUNT_MISSING: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
 /// Why a step failed.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +40,8 @@ pub struct Error {
     /// Whether the order cannot succeed. After any other error it must be continued: the server may have issued its
     /// certificate, and limits their number.
     pub is_final: bool,
+    /// Whether the server does not know the account.
+    pub is_account_missing: bool,
     /// How long the server wants no further attempt.
     pub retry_after: Duration,
 }
@@ -45,7 +49,7 @@ pub struct Error {
 /// Creates an error that leaves the order intact.
 impl From<String> for Error {
     fn from(cause: String) -> Self {
-        Self { cause, is_final: false, retry_after: Duration::ZERO }
+        Self { cause, is_final: false, is_account_missing: false, retry_after: Duration::ZERO }
     }
 }
 
@@ -75,6 +79,8 @@ impl Transport {
         Error {
             cause: all.collect::<Vec<_>>().join(": "),
             is_final,
+            is_account_missing: matches!(error, instant_acme::Error::Api(problem)
+                if problem.r#type.as_deref() == Some(ACCOUNT_MISSING)),
             retry_after: retry_after.unwrap_or_default(),
         }
     }

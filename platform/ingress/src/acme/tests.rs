@@ -144,6 +144,17 @@ async fn an_order_continues_after_a_temporary_error() {
 }
 
 #[tokio::test]
+async fn only_the_type_of_a_problem_shows_a_missing_account() {
+    let (missing, mut quoting) = (problem("accountDoesNotExist"), problem("malformed"));
+    quoting["detail"] = missing["type"].clone();
+    for (body, expected) in [(missing, true), (quoting, false)] {
+        let (_, client) = Server::with(vec![("/new", (400, None, body))]).await;
+        let error = client.place(HOST, None, None).await.expect_err("a rejection");
+        assert_eq!(error.is_account_missing, expected, "{error}");
+    }
+}
+
+#[tokio::test]
 async fn a_rejection_ends_the_order() {
     for (path, reply) in [
         ("/order", (404, None, problem("malformed"))),

@@ -42,8 +42,8 @@ named! {
         CreateIngressAuthority { authority: Authority },
         /// Gives a host name to a namespace, unless it overlaps a name of another one.
         AssignHost { host: Arc<str>, owner: Host },
-        /// Frees a host name. The caller checks that no service routes it.
-        ReleaseHost { host: Arc<str> },
+        /// Frees a host name. The scheduler checks that no service routes it.
+        ReleaseHost { host: Arc<str>, unless_reserved: bool },
         /// Stores an order that the leader placed under the settings `acme`.
         OrderCertificate { host: Arc<str>, acme: Arc<Acme>, order: Order },
         /// Delays a host's next attempt by at least the server's `requested_ms`. Only a final error ends the order.
@@ -81,8 +81,11 @@ pub(crate) fn decide(
             Event::IngressAuthorityCreated { authority: Arc::new(authority) }
         }
         Command::AssignHost { host, owner } => state.assign(host, owner)?,
-        Command::ReleaseHost { host } => {
+        Command::ReleaseHost { host, unless_reserved } => {
             state.check_assigned(&host)?;
+            if unless_reserved && state.hosts.get(&host).is_some_and(|owner| owner.is_reserved) {
+                return Ok(Vec::new());
+            }
             Event::HostReleased { host }
         }
         Command::OrderCertificate { host, acme, order } => {

@@ -55,7 +55,7 @@ fn command(state: &State, kind: u8, host: &str, flag: bool) -> Command {
         8 => Command::RenewCertificate { host },
         9 => store(host, Issuer::Uploaded),
         10 => Command::DeleteCertificate { host },
-        _ => Command::ReleaseHost { host },
+        _ => Command::ReleaseHost { host, unless_reserved: false },
     }
 }
 

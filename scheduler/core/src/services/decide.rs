@@ -22,6 +22,7 @@ pub fn decide(
     };
     if let Command::Platform(command) = command {
         super::namespaces::check(state, command)?;
+        super::routes::check_release(state, command)?;
     }
     let events = match command {
         Command::Change(change) => return deploy(state, now, seed, change),
@@ -49,6 +50,9 @@ pub fn decide(
         Command::Release(instances) => release(state, now, instances),
         Command::Wipe(instances) => wipe(state, now, instances)?,
         Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,
+        Command::ConfirmRestore => {
+            state.is_restore_unconfirmed.then_some(Event::RestoreConfirmed {}).into_iter().collect()
+        }
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }
@@ -84,7 +88,10 @@ fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejecti
 }
 
 /// Replaces the platform's events that the cluster's feature level lacks.
-pub(crate) fn at_level(view: crate::host::View<'_>, events: Vec<Event>) -> Result<Vec<Event>, Rejection> {
+pub(crate) fn at_level(
+    view: crate::host::View<'_>,
+    events: Vec<Event>,
+) -> Result<Vec<Event>, Rejection> {
     if view.has_level_7() {
         return Ok(events);
     }

@@ -16,6 +16,22 @@ pub fn host_owner(id: &Path) -> &str {
     segments.next().filter(|_| segments.next().is_some()).unwrap_or_default()
 }
 
+/// Rejects the release of a host name that a service routes.
+pub(super) fn check_release(
+    state: &State,
+    command: &platform_state::Command,
+) -> Result<(), Rejection> {
+    let platform_state::Command::Ingress(Command::ReleaseHost { host, .. }) = command else {
+        return Ok(());
+    };
+    for service in state.services.values().rev().filter(|service| !service.is_removed) {
+        if service.current.spec.template.routes.iter().any(|route| *route.host == **host) {
+            return Err(Rejection::Conflict(format!("the service {} routes {host}", service.id)));
+        }
+    }
+    Ok(())
+}
+
 /// Assigns the new host names of the changed services in `after`, and returns the events that did so.
 pub(super) fn claim_hosts<'a>(
     after: &mut State,

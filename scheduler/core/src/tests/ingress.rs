@@ -52,7 +52,8 @@ fn a_host_name_stays_with_the_namespace_that_routed_it_first() {
     for host in ["shop.test", "a.shop.test"] {
         assert_rejected(route(&mut harness, &[("blog/web", host)]), "another namespace");
     }
-    let release = ingress::Command::ReleaseHost { host: "shop.test".into() };
+    let release =
+        ingress::Command::ReleaseHost { host: "shop.test".into(), unless_reserved: false };
     harness.request(&Command::Platform(release.into())).expect("accepted");
     route(&mut harness, &[("blog/web", "shop.test")]).expect("the name is free");
 }
