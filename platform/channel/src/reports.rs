@@ -1,0 +1,48 @@
+//! What an agent reports about its current state.
+
+use std::collections::BTreeMap;
+
+/// Selects one kind of report, as in `|all| &all.network`.
+pub type Select<T> = fn(&Reports) -> &Option<T>;
+
+macro_rules! reports {
+    ($($(#[$doc:meta])* $name:ident: $kind:ty,)*) => {
+        /// An agent's latest report of each kind. In a message, only those that have changed are set.
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub struct Reports {
+            $($(#[$doc])* pub $name: Option<$kind>,)*
+        }
+
+        impl Reports {
+            /// Replaces the reports that are set in `newer`.
+            pub fn merge(&mut self, newer: Self) {
+                $(self.$name = newer.$name.or(self.$name.take());)*
+            }
+
+            /// Returns the reports that differ from those in `sent`.
+            #[must_use]
+            pub fn changed_since(&self, sent: &Self) -> Self {
+                Self { $($name: self.$name.as_ref().filter(|_| self.$name != sent.$name).cloned(),)* }
+            }
+        }
+    };
+}
+
+reports! {
+    /// The agent's part of the cluster network.
+    network: network::model::Status,
+    /// The results of connection tests, by the id of their probe. A running probe has `None`.
+    findings: BTreeMap<String, Option<Vec<network::model::Finding>>>,
+    /// The broken links to other hosts.
+    links: network::links::Report,
+    /// The state and the traffic of the agent's proxies.
+    ingress: ingress::report::Report,
+    /// The status of each order about volumes.
+    volumes: backup::orders::Report,
+    /// The memory that each namespace uses.
+    memory: task_usage::Report,
+    /// The disk space that each namespace uses.
+    disk: task_usage::Report,
+    /// Why logs cannot be shipped. It is empty while they can.
+    log_shipping: String,
+}
