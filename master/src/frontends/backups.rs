@@ -62,7 +62,7 @@ fn authorized(call: &Call<'_>, selection: &Selection) -> Result<String, ApiError
 }
 
 async fn commit(call: &Call<'_>, command: Command) -> Result<(), ApiError> {
-    call.commit(command.into()).await.inspect(|()| call.master.feed.assignments_due.notify_one())
+    call.commit(command.into()).await
 }
 
 async fn show(call: &Call<'_>) -> Result<Overview, ApiError> {

@@ -355,14 +355,20 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
     let runner = crate::service::builtin::runner(master.clone());
     (
         discovery::spawn(master.clone()),
-        crate::service::probes::spawn(master.clone()),
+        runner.spawn(crate::service::conditions::Reporter(master.clone())),
+        runner.spawn(crate::service::probes::ProbeAdapter(master.clone())),
         crate::service::feed_publisher::spawn(master.clone()),
-        crate::service::network::assign::spawn(master.clone()),
-        crate::service::secrets::spawn(master.clone()),
-        crate::service::images::spawn(master.clone()),
-        crate::service::nodes::authority::spawn(master.clone()),
-        crate::service::ingress::spawn(master.clone()),
-        crate::service::webhooks::spawn(master.clone()),
-        crate::service::backups::spawn(master.clone()),
+        runner.spawn(crate::service::network::assign::SubnetAdapter(master.clone())),
+        runner.spawn(crate::service::network::assign::AddressAdapter),
+        crate::service::secrets::spawn_sharing(master.clone()),
+        runner.spawn(crate::service::secrets::SecretAdapter(master.clone())),
+        runner.spawn(crate::service::images_adapter::ImageAdapter(master.clone())),
+        crate::service::nodes::authority::spawn_adoption(master.clone()),
+        runner.spawn(crate::service::nodes::authority::AuthorityAdapter(master.clone())),
+        runner.spawn(crate::service::ingress::certificates::CertificateAdapter(master.clone())),
+        runner.spawn(crate::service::ingress::renewals::RenewalAdapter::new(master.clone())),
+        runner.spawn(crate::service::ingress::reports::WithdrawalAdapter(master.clone())),
+        runner.spawn(crate::service::webhooks::WebhookAdapter::new(master.clone())),
+        runner.spawn(crate::service::backups::BackupAdapter(master.clone())),
     )
 }

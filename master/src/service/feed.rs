@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use agent_channel::{Reports, Select};
 use ingress::config::{AGENTS_KEY, KEY_PREFIX};
-use network::feed::{Json, Reports, TOPICS_MAX, Table, View};
-use serde::de::DeserializeOwned;
+use network::feed::{Json, Table, View};
 use statemachine::AgentId;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 /// The table of one leadership.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +43,7 @@ impl Published {
         let agent = agent.0.to_string();
         let table =
             if self.ingress_hosts.get(&agent) == Some(&true) { &self.table } else { &self.public };
-        View { index: self.index, agent, table: table.clone() }
+        View { index: self.index, agent, table: table.clone(), ..View::default() }
     }
 }
 
@@ -61,10 +61,7 @@ pub(crate) struct Assignments {
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
     pub(crate) published: watch::Sender<Published>,
-    pub(crate) woken: Notify,
     pub(crate) assignments: watch::Sender<Arc<Assignments>>,
-    /// Has the assignments evaluated at once.
-    pub(crate) assignments_due: Notify,
     /// The connection tests that clients wait for, by their ids.
     pub(crate) probes: watch::Sender<BTreeMap<String, network::model::Probe>>,
     /// The agents whose feed may be open, but that do not respond to probes.
@@ -80,23 +77,17 @@ impl Hub {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Updates the table without waiting for a commit.
-    pub(crate) fn wake(&self) {
-        self.woken.notify_one();
+    /// Returns an agent's latest report of one kind.
+    pub(crate) fn report<T: Clone>(&self, agent: AgentId, kind: Select<T>) -> Option<T> {
+        kind(&self.lock().get(&agent)?.1).clone()
     }
 
-    /// Returns an agent's latest report on a topic.
-    pub(crate) fn report<T: DeserializeOwned>(&self, agent: AgentId, topic: &str) -> Option<T> {
-        let report = self.lock().get(&agent)?.1.get(topic)?.clone();
-        report.decode()
-    }
-
-    /// Returns the latest reports of all agents on a topic.
-    pub(crate) fn reports<T: DeserializeOwned>(&self, topic: &str) -> Vec<(AgentId, T)> {
-        let found: Vec<_> = (self.lock().iter())
-            .filter_map(|(agent, (_, all))| Some((*agent, all.get(topic)?.clone())))
-            .collect();
-        found.into_iter().filter_map(|(agent, it)| Some((agent, it.decode()?))).collect()
+    /// Returns the latest reports of one kind from all agents.
+    pub(crate) fn reports<T: Clone>(&self, kind: Select<T>) -> Vec<(AgentId, T)> {
+        self.lock()
+            .iter()
+            .filter_map(|(agent, (_, all))| Some((*agent, kind(all).clone()?)))
+            .collect()
     }
 
     /// Returns a receiver that changes whenever a report arrives or a feed closes.
@@ -107,18 +98,14 @@ impl Hub {
     /// Replaces an agent's stream, and returns the number of the new one.
     pub(crate) fn open(&self, agent: AgentId) -> u64 {
         let stream = self.streams.fetch_add(1, Ordering::Relaxed);
-        self.lock().insert(agent, (stream, Reports::new()));
+        self.lock().insert(agent, (stream, Reports::default()));
         stream
     }
 
     /// Records the reports that a stream has delivered.
     pub(crate) fn receive(&self, agent: AgentId, stream: u64, reports: Reports) {
         if let Some((_, all)) = self.lock().get_mut(&agent).filter(|it| it.0 == stream) {
-            for (topic, report) in reports {
-                if all.len() < TOPICS_MAX || all.contains_key(&topic) {
-                    all.insert(topic, report);
-                }
-            }
+            all.merge(reports);
         }
         self.reported.send_replace(());
     }

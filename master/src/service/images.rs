@@ -1,28 +1,19 @@
 //! Connects the coordinator of pushed images to the committed state and the agents' sessions.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use images::api::{Endpoint, Location};
 use images::{Agent, Key};
 use platform_state::images::{Digest, Reference, namespace_of};
-use scheduler_core::services::pushed::{collection, reclamation};
+use scheduler_core::services::pushed::reclamation;
 use statemachine::{AgentId, Connection};
-use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::builtin::decide_platform;
 use super::master::Master;
 use super::usage::image_budget;
 use crate::leader::Caller;
-use crate::quorum::leadership::LeaderStatus;
 use crate::sessions::token;
-
-/// The interval at which the leader looks for new agents, lost copies and unused images, once images are in use.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which other masters check whether that is so.
-const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The maximum number of images that are deleted for one blob.
 const RECLAIMED_MAX: usize = 50;
@@ -89,11 +80,13 @@ pub(crate) async fn make_space(
             break;
         }
         tracing::info!(?command, "deleting the image of an old release to free space");
+        let before = wanted(master);
         let decided = decide_platform(master, term, Caller::default(), command.into()).await;
         if !matches!(decided, Ok(Ok(()))) {
             break;
         }
-        maintain(master, term).await;
+        let copies = master.images.copies(&(&before - &wanted(master)));
+        master.images.delete(copies, || wanted(master), Instant::now()).await;
     }
     if master.images.usage_with(namespace, bytes) > budget {
         return Err(images::Error::Limit(format!(
@@ -103,53 +96,6 @@ pub(crate) async fn make_space(
         )));
     }
     Ok(())
-}
-
-/// Maintains the images whenever this master leads. Dropping the handle stops it.
-pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(async move {
-        // A long copy must not delay the inventory of a new agent.
-        let surveying = async {
-            loop {
-                next_round(&master).await;
-                master.images.refresh(agents(&master), Instant::now()).await;
-            }
-        };
-        let maintaining = async {
-            loop {
-                maintain(&master, next_round(&master).await).await;
-            }
-        };
-        tokio::select! {
-            () = surveying => {}
-            () = maintaining => {}
-        }
-    }))
-}
-
-/// Waits until this master leads a cluster that uses images, and returns the term.
-async fn next_round(master: &Master) -> u64 {
-    let is_used = || {
-        master.committed.machines().scheduler.platform.images.is_used || master.images.is_active()
-    };
-    loop {
-        sleep(if is_used() { INTERVAL } else { IDLE_INTERVAL }).await;
-        match master.leadership.now() {
-            LeaderStatus::Leading(term) if is_used() => return term,
-            LeaderStatus::Leading(_) => {}
-            _ => master.images.reset(),
-        }
-    }
-}
-
-async fn maintain(master: &Master, term: u64) {
-    let (machines, now) = (master.committed.machines(), master.now());
-    let unused = tokio::task::spawn_blocking(move || collection(&machines.scheduler, now)).await;
-    if let Ok(Some(command)) = unused {
-        // The next leader, or the next round, repeats it.
-        let _ = decide_platform(master, term, Caller::default(), command.into()).await;
-    }
-    master.images.maintain(|| wanted(master), Instant::now()).await;
 }
 
 /// Returns the blobs of all committed images.

@@ -5,5 +5,6 @@
 
 pub mod api;
 pub mod orders;
+mod pipe;
 pub mod program;
 pub mod restic;

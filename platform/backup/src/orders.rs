@@ -8,10 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::restic::{Repository, Snapshot};
 
-/// The key of the [`Orders`]. While it is absent, an agent keeps those that it has.
-pub const KEY: &str = "volume-orders";
-/// The topic of the [`Report`].
-pub const TOPIC: &str = "volumes";
 /// The path at which an agent serves the volumes of an [`Order::Serve`].
 pub const SOURCE_PATH: &str = "/volumes/source";
 /// The request header with the ticket.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::pipe::Pipe;
 use crate::program::{self, Running, Watch};
 
 /// The tags of the cluster's snapshots, which are also the names of their only files.
@@ -38,9 +39,9 @@ pub struct Secrets {
 /// One repository.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repository {
-    url: String,
-    password: String,
-    environment: BTreeMap<String, String>,
+    pub url: String,
+    pub password: String,
+    pub environment: BTreeMap<String, String>,
     /// Whether not even a lock is written.
     pub is_read_only: bool,
     /// Without a directory, nothing is cached.
@@ -226,18 +227,19 @@ impl Repository {
                 "--tag",
                 name,
             ]);
-            let mut running = Running::start(
-                "restic",
-                command.stdin(Stdio::piped()).stdout(output.try_clone()?),
-            )?;
-            match running.child.stdin.as_mut().map(|it| write(it)) {
+            let (mut input, stdin) = Pipe::open(&mut *watch)?;
+            let running =
+                Running::start("restic", command.stdin(stdin).stdout(output.try_clone()?))?;
+            // The command holds restic's end of the pipe.
+            drop(command);
+            match write(&mut input) {
                 // restic has exited, and its message names the cause.
-                Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                     return running.finish(&[], watch).and(Err(error));
                 }
                 // It is killed before its input ends.
-                Some(Err(error)) => return Err(error),
-                _ => running.child.stdin = None,
+                Err(error) => return Err(error),
+                Ok(()) => drop(input),
             }
             running.finish(&[], watch)?;
             summary(&program::read(&mut output)?)
@@ -251,6 +253,17 @@ impl Repository {
         snapshot: Option<&str>,
         read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
     ) -> io::Result<T> {
+        self.dump_watched(name, snapshot, &mut || Ok(()), read)
+    }
+
+    /// Like [`Self::dump`], until `watch` fails.
+    pub fn dump_watched<T>(
+        &self,
+        name: &str,
+        snapshot: Option<&str>,
+        watch: Watch<'_>,
+        read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut command = self.command(&[
             "dump",
             "--tag",
@@ -258,11 +271,12 @@ impl Repository {
             snapshot.unwrap_or("latest"),
             &format!("/{name}"),
         ]);
-        let mut running = Running::start("restic", command.stdout(Stdio::piped()))?;
-        let mut output = running.child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let (mut output, stdout) = Pipe::open(&mut *watch)?;
+        let running = Running::start("restic", command.stdout(stdout))?;
+        drop(command);
         let result = read(&mut output);
         io::copy(&mut output, &mut io::sink())?;
-        running.finish(&[], &mut || Ok(())).and(result)
+        running.finish(&[], watch).and(result)
     }
 
     /// Lists the snapshots of the file `name`, newest first, each with its id and its time.
@@ -311,7 +325,10 @@ impl Repository {
         if snapshots.is_empty() {
             return Ok(());
         }
-        self.run(&[&["forget", "--quiet", "--prune", "--"], snapshots].concat(), watch)
+        let result =
+            self.run(&[&["forget", "--quiet", "--prune", "--"], snapshots].concat(), watch);
+        // Other hosts would wait half an hour for the exclusive lock of a killed process.
+        result.inspect_err(|_| drop(self.run_briefly(&["unlock"])))
     }
 }
 

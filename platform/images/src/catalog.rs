@@ -1,4 +1,4 @@
-//! The leader's record of which agents have which blobs, and the decisions that follow from it. It has no I/O.
+//! The leader's record of which agents have which blobs. It has no I/O.
 //!
 //! The disks are the truth, so a new leader rebuilds the record from the agents' inventories.
 
@@ -18,10 +18,6 @@ pub(crate) const COPIES: usize = 2;
 const COPIES_MAX: usize = 3;
 /// How long a blob is kept that no image has yet.
 pub(crate) const UPLOAD_LEASE: Duration = Duration::from_secs(3600);
-/// How long a copy may be missing before it is replaced. A restart of an agent or a failover takes less.
-const REPAIR_DELAY: Duration = Duration::from_secs(5);
-/// The delay before a failed copy is tried again.
-const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The intervals between the inventories of an agent with blobs, and of one without.
 const HOLDER_INTERVAL: Duration = Duration::from_secs(20);
 const IDLE_INTERVAL: Duration = Duration::from_secs(600);
@@ -39,6 +35,28 @@ pub struct Agent {
     pub token: String,
     /// Whether it is being drained. Its copies then do not count.
     pub is_leaving: bool,
+}
+
+/// What the connected agents store at one moment.
+#[derive(Debug)]
+pub struct Census {
+    /// The id of each agent, with the time until its next inventory.
+    pub agents: Vec<(u32, Duration)>,
+    pub blobs: Vec<Holding>,
+}
+
+/// The copies of one blob.
+#[derive(Debug)]
+pub struct Holding {
+    pub key: Key,
+    pub bytes: u64,
+    pub holders: Vec<u32>,
+    /// The holders beyond the maximum number of copies.
+    pub surplus: Vec<u32>,
+    /// Whether it has fewer copies than the agents allow and safety requires.
+    pub is_short: bool,
+    /// How much longer a push relies on it.
+    pub lease: Duration,
 }
 
 #[derive(Debug)]
@@ -59,8 +77,6 @@ struct Known {
 struct Copies {
     bytes: u64,
     agents: BTreeSet<u32>,
-    /// Set while there are too few: when to add one.
-    repair_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -69,8 +85,6 @@ pub(crate) struct Catalog {
     copies: BTreeMap<Key, Copies>,
     /// Until when blobs are kept although no image has them.
     leases: BTreeMap<Key, Instant>,
-    /// The blobs that inventories have added since the last collection.
-    discovered: BTreeSet<Key>,
 }
 
 impl std::fmt::Debug for Agent {
@@ -119,13 +133,13 @@ impl Catalog {
         }
     }
 
-    /// Returns the agents whose inventory is due at `now`, or else those that were never asked.
-    pub(crate) fn due(&self, now: Option<Instant>) -> Vec<Arc<Agent>> {
-        let due = self
-            .agents
-            .values()
-            .filter(|it| it.due.is_none_or(|due| now.is_some_and(|now| due <= now)));
-        due.map(|it| it.agent.clone()).collect()
+    /// Returns the agents whose inventory was never requested.
+    pub(crate) fn newcomers(&self) -> Vec<u32> {
+        self.agents.values().filter(|it| it.due.is_none()).map(|it| it.agent.id).collect()
+    }
+
+    pub(crate) fn agent(&self, id: u32) -> Option<Arc<Agent>> {
+        self.agents.get(&id).map(|known| known.agent.clone())
     }
 
     pub(crate) fn revision(&self, agent: &Agent) -> Option<u64> {
@@ -167,9 +181,6 @@ impl Catalog {
             self.remove(id, &key);
         }
         for (key, bytes) in blobs {
-            if !self.copies.contains_key(&key) {
-                self.discovered.insert(key.clone());
-            }
             self.insert(id, key, bytes);
         }
     }
@@ -177,7 +188,7 @@ impl Catalog {
     fn insert(&mut self, id: u32, key: Key, bytes: u64) {
         let Some(known) = self.agents.get_mut(&id) else { return };
         known.blobs.insert(key.clone());
-        let new = Copies { bytes, agents: BTreeSet::new(), repair_at: None };
+        let new = Copies { bytes, agents: BTreeSet::new() };
         self.copies.entry(key).or_insert(new).agents.insert(id);
     }
 
@@ -269,52 +280,34 @@ impl Catalog {
         self.agents.get(&agent.id).and_then(|it| it.free_bytes).is_some_and(|it| it >= bytes)
     }
 
-    /// Returns up to `limit` blobs that have had too few copies for a while.
-    pub(crate) fn repairs(
-        &mut self,
-        wanted: &BTreeSet<Key>,
-        now: Instant,
-        limit: usize,
-    ) -> Vec<Key> {
-        let (goal, mut due) = (self.goal(), Vec::new());
-        for key in wanted {
-            let is_short = self.is_short(key, goal);
-            let Some(copies) = self.copies.get_mut(key) else { continue };
-            copies.repair_at = is_short.then(|| copies.repair_at.unwrap_or(now + REPAIR_DELAY));
-            if copies.repair_at.is_some_and(|it| it <= now) && due.len() < limit {
-                copies.repair_at = Some(now + RETRY_DELAY);
-                due.push(key.clone());
-            }
-        }
-        due
+    /// Describes all copies, and drops the leases that have ended.
+    pub(crate) fn census(&mut self, now: Instant) -> Census {
+        self.leases.retain(|_, until| *until > now);
+        let (goal, until) =
+            (self.goal(), |at: Option<Instant>| at.unwrap_or(now).saturating_duration_since(now));
+        let blobs = self.copies.iter().map(|(key, copies)| Holding {
+            key: key.clone(),
+            bytes: copies.bytes,
+            holders: copies.agents.iter().copied().collect(),
+            surplus: self.surplus(key),
+            is_short: self.is_short(key, goal),
+            lease: until(self.leases.get(key).copied()),
+        });
+        let agents = self.agents.iter().map(|(id, known)| (*id, until(known.due)));
+        Census { agents: agents.collect(), blobs: blobs.collect() }
     }
 
-    /// Returns the copies of the blobs that no image has and no lease keeps, and the surplus of the others.
-    pub(crate) fn garbage(
-        &mut self,
-        wanted: &BTreeSet<Key>,
-        now: Instant,
-    ) -> Vec<(Arc<Agent>, Key)> {
-        // Those can be from a push that began at the previous leader.
-        for key in std::mem::take(&mut self.discovered).difference(wanted) {
-            self.lease(key, now + UPLOAD_LEASE);
-        }
-        self.leases.retain(|_, until| *until > now);
-        let mut garbage = Vec::new();
-        for (key, copies) in &self.copies {
-            let kept =
-                if wanted.contains(key) || self.leases.contains_key(key) { COPIES_MAX } else { 0 };
-            if copies.agents.len() <= kept {
-                continue;
-            }
-            let (mut holders, mut hosts): (Vec<_>, _) =
-                (self.holders(key).collect(), BTreeSet::new());
-            holders.sort_by_cached_key(|&it| {
-                (it.is_leaving, it.is_leaving || !hosts.insert(it.endpoint.host()))
-            });
-            garbage.extend(holders.into_iter().skip(kept).map(|it| (it.clone(), key.clone())));
-        }
-        garbage
+    pub(crate) fn is_leased(&self, key: &Key, now: Instant) -> bool {
+        self.leases.get(key).is_some_and(|until| *until > now)
+    }
+
+    /// Returns the least useful holders of a blob that has more than [`COPIES_MAX`].
+    pub(crate) fn surplus(&self, key: &Key) -> Vec<u32> {
+        let (mut holders, mut hosts): (Vec<_>, _) = (self.holders(key).collect(), BTreeSet::new());
+        holders.sort_by_cached_key(|&it| {
+            (it.is_leaving, it.is_leaving || !hosts.insert(it.endpoint.host()))
+        });
+        holders.into_iter().skip(COPIES_MAX).map(|agent| agent.id).collect()
     }
 }
 

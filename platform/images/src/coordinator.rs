@@ -1,4 +1,4 @@
-//! The leader's part: it passes uploads on, keeps two copies of each blob, and deletes those of no image.
+//! The leader's part: it passes uploads on, and lists, copies and deletes blobs on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,19 +7,16 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use protocol::size_text;
 use protocol::tls::Tls;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::api::{Inventory, Source};
 use crate::blob::{BLOB_BYTES_MAX, Error, Key};
-use crate::catalog::{Agent, COPIES, Catalog, UPLOAD_LEASE, charge};
+use crate::catalog::{Agent, COPIES, Catalog, Census, UPLOAD_LEASE, charge};
 use crate::peer::{self, Body, Call, PROMPT_TIMEOUT};
 
-/// The numbers of inventories and deletions, and of copies, that run at a time.
+/// The number of inventories or deletions that run at a time.
 const REQUESTS_MAX: usize = 32;
-const TRANSFERS_MAX: usize = 4;
-/// The maximum numbers of copies that one round adds, and that it deletes.
-const REPAIRS_MAX: usize = 64;
-const DELETIONS_MAX: usize = 256;
 /// The number of agents that are tried for one copy.
 const ATTEMPTS_MAX: usize = 4;
 const INVENTORY_BYTES_MAX: usize = 64 << 20;
@@ -42,6 +39,7 @@ pub struct Coordinator {
     reserved: Mutex<BTreeMap<String, u64>>,
     /// Held during deletions, so that no push relies on a blob that is about to go.
     collecting: tokio::sync::RwLock<()>,
+    changed: watch::Sender<()>,
     quota_bytes: u64,
     tls: Option<Tls>,
 }
@@ -58,8 +56,8 @@ pub struct Upload<'a> {
 impl Coordinator {
     /// Limits the blobs of each namespace to `quota_bytes`.
     pub fn new(quota_bytes: u64, tls: Option<Tls>) -> Self {
-        let (catalog, reserved, collecting) = Default::default();
-        Self { catalog, reserved, collecting, quota_bytes, tls }
+        let (catalog, reserved, collecting, changed) = Default::default();
+        Self { catalog, reserved, collecting, changed, quota_bytes, tls }
     }
 
     fn catalog(&self) -> MutexGuard<'_, Catalog> {
@@ -76,28 +74,33 @@ impl Coordinator {
         *self.catalog() = Catalog::default();
     }
 
-    /// Takes the connected agents, and requests the inventories that are due.
-    pub async fn refresh(&self, agents: Vec<Agent>, now: Instant) {
-        self.survey_all(agents, Some(now)).await;
+    /// Returns a receiver that changes whenever the [census](Self::census) may have.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
     }
 
-    /// Like [`Self::refresh`] for a client's request, which waits only briefly and only for new agents.
+    /// Takes the connected agents, and describes what they are known to store.
+    pub fn census(&self, agents: Vec<Agent>, now: Instant) -> Census {
+        let mut catalog = self.catalog();
+        catalog.connect(agents);
+        catalog.census(now)
+    }
+
+    /// Requests an agent's inventory.
+    pub async fn refresh(&self, agent: u32) {
+        let Some(agent) = self.catalog().agent(agent) else { return };
+        if let Err(error) = self.survey(&agent).await {
+            tracing::debug!(%error, "cannot list the pushed images of an agent");
+        }
+    }
+
+    /// Takes the connected agents for a client's request, and waits briefly for the inventories of the new ones.
     pub async fn catch_up(&self, agents: Vec<Agent>) {
-        let _ = timeout(SURVEY_TIMEOUT, self.survey_all(agents, None)).await;
-    }
-
-    async fn survey_all(&self, agents: Vec<Agent>, now: Option<Instant>) {
-        let due = {
-            let mut catalog = self.catalog();
-            catalog.connect(agents);
-            catalog.due(now)
-        };
-        let survey = |agent: Arc<Agent>| async move {
-            if let Err(error) = self.survey(&agent).await {
-                tracing::debug!(%error, "cannot list the pushed images of an agent");
-            }
-        };
-        futures::stream::iter(due).for_each_concurrent(REQUESTS_MAX, survey).await;
+        self.catalog().connect(agents);
+        let newcomers = futures::stream::iter(self.catalog().newcomers());
+        let surveys = newcomers.for_each_concurrent(REQUESTS_MAX, |agent| self.refresh(agent));
+        let _ = timeout(SURVEY_TIMEOUT, surveys).await;
+        self.changed.send_replace(());
     }
 
     async fn survey(&self, agent: &Agent) -> Result<(), Error> {
@@ -117,6 +120,7 @@ impl Coordinator {
         let found = list.await;
         let result = found.as_ref().map(drop).map_err(Clone::clone);
         self.catalog().surveyed(agent, revision, found.ok(), Instant::now());
+        self.changed.send_replace(());
         result
     }
 
@@ -138,6 +142,7 @@ impl Coordinator {
         for key in keys {
             catalog.lease(key, until);
         }
+        self.changed.send_replace(());
     }
 
     /// Returns the size of some blobs, and the number of hosts that have the rarest.
@@ -258,7 +263,7 @@ impl Coordinator {
     }
 
     /// Adds copies of a blob until it has enough, or no further agent takes it.
-    async fn replicate(&self, key: &Key) {
+    pub async fn replicate(&self, key: &Key) {
         let (call, mut tried) = (Call::Copy(key.clone()), Vec::new());
         while tried.len() < ATTEMPTS_MAX {
             let next = {
@@ -283,13 +288,31 @@ impl Coordinator {
         }
     }
 
-    /// Deletes the blobs that no image has, and replaces lost copies of the others. `wanted` returns the blobs of the
-    /// images that are committed when it is called.
-    pub async fn maintain(&self, wanted: impl Fn() -> BTreeSet<Key>, now: Instant) {
-        let collecting = self.collecting.write().await;
-        let wanted = wanted();
-        let mut garbage = self.catalog().garbage(&wanted, now);
-        garbage.truncate(DELETIONS_MAX);
+    /// Lists the copies of some blobs, each with its agent.
+    pub fn copies(&self, keys: &BTreeSet<Key>) -> Vec<(u32, Key)> {
+        let catalog = self.catalog();
+        keys.iter()
+            .flat_map(|key| catalog.holders(key).map(|agent| (agent.id, key.clone())))
+            .collect()
+    }
+
+    /// Deletes copies, except those that an image or a push needs by now. `wanted` returns the blobs of the images that
+    /// are committed when it is called.
+    pub async fn delete(
+        &self,
+        copies: Vec<(u32, Key)>,
+        wanted: impl Fn() -> BTreeSet<Key>,
+        now: Instant,
+    ) {
+        let _no_push = self.collecting.write().await;
+        let garbage: Vec<_> = {
+            let (catalog, wanted) = (self.catalog(), wanted());
+            let unneeded = copies.into_iter().filter(|(agent, key)| {
+                !(wanted.contains(key) || catalog.is_leased(key, now))
+                    || catalog.surplus(key).contains(agent)
+            });
+            unneeded.filter_map(|(agent, key)| Some((catalog.agent(agent)?, key))).collect()
+        };
         let delete = |(agent, key): (Arc<Agent>, Key)| async move {
             let call = Call::Delete(key.clone());
             let deleted = call
@@ -302,13 +325,6 @@ impl Coordinator {
             }
         };
         futures::stream::iter(garbage).for_each_concurrent(REQUESTS_MAX, delete).await;
-        drop(collecting);
-        let repairs = self.catalog().repairs(&wanted, now, REPAIRS_MAX);
-        if !repairs.is_empty() {
-            tracing::info!(blobs = repairs.len(), "restoring the copies of pushed images");
-        }
-        let repair = |key: Key| async move { self.replicate(&key).await };
-        futures::stream::iter(repairs).for_each_concurrent(TRANSFERS_MAX, repair).await;
     }
 }
 
@@ -325,6 +341,7 @@ impl Upload<'_> {
         }
         let (coordinator, key) = (*coordinator, key.clone());
         drop(self);
+        coordinator.changed.send_replace(());
         coordinator.replicate(&key).await;
         Ok(())
     }

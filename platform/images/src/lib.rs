@@ -9,7 +9,8 @@
 //! - [`api`]: the bodies that clients, masters and agents exchange.
 //! - `store`, `peer`, `server`, `node`: an agent's blobs, the requests for them, and the [`Node`] that has both ends.
 //! - `catalog`, `coordinator`: the leader's record of the copies, and the [`Coordinator`] that maintains them.
-//! - [`pack`], [`builder`]: what the CLI does before an upload.
+//! - `spool`, [`pack`], [`builder`]: what the CLI does before an upload.
+//! - [`registry_auth`]: the logins in Docker's `config.json`, which the CLI and agents read.
 
 #![forbid(unsafe_code)]
 
@@ -23,11 +24,13 @@ mod coordinator;
 mod node;
 pub mod pack;
 mod peer;
+pub mod registry_auth;
 mod server;
+mod spool;
 mod store;
 
 pub use blob::{BLOB_BYTES_MAX, Error, Key};
-pub use catalog::Agent;
+pub use catalog::{Agent, Census, Holding};
 pub use compression::decompress;
 pub use coordinator::{Coordinator, Upload};
 pub use node::Node;

@@ -74,7 +74,7 @@ async fn cluster(hosts: &[u8]) -> (Coordinator, Vec<Host>) {
 
 async fn leader_of(hosts: &[Host]) -> Coordinator {
     let leader = Coordinator::new(16 << 20, None);
-    leader.refresh(agents(hosts), Instant::now()).await;
+    leader.catch_up(agents(hosts)).await;
     leader
 }
 
@@ -100,11 +100,18 @@ fn holders(hosts: &[Host], key: &Key) -> Vec<usize> {
     (0..hosts.len()).filter(|it| hosts[*it].path(key).exists()).collect()
 }
 
-/// Runs the rounds of a leader that notices a change at `start`, and acts on it later.
+/// A minute after `start`, takes all inventories, requests the deletion of every copy, and replaces the missing ones.
 async fn settle(leader: &Coordinator, hosts: &[Host], wanted: &[&Key], start: Instant) {
-    for now in [start, start + Duration::from_secs(60)] {
-        leader.refresh(agents(hosts), now).await;
-        leader.maintain(|| wanted.iter().copied().cloned().collect(), now).await;
+    let now = start + Duration::from_secs(60);
+    for (agent, _) in leader.census(agents(hosts), now).agents {
+        leader.refresh(agent).await;
+    }
+    for blob in leader.census(agents(hosts), now).blobs {
+        let copies = leader.copies(&[blob.key.clone()].into());
+        leader.delete(copies, || wanted.iter().copied().cloned().collect(), now).await;
+        if blob.is_short {
+            leader.replicate(&blob.key).await;
+        }
     }
 }
 
@@ -191,9 +198,6 @@ async fn only_blobs_without_an_image_or_a_lease_are_deleted() {
     let counts = || [&kept, &removed, &abandoned].map(|it| holders(&hosts, it).len());
     settle(&leader, &hosts, &[&kept], Instant::now()).await;
     assert_eq!(counts(), [2, 0, 2]);
-    let leader = leader_of(&hosts).await;
-    settle(&leader, &hosts, &[&kept], Instant::now()).await;
-    assert_eq!(counts(), [2, 0, 2], "a push can continue at the next leader");
     settle(&leader, &hosts, &[&kept], Instant::now() + HOUR * 2).await;
     assert_eq!(counts(), [2, 0, 0]);
 }

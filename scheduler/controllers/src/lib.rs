@@ -7,7 +7,16 @@
 //! `framework` is the lowest layer. Every other module has the controllers of one subject.
 #![forbid(unsafe_code)]
 
+pub mod authority;
+pub mod backups;
+pub mod conditions;
 mod framework;
+pub mod images;
+pub mod ingress;
+pub mod network;
+pub mod probes;
+pub mod secrets;
+pub mod webhooks;
 
 #[cfg(test)]
 use framework::testing;

@@ -1,14 +1,15 @@
 //! Describes the backups and transfers that a client may see.
 
 use backup::api::{self, Overview, Subject};
-use platform_state::backups::{CLUSTER, Phase, REPOSITORY, Source, State, Transfer, Volume};
+use platform_state::backups::{
+    CLUSTER, DELETION, Phase, REPOSITORY, Source, State, Transfer, Volume,
+};
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
 use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 
-use super::volumes::latest;
 use crate::service::builtin::volume_units;
 use crate::service::feed::Assignments;
 use crate::service::master::Master;
@@ -52,8 +53,9 @@ struct Subjects<'a> {
 
 impl Subjects<'_> {
     fn describe(&self, (id, name): (&str, String), last: Option<Time>) -> Subject {
-        let (failure, policy) =
-            (self.state.failures.get(id), self.state.policy.as_ref().filter(|it| !it.is_rehearsal));
+        let deletion = self.state.failures.get(DELETION).filter(|_| id == REPOSITORY);
+        let failure = self.state.failures.get(id).or(deletion);
+        let policy = self.state.policy.as_ref().filter(|it| !it.is_rehearsal);
         let is_old = last.zip(policy).is_some_and(|(last, policy)| {
             self.now.since_ms(last) > policy.interval_ms.saturating_mul(2)
         });
@@ -77,8 +79,11 @@ pub(crate) fn subjects(
 ) -> Vec<Subject> {
     let (state, assignments) =
         (&scheduler.platform.backups, master.feed.assignments.borrow().clone());
-    let (all, latest, mut subjects) =
-        (Subjects { state, assignments: &assignments, now: view.now }, latest(state), Vec::new());
+    let (all, latest, mut subjects) = (
+        Subjects { state, assignments: &assignments, now: view.now },
+        state.latest_times(),
+        Vec::new(),
+    );
     let mut add = |unit: &Unit, part: &Part| {
         let is_excluded = unit.is_excluded(part);
         for volume in part.volumes() {

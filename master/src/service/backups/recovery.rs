@@ -1,4 +1,4 @@
-//! Completes `mesolith init --restore`: gives up the former hosts, and starts the restores of all volumes.
+//! The file with which `mesolith init --restore` asks the leader to complete the restore.
 
 use std::fs;
 use std::io;
@@ -6,14 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use backup::api::{RECOVERY_FILE, Recovery};
+use controllers::backups::Done;
 use pki::{Leaf, NodeDir};
-use platform_state::backups::{Command, Policy};
-use platform_state::nodes;
-use scheduler_core::volumes::recovery::plan_recovery;
+use platform_state::backups::Policy;
 
 use super::settings;
-use crate::leader::Caller;
-use crate::service::builtin::decide_together;
 use crate::service::master::Master;
 
 fn file(master: &Master) -> Option<PathBuf> {
@@ -36,25 +33,22 @@ pub(crate) fn is_rehearsal(master: &Master) -> bool {
     is_pending(master) || master.committed.machines().scheduler.platform.backups.is_rehearsal()
 }
 
-/// Does nothing unless this master was just restored. It can be repeated after a failure.
-pub(super) async fn complete(master: &Master, term: u64) -> io::Result<()> {
-    let (Some(file), Some(dir)) = (file(master), &master.config.options.node_dir) else {
-        return Ok(());
-    };
+/// Reads the requested settings, and the key of this node.
+pub(super) async fn prepare(master: &Master, term: u64) -> io::Result<Done> {
+    let (file, dir) =
+        file(master).zip(master.config.options.node_dir.as_ref()).ok_or(io::ErrorKind::NotFound)?;
     let Recovery { settings, is_rehearsal } = serde_json::from_slice(&fs::read(&file)?)?;
-    let commit = async |commands: Vec<platform_state::Command>| {
-        let decided = decide_together(master, term, Caller::default(), commands).await;
-        decided.map_err(|_| io::Error::other("the leader has changed"))?.map_err(io::Error::other)
-    };
     let (policy, _) = settings::seal(master, term, &settings).await.map_err(io::Error::other)?;
-    let policy = Arc::new(Policy { is_rehearsal, ..policy });
-    commit(vec![Command::ConfigureBackups { policy, is_copy: true }.into()]).await?;
-    let machines = master.committed.machines();
-    let commands = plan_recovery(&machines.scheduler, &machines.cluster.state);
-    commit(commands.into_iter().map(Into::into).collect()).await?;
     let own = Leaf::from_pem(&NodeDir::new(dir).certificate().map_err(io::Error::other)?)
         .ok_or(io::ErrorKind::InvalidData)?;
-    commit(vec![nodes::Command::RemoveOtherNodes { key: own.key }.into()]).await?;
-    fs::remove_file(file)?;
-    fs::File::open(dir)?.sync_all()
+    Ok(Done::Recovery { policy: Arc::new(Policy { is_rehearsal, ..policy }), node_key: own.key })
+}
+
+/// Deletes the file. Blocks.
+pub(super) fn finish(master: &Master) -> io::Result<Done> {
+    if let Some(file) = file(master) {
+        fs::remove_file(&file)?;
+        durable_file::sync_parent(&file)?;
+    }
+    Ok(Done::Nothing)
 }

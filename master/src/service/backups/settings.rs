@@ -39,9 +39,15 @@ impl Repositories {
     }
 }
 
-pub(super) fn repositories(master: &Master, state: &State) -> Result<Repositories, String> {
-    let policy = state.policy.as_ref().ok_or("backups are off")?;
+pub(super) fn repositories(master: &Master, policy: &Policy) -> Result<Repositories, String> {
     Ok(Repositories::at(&policy.repository, &secrets(master, policy)?))
+}
+
+/// Returns a text that changes with the location or the secrets, but not when those are sealed again.
+pub(super) fn fingerprint(master: &Master, state: &State) -> Result<String, String> {
+    let policy = state.policy.as_ref().ok_or("backups are off")?;
+    let access = serde_json::to_vec(&(&policy.repository, secrets(master, policy)?));
+    Ok(pki::fingerprint(&access.unwrap_or_default()))
 }
 
 /// Returns the policy for some settings, with the stored values for those that they omit.

@@ -18,10 +18,14 @@ named! {
         ConfigureBackups { policy: Arc<Policy>, is_copy: bool },
         /// Asks for new backups of the volumes under a path. The empty path includes the cluster.
         RequestBackup { path: Arc<str> },
+        /// Records nothing, and is rejected unless the policy has this repository. It guards the results that follow it.
+        CheckRepository { repository: Arc<str> },
         RecordBackup { backup: Arc<Backup> },
         RecordBackupFailure { subjects: Vec<Arc<str>>, failure: Failure },
-        /// Records a verification of the repository, and drops backups from the catalog.
+        /// Records a verification of the repository, and expires backups unless a restore reads them.
         RecordVerification { at: Time, expired: Vec<u64> },
+        /// Records that the snapshots of expired backups no longer exist.
+        RecordDeletion { numbers: Vec<u64> },
         /// Starts all of the transfers or none. A restore takes the place of an earlier one of the same volumes.
         StartTransfers { transfers: Vec<Transfer> },
         /// Ends the current phase of a transfer. The scheduler changes the owner of the volumes with [`Phase::Installing`].
@@ -60,6 +64,12 @@ pub(crate) fn decide(
             };
             return Err(Rejection::Conflict(cause.to_owned()));
         }
+        Command::CheckRepository { repository } => {
+            let is_same = state.policy.as_ref().is_some_and(|it| it.repository == *repository);
+            return is_same
+                .then(Vec::new)
+                .ok_or_else(|| Rejection::Conflict("the repository has changed".into()));
+        }
         Command::RecordBackup { backup } => {
             if state.catalog.values().any(|it| it.snapshot == backup.snapshot) {
                 return Ok(Vec::new());
@@ -71,8 +81,9 @@ pub(crate) fn decide(
             failure: Failure { at: failure.at, cause: shorten(&failure.cause) },
         },
         Command::RecordVerification { at, expired } => {
-            Event::BackupsVerified { at: *at, expired: expired.clone() }
+            return Ok(verify(state, *at, expired.clone()));
         }
+        Command::RecordDeletion { numbers } => Event::BackupsDeleted { numbers: numbers.clone() },
         Command::StartTransfers { transfers } => return start(state, now, transfers),
         Command::AdvanceTransfer { number, phase } => advance(state, *number, phase)?,
         Command::CancelTransfer { number } => {
@@ -113,9 +124,22 @@ fn shorten(cause: &str) -> Arc<str> {
     cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into()
 }
 
+fn verify(state: &State, at: Time, mut expired: Vec<u64>) -> Vec<Event> {
+    expired.retain(|number| state.catalog.get(number).is_some_and(|backup| !state.is_read(backup)));
+    let expiry = (!expired.is_empty()).then(|| Event::BackupsExpired { numbers: expired.clone() });
+    expiry.into_iter().chain([Event::BackupsVerified { at, expired }]).collect()
+}
+
 fn start(state: &State, now: Time, transfers: &[Transfer]) -> Result<Vec<Event>, Rejection> {
     let mut events = Vec::new();
     for (number, transfer) in (state.latest + 1..).zip(transfers) {
+        if let super::Source::Backup { snapshot, .. } = &transfer.source
+            && !state.catalog.values().any(|backup| backup.snapshot == *snapshot)
+        {
+            return Err(Rejection::Conflict(format!(
+                "backup {snapshot} has expired; see `mesolith backup list`"
+            )));
+        }
         for (earlier, other) in state.active() {
             let is_shared = |it: &Volume| {
                 other.has(it)

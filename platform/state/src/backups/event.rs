@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Time};
 
 use super::{
-    Backup, CLUSTER, Content, Failure, Phase, Policy, REPOSITORY, Source, State, Transfer, Volume,
+    Backup, CLUSTER, Content, DELETION, Failure, Phase, Policy, REPOSITORY, Source, State,
+    Transfer, Volume,
 };
 use crate::Facts;
 
@@ -24,6 +25,8 @@ named! {
         BackupTaken { number: u64, backup: Arc<Backup> },
         BackupFailed { subjects: Vec<Arc<str>>, failure: Failure },
         BackupsVerified { at: Time, expired: Vec<u64> },
+        BackupsExpired { numbers: Vec<u64> },
+        BackupsDeleted { numbers: Vec<u64> },
         TransferStarted { number: u64, transfer: Arc<Transfer> },
         TransferAdvanced { number: u64, phase: Phase },
         FormerCopyReleased { agent: AgentId },
@@ -38,6 +41,7 @@ impl State {
                 self.failures.clear();
                 if !keeps_catalog {
                     self.catalog.clear();
+                    self.expired.clear();
                 }
             }
             Event::BackupRequested { path } => {
@@ -67,6 +71,16 @@ impl State {
                 self.failures.remove(REPOSITORY);
                 for number in expired {
                     self.catalog.remove(number);
+                }
+            }
+            Event::BackupsExpired { numbers } => {
+                self.expired
+                    .extend(numbers.iter().filter_map(|it| self.catalog.remove_with_key(it)));
+            }
+            Event::BackupsDeleted { numbers } => {
+                self.failures.remove(DELETION);
+                for number in numbers {
+                    self.expired.remove(number);
                 }
             }
             Event::TransferStarted { number, transfer } => {
@@ -114,6 +128,9 @@ impl Event {
                 vec![("subjects", subjects.join(",")), ("failure", failure.cause.to_string())]
             }
             Self::BackupsVerified { expired, .. } => vec![("expired", expired.len().to_string())],
+            Self::BackupsExpired { numbers } | Self::BackupsDeleted { numbers } => {
+                vec![("backups", numbers.len().to_string())]
+            }
             Self::TransferStarted { number, transfer } => {
                 let source = match &transfer.source {
                     Source::Agent(agent) => ("agent_number", agent.0.to_string()),

@@ -9,6 +9,7 @@ mod retention;
 mod tests;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -26,6 +27,7 @@ pub const SECRETS_CONTEXT: &str = "backups/secrets";
 /// The subjects of [`State::failures`] other than volumes.
 pub const CLUSTER: &str = "/cluster";
 pub const REPOSITORY: &str = "/repository";
+pub const DELETION: &str = "/deletion";
 /// The delay before a failed backup is tried again, unless one is requested.
 const RETRY_MS: u64 = 600_000;
 
@@ -36,9 +38,12 @@ pub struct State {
     pub policy: Option<Arc<Policy>>,
     /// The backups in the policy's repository, by number, so the oldest first.
     pub catalog: OrdMap<u64, Arc<Backup>>,
+    /// The backups that have left the catalog, until their snapshots are deleted.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub expired: OrdMap<u64, Arc<Backup>>,
     /// The time of the latest request for each path. The empty path stands for everything.
     pub requests: OrdMap<Arc<str>, Time>,
-    /// The latest failure since a success, by the [key](Volume::key) of a volume, [`CLUSTER`] or [`REPOSITORY`].
+    /// The latest failure since a success, by the [key](Volume::key) of a volume, [`CLUSTER`], [`REPOSITORY`] or [`DELETION`].
     pub failures: OrdMap<Arc<str>, Failure>,
     pub verified_at: Time,
     /// The active transfers and the latest ended ones, by number.
@@ -238,6 +243,31 @@ impl Backup {
 }
 
 impl State {
+    /// Returns whether backups were ever enabled, or a volume was moved.
+    pub fn is_used(&self) -> bool {
+        self.policy.is_some() || !self.transfers.is_empty()
+    }
+
+    /// Returns the time of the latest backup of each volume, by its key.
+    pub fn latest_times(&self) -> BTreeMap<Cow<'_, str>, Time> {
+        let all = self.catalog.values();
+        all.flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.at))).collect()
+    }
+
+    /// Returns the backups of blobs, by the blobs' names.
+    pub fn blobs(&self) -> BTreeMap<&str, &Arc<Backup>> {
+        let blobs = self.catalog.values().filter_map(|backup| match &backup.content {
+            Content::Blob(name) => Some((&**name, backup)),
+            _ => None,
+        });
+        blobs.collect()
+    }
+
+    /// Returns whether an active restore reads a backup.
+    fn is_read(&self, backup: &Backup) -> bool {
+        self.active().any(|(_, it)| matches!(&it.source, Source::Backup { snapshot, .. } if *snapshot == backup.snapshot))
+    }
+
     /// Iterates over the transfers that have not ended.
     pub fn active(&self) -> impl Iterator<Item = (u64, &Arc<Transfer>)> {
         self.transfers
@@ -291,6 +321,18 @@ impl State {
         requested > last.max(failed)
             || failed
                 .map_or(is_scheduled, |it| now.since_ms(it) >= RETRY_MS.min(policy.interval_ms))
+    }
+
+    /// Returns the first time after `now` at which [`Self::is_due`] can change without an event.
+    pub fn next_due(&self, now: Time) -> Option<Time> {
+        let interval_ms =
+            self.policy.as_ref().filter(|it| !it.is_paused && !it.is_rehearsal)?.interval_ms;
+        let retries =
+            self.failures.values().map(|failure| failure.at.after_ms(RETRY_MS.min(interval_ms)));
+        retries
+            .filter(|at| *at > now)
+            .chain([now.after_ms(interval_ms - now.0 % interval_ms)])
+            .min()
     }
 
     pub(crate) fn visit_sealed(&mut self, visit: &mut dyn FnMut(&mut Sealed)) {

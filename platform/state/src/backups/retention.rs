@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use statemachine::Time;
 
-use super::{Content, Source, State};
+use super::{Content, State};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -25,9 +25,7 @@ impl State {
                 Content::Blob(key) => vec![(Cow::Borrowed(key), exists(key))],
             };
             let age = now.since_ms(backup.at);
-            let is_read = |source: &Source| matches!(source, Source::Backup { snapshot, .. } if *snapshot == backup.snapshot);
-            let mut is_kept = age < DAY_MS.min(policy.retention_ms)
-                || self.active().any(|(_, it)| is_read(&it.source));
+            let mut is_kept = age < DAY_MS.min(policy.retention_ms) || self.is_read(backup);
             for (subject, exists) in subjects {
                 is_kept |= newest.insert(subject.clone()) && exists;
                 is_kept |=

@@ -9,6 +9,7 @@ mod name;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -64,6 +65,18 @@ impl State {
         let repositories = self.repositories.iter();
         repositories
             .flat_map(|(name, it)| it.images.iter().map(move |(id, image)| (name, id, image)))
+    }
+
+    /// Returns the config and the layers of all images, each as `NAMESPACE/DIGEST`.
+    pub fn blobs(&self) -> BTreeSet<String> {
+        let blobs = self.all().flat_map(|(name, id, image)| {
+            image
+                .layers
+                .iter()
+                .chain([id])
+                .map(move |digest| format!("{}/{digest}", namespace_of(name)))
+        });
+        blobs.collect()
     }
 
     /// Returns whether an image has no tag, and is not the last of its name that lost one to a push.

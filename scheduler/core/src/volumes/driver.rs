@@ -69,6 +69,11 @@ enum Step {
 }
 
 impl Driver {
+    /// Returns when the next wait for an agent ends.
+    pub fn next_due(&self) -> Option<Time> {
+        self.0.values().min().map(|since| since.after_ms(ABSENCE_MAX_MS + 1))
+    }
+
     /// Runs one round.
     pub fn advance(
         &mut self,

@@ -1,0 +1,89 @@
+//! Converts between the controller's orders and the agents' messages, which also carry secrets and tickets.
+
+use std::collections::BTreeMap;
+
+use backup::orders::{Order, Source, Status, Volume};
+use backup::restic::{self, Repository};
+use controllers::backups::{AgentOrder, AgentStatus, Assignments, Peer};
+use statemachine::resources::Resource;
+use statemachine::{AgentId, Session};
+
+use super::repository::snapshot_of;
+use super::settings;
+use crate::service::feed;
+use crate::service::master::Master;
+use crate::sessions::token;
+
+pub(super) fn statuses(master: &Master) -> BTreeMap<AgentId, BTreeMap<String, AgentStatus>> {
+    let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (agent, report) in master.feed.reports(|reports| &reports.volumes) {
+        for (name, status) in report {
+            let status = match status {
+                Status::Running(progress) => AgentStatus::Running(progress),
+                Status::Done(snapshot) => AgentStatus::Done(snapshot.map(snapshot_of)),
+                Status::Failed(cause) => AgentStatus::Failed(cause),
+            };
+            all.entry(agent).or_default().insert(name, status);
+        }
+    }
+    all
+}
+
+/// Builds the agents' messages. It omits an order whose secrets cannot be decrypted, which the next round fails.
+pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> feed::Assignments {
+    let Assignments { policy, orders, progress } = assignments;
+    let repository =
+        policy.and_then(|policy| Some(settings::repositories(master, &policy).ok()?.volumes));
+    let mut rendered = feed::Assignments { term, orders: BTreeMap::new(), progress };
+    for (agent, orders) in orders {
+        let messages = orders
+            .into_iter()
+            .filter_map(|(name, order)| Some((name, message(order, repository.clone())?)));
+        rendered.orders.entry(agent).or_default().extend(messages);
+    }
+    rendered
+}
+
+fn message(order: AgentOrder, repository: Option<Repository>) -> Option<Order> {
+    let named = |volumes: Vec<Resource>| volumes.iter().filter_map(volume_of).collect();
+    Some(match order {
+        AgentOrder::Backup { volumes, dumps } => {
+            Order::Backup { volumes: named(volumes), dumps, repository: repository? }
+        }
+        AgentOrder::Serve { arrival, volumes, session } => {
+            Order::Serve { volumes: named(volumes), ticket: ticket(session, &arrival) }
+        }
+        AgentOrder::Fetch { arrival, volumes, source, is_final } => {
+            let Peer { address, hostname, uses_tls, session } = source;
+            let source = Source { address, hostname, uses_tls, ticket: ticket(session, &arrival) };
+            Order::Fetch { arrival, volumes: named(volumes), source, is_final }
+        }
+        AgentOrder::Restore { arrival, volumes, snapshot } => {
+            let mut repository = repository?;
+            repository.is_read_only = true;
+            let volumes = volumes
+                .iter()
+                .filter_map(|(volume, id)| Some((volume_of(volume)?, id.to_string())));
+            let snapshot = restic::Snapshot {
+                id: snapshot.id.to_string(),
+                bytes: snapshot.bytes,
+                delay_ms: 0,
+            };
+            Order::Restore { arrival, volumes: volumes.collect(), snapshot, repository }
+        }
+        AgentOrder::Install { arrival, volumes } => {
+            Order::Install { arrival, volumes: named(volumes) }
+        }
+        AgentOrder::Retire { volumes, may_be_newer } => {
+            Order::Retire { volumes: named(volumes), may_be_newer }
+        }
+    })
+}
+
+fn ticket(session: Session, arrival: &str) -> String {
+    pki::fingerprint(format!("{} {arrival}", token::of(session)).as_bytes())
+}
+
+fn volume_of(resource: &Resource) -> Option<Volume> {
+    resource.volume_id().map(|(role, id)| Volume { role: role.to_string(), id: id.to_string() })
+}

@@ -1,0 +1,124 @@
+//! Backs up the pushed images, the keys and the journal from the leader.
+
+use std::sync::Arc;
+
+use platform_state::backups::{CLUSTER, Content, Phase};
+use statemachine::Time;
+
+use super::context::{Context, Extension, failure, success};
+use super::orders::{Done, Outcome, Task};
+
+/// How long the cluster's backup waits for those of volumes.
+const DELAY_MAX_MS: u64 = 600_000;
+
+#[derive(Debug, Default)]
+pub(super) struct ClusterBackup {
+    attempt: Option<Attempt>,
+    is_due: bool,
+    /// The last number in the catalog when this leader last began an attempt.
+    covered: Option<u64>,
+    extension: Extension,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    at: Time,
+    repository: Option<Arc<str>>,
+    task: Task,
+    /// The blobs that it has yet to store.
+    blobs: Vec<String>,
+    /// An image that no host can supply does not hold back the journal.
+    blob_failure: Option<String>,
+}
+
+impl ClusterBackup {
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_due
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_, '_>,
+        may_start: bool,
+        are_volumes_done: bool,
+    ) {
+        let state = context.state;
+        self.attempt.take_if(|attempt| attempt.repository != context.repository());
+        self.is_due = self.attempt.is_some() || self.needs_attempt(context);
+        if self.is_due && self.attempt.is_none() && may_start {
+            // Restored masters could not tell whether an installation has completed.
+            let is_installing = state.running().any(|transfer| {
+                matches!(transfer.phase, Phase::Installing(target) if context.connected(target).is_some())
+            });
+            if are_volumes_done && !is_installing || context.round.has_lasted(CLUSTER, DELAY_MAX_MS)
+            {
+                self.covered = state.catalog.get_max().map(|newest| newest.0);
+                self.attempt = Some(Attempt::new(context));
+            }
+        }
+        let Some(attempt) = self.attempt.take() else { return };
+        context.show(CLUSTER, "running");
+        let bytes = state.journal().map_or(0, |journal| journal.bytes);
+        self.attempt = match context.perform(CLUSTER, &attempt.task, bytes, &mut self.extension) {
+            Some(outcome) => attempt.conclude(context, outcome),
+            None => Some(attempt),
+        };
+    }
+
+    fn needs_attempt(&self, context: &Context<'_, '_>) -> bool {
+        let state = context.state;
+        // Only the journal records which snapshot has which volume.
+        let journal = state.catalog.iter().rev().find(|(_, it)| it.content == Content::Journal);
+        let (last, covered) = (journal.map(|it| it.1.at), self.covered.or(journal.map(|it| *it.0)));
+        let newest = state.catalog.iter().rev().find(|(_, backup)| !backup.volumes().is_empty());
+        let outdated = newest
+            .filter(|(number, backup)| Some(**number) > covered || Some(backup.at) > last)
+            .map(|(_, backup)| backup.at.max(last.unwrap_or_default()).after_ms(1));
+        // A restore must not bring back a CA whose key a removed master has.
+        let rotated =
+            context.round.state.platform.nodes.installed_at().filter(|at| *at <= context.now);
+        let requested = state.requests.get("").copied().max(outdated).max(rotated);
+        state.is_due(CLUSTER, (last, requested), context.now)
+    }
+}
+
+impl Attempt {
+    fn new(context: &Context<'_, '_>) -> Self {
+        let (saved, wanted) = (context.state.blobs(), context.round.state.platform.images.blobs());
+        Self {
+            at: context.now,
+            repository: context.repository(),
+            task: Task::Open,
+            blobs: wanted.into_iter().filter(|blob| !saved.contains_key(blob.as_str())).collect(),
+            blob_failure: None,
+        }
+    }
+
+    /// Records the outcome of the current task. Returns the attempt with its next task, if it has one.
+    fn conclude(mut self, context: &mut Context<'_, '_>, outcome: Outcome) -> Option<Self> {
+        let at = self.at;
+        let failed = |cause: &str| failure(at, vec![CLUSTER.into()], cause);
+        match (&self.task, outcome) {
+            (Task::StoreBlob(blob), Ok(Done::Blob(snapshot))) => {
+                context.record([success(at, snapshot, Content::Blob(blob.as_str().into()))]);
+            }
+            (Task::StoreBlob(_), Err(cause)) => {
+                self.blob_failure.get_or_insert(cause);
+            }
+            (_, Ok(Done::Journal { keys, journal })) => {
+                // Only what is in the catalog expires, so the journal is recorded beside a failure too.
+                let stored =
+                    [success(at, keys, Content::Keys), success(at, journal, Content::Journal)];
+                context.record(self.blob_failure.as_deref().map(failed).into_iter().chain(stored));
+                return None;
+            }
+            (_, Err(cause)) => {
+                context.record([failed(&cause)]);
+                return None;
+            }
+            (_, Ok(_)) => {}
+        }
+        self.task = self.blobs.pop().map_or(Task::StoreJournal, Task::StoreBlob);
+        Some(self)
+    }
+}

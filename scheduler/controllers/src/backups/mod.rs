@@ -1,0 +1,67 @@
+//! Decides which backups are due, takes moves and restores through their phases, and maintains the repository.
+
+mod cluster;
+mod context;
+mod maintenance;
+mod orders;
+mod recovery;
+#[cfg(test)]
+mod tests;
+mod transfers;
+mod volumes;
+
+use scheduler_core::services::{Command, Rejection};
+use scheduler_core::volumes::driver;
+
+use self::context::Context;
+pub use self::orders::{
+    AgentOrder, AgentStatus, Assignments, Done, Order, Outcome, Peer, Reports, Snapshot, Task,
+};
+use crate::{Controller, Round};
+
+/// The controller of backups, moves and restores.
+#[derive(Debug, Default)]
+pub struct Backups {
+    recovery: recovery::Recovery,
+    transfers: driver::Driver,
+    volumes: volumes::Attempts,
+    cluster: cluster::ClusterBackup,
+    maintenance: maintenance::Maintenance,
+}
+
+impl Controller for Backups {
+    type Reports = Reports;
+    type Order = Order;
+    type Outcome = Outcome;
+    /// `None` while the state describes the former hosts of a restored cluster.
+    type Output = Option<Assignments>;
+
+    const NAME: &str = "backups";
+    /// A service is down for several rounds of a transfer.
+    const PAUSE_MS: u64 = 40;
+
+    fn step(&mut self, round: &mut Round<'_, Order, Outcome>, reports: &Reports) -> Self::Output {
+        if self.recovery.advance(round, reports.is_recovering) {
+            return None;
+        }
+        let mut context = Context::new(round, reports);
+        transfers::advance(&mut context, &mut self.transfers);
+        let may_start = !self.maintenance.locks_repository();
+        self.volumes.advance(&mut context, may_start);
+        self.cluster.advance(&mut context, may_start, self.volumes.is_idle());
+        self.maintenance.advance(&mut context, self.volumes.is_idle() && self.cluster.is_idle());
+        if let Some(next) = context.state.next_due(context.now) {
+            context.round.is_due(next);
+        }
+        Some(context.assignments)
+    }
+
+    fn rejected(&mut self, command: &Command, rejection: &Rejection) -> Option<Command> {
+        self.recovery.restart();
+        let Command::Platform(platform_state::Command::Backups(command)) = command else {
+            return None;
+        };
+        driver::after_rejection(command, &rejection.to_string())
+            .map(|next| Command::Platform(next.into()))
+    }
+}

@@ -1,0 +1,116 @@
+//! What the controller of backups exchanges with its adapter. None of it has a decrypted secret.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::backups::{Backup, Policy};
+use scheduler_core::volumes::units::Unit;
+use statemachine::resources::Resource;
+use statemachine::{AgentId, Session};
+
+/// What a round needs besides the state.
+#[derive(Clone, Debug)]
+pub struct Reports {
+    /// The units of the round's state, which the master caches for its readers.
+    pub units: Arc<[Unit]>,
+    /// The status of each agent's orders, by their names.
+    pub agents: BTreeMap<AgentId, BTreeMap<String, AgentStatus>>,
+    /// A fingerprint of the repository's location and secrets, or why they are unavailable.
+    pub access: Result<String, String>,
+    /// Whether `mesolith init --restore` has left work for this master.
+    pub is_recovering: bool,
+}
+
+/// A snapshot in a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    pub id: Arc<str>,
+    pub bytes: u64,
+    /// For volumes, the time from the order to the instant that the snapshot shows.
+    pub delay_ms: u64,
+}
+
+/// Work that the leader does itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Works on the repositories of a policy.
+    Repository(Arc<Policy>, Task),
+    /// Reads and seals the settings of `mesolith init --restore`.
+    PrepareRecovery,
+    /// Deletes those settings.
+    FinishRecovery,
+}
+
+/// Work on the repositories.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// Fails quickly unless the storage responds.
+    Open,
+    /// Stores a blob of a pushed image.
+    StoreBlob(String),
+    /// Stores the keys and the journal.
+    StoreJournal,
+    /// Checks the structure, and one of `parts` equal parts of the content.
+    Verify { part: u64, parts: u64 },
+    /// Deletes snapshots if they exist. It locks the repositories against backups.
+    Delete(Vec<Arc<Backup>>),
+}
+
+/// The result of an [`Order`], or the cause of its failure.
+pub type Outcome = Result<Done, String>;
+
+/// What a successful order returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Done {
+    Nothing,
+    Blob(Snapshot),
+    Journal { keys: Snapshot, journal: Snapshot },
+    Recovery { policy: Arc<Policy>, node_key: Arc<str> },
+}
+
+/// The current orders of all agents. An agent cancels an order that is no longer among them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assignments {
+    /// Names the repository of the orders.
+    pub policy: Option<Arc<Policy>>,
+    /// By their names.
+    pub orders: BTreeMap<AgentId, BTreeMap<String, AgentOrder>>,
+    /// What users see, by the subject of a backup or the number of a transfer.
+    pub progress: BTreeMap<String, String>,
+}
+
+/// Work for an agent. An `arrival` names the directory in which a transfer's data waits for its installation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AgentOrder {
+    /// Stores one instant of volumes. Each dump command first runs in the tasks whose ids have its prefix.
+    Backup { volumes: Vec<Resource>, dumps: Vec<(String, String)> },
+    /// Lets the target of a move read volumes during the source's session.
+    Serve { arrival: String, volumes: Vec<Resource>, session: Session },
+    /// Copies volumes from another agent.
+    Fetch { arrival: String, volumes: Vec<Resource>, source: Peer, is_final: bool },
+    /// Extracts a backup. Each volume has its id in the backup.
+    Restore { arrival: String, volumes: Vec<(Resource, Arc<str>)>, snapshot: Snapshot },
+    /// Puts the data in place.
+    Install { arrival: String, volumes: Vec<Resource> },
+    /// Sets aside former copies.
+    Retire { volumes: Vec<Resource>, may_be_newer: bool },
+}
+
+/// The source of a move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub address: String,
+    pub hostname: String,
+    pub uses_tls: bool,
+    pub session: Session,
+}
+
+/// An agent's report on an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AgentStatus {
+    /// The text describes the progress.
+    Running(String),
+    /// A backup has its snapshot.
+    Done(Option<Snapshot>),
+    Failed(String),
+}

@@ -1,0 +1,74 @@
+//! Completes `mesolith init --restore`: abandons the former hosts, and starts the restores of all volumes.
+
+use std::sync::Arc;
+
+use platform_state::backups::Command;
+use platform_state::nodes;
+use scheduler_core::services;
+use scheduler_core::volumes::recovery::plan_recovery;
+
+use super::orders::{Done, Order, Outcome};
+use crate::{Round, Status};
+
+const TIMEOUT_MS: u64 = 60_000;
+const RETRY_MS: u64 = 1_000;
+
+/// The next step. All steps can be repeated, so any failure starts them again.
+#[derive(Debug, Default)]
+pub(super) enum Recovery {
+    #[default]
+    Prepare,
+    Pause,
+    Restore {
+        node_key: Arc<str>,
+    },
+    Finish,
+    Complete,
+}
+
+impl Recovery {
+    /// Takes one step. Returns false once none is left.
+    pub(super) fn advance(
+        &mut self,
+        round: &mut Round<'_, Order, Outcome>,
+        is_pending: bool,
+    ) -> bool {
+        *self = match std::mem::take(self) {
+            Self::Prepare | Self::Pause if !is_pending => Self::Complete,
+            Self::Pause if round.has_lasted("recovery", RETRY_MS) => {
+                round.wake_in(0);
+                Self::Prepare
+            }
+            Self::Prepare => match round.order("recovery", TIMEOUT_MS, || Order::PrepareRecovery) {
+                Status::Running => Self::Prepare,
+                Status::Done(Ok(Done::Recovery { policy, node_key })) => {
+                    round.commit(Command::ConfigureBackups { policy, is_copy: true });
+                    Self::Restore { node_key }
+                }
+                Status::Done(_) | Status::TimedOut => Self::Pause,
+            },
+            Self::Restore { node_key } => {
+                let restores =
+                    plan_recovery(round.state, round.view.cluster).into_iter().map(Into::into);
+                let removal = nodes::Command::RemoveOtherNodes { key: node_key }.into();
+                round.commit_together(restores.chain([removal]).map(services::Command::Platform));
+                round.wake_in(0);
+                Self::Finish
+            }
+            Self::Finish => match round.order("recovery", TIMEOUT_MS, || Order::FinishRecovery) {
+                Status::Running => Self::Finish,
+                Status::Done(Ok(_)) => Self::Complete,
+                Status::Done(Err(_)) | Status::TimedOut => Self::Pause,
+            },
+            unchanged @ (Self::Pause | Self::Complete) => unchanged,
+        };
+        !matches!(self, Self::Complete)
+    }
+
+    /// Starts again after a rejected command, unless the recovery is complete.
+    pub(super) fn restart(&mut self) {
+        if !matches!(self, Self::Complete) {
+            *self = Self::Pause;
+        }
+    }
+}

@@ -1,0 +1,220 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::Sealed;
+use platform_state::backups::{
+    self, Command, DELETION, Phase, Policy, REPOSITORY, Source, Transfer,
+};
+use scheduler_core::services;
+use scheduler_core::testing::Harness;
+use scheduler_core::volumes::units::units;
+use statemachine::AgentId;
+use statemachine::cluster::FeatureLevel;
+use statemachine::operation::{Operate, Request};
+use statemachine::testing::{reserved, resources, volume};
+
+use super::context::HOUR_MS;
+use super::{
+    AgentStatus, Assignments, Backups, Done, Order, Reports, Snapshot, Task, maintenance, volumes,
+};
+use crate::testing::Rig;
+
+const MINUTE_MS: u64 = 60_000;
+const AGENT: AgentId = AgentId(0);
+
+fn policy(repository: &str) -> Arc<Policy> {
+    Arc::new(Policy {
+        repository: repository.into(),
+        secrets: Sealed { key: 1, bytes: vec![1].into() },
+        interval_ms: MINUTE_MS,
+        retention_ms: MINUTE_MS,
+        is_paused: false,
+        is_rehearsal: false,
+    })
+}
+
+/// A cluster with one volume, whose backups expire after a minute.
+struct Site {
+    rig: Rig<Backups>,
+    statuses: BTreeMap<String, AgentStatus>,
+    is_recovering: bool,
+    snapshots: u64,
+}
+
+impl Site {
+    fn at_level(level: FeatureLevel) -> Self {
+        let mut rig = Rig::new(Harness::at_level(level, &["cpus:1;mem:64;disk:64"]));
+        let disk = reserved(&resources("disk:8"), "other");
+        for request in [Request::Reserve(Ok(disk)), Request::Create(Ok(volume("data", "other", 8)))]
+        {
+            rig.harness.call(Operate { agent: Some(AGENT), request });
+        }
+        rig.pass_ms(MINUTE_MS);
+        rig.request(Command::ConfigureBackups { policy: policy("/a"), is_copy: false });
+        Self { rig, statuses: BTreeMap::new(), is_recovering: false, snapshots: 0 }
+    }
+
+    /// Returns a site whose first backups have expired, and are being deleted.
+    fn deleting() -> Self {
+        let mut site = Self::at_level(FeatureLevel::LATEST);
+        for _ in 0..2 {
+            site.rig.pass_ms(MINUTE_MS);
+            site.work(is_deletion);
+        }
+        site
+    }
+
+    fn state(&self) -> &backups::State {
+        &self.rig.harness.state().platform.backups
+    }
+
+    fn settle(&mut self) -> Assignments {
+        let reports = Reports {
+            units: units(self.rig.harness.state(), self.rig.harness.cluster()).into(),
+            agents: [(AGENT, self.statuses.clone())].into(),
+            access: Ok(self.state().policy.as_ref().expect("a policy").repository.to_string()),
+            is_recovering: self.is_recovering,
+        };
+        self.rig.settle(&reports).unwrap_or_default()
+    }
+
+    fn agent_order(&mut self) -> Option<String> {
+        self.settle().orders.remove(&AGENT)?.into_keys().next()
+    }
+
+    fn snapshot(&mut self) -> Snapshot {
+        self.snapshots += 1;
+        Snapshot { id: self.snapshots.to_string().into(), ..Snapshot::default() }
+    }
+
+    /// Lets all orders succeed, except those that stall.
+    fn work(&mut self, stalls: fn(&Order) -> bool) {
+        loop {
+            self.rig.pass_ms(1);
+            if let Some(name) = self.agent_order() {
+                self.statuses = [(name, AgentStatus::Done(Some(self.snapshot())))].into();
+                continue;
+            }
+            let done = match self.rig.orders.values().find(|order| !stalls(order)) {
+                None => return,
+                Some(Order::Repository(_, Task::StoreJournal)) => {
+                    Done::Journal { keys: self.snapshot(), journal: self.snapshot() }
+                }
+                Some(_) => Done::Nothing,
+            };
+            self.rig.complete(|order| !stalls(order), Ok(done));
+        }
+    }
+}
+
+fn is_deletion(order: &Order) -> bool {
+    matches!(order, Order::Repository(_, Task::Delete(_)))
+}
+
+fn is_verification(order: &Order) -> bool {
+    matches!(order, Order::Repository(_, Task::Verify { .. }))
+}
+
+#[test]
+fn a_snapshot_is_deleted_after_its_expiry_and_the_next_leader_retries() {
+    let mut site = Site::deleting();
+    let expired: Vec<_> = site.state().expired.values().cloned().collect();
+    assert_eq!((expired.len(), site.state().catalog.len()), (3, 3));
+    let order = site.rig.complete(is_deletion, Err("denied".into()));
+    assert_eq!(order, Order::Repository(policy("/a"), Task::Delete(expired)));
+    site.settle();
+    assert!(site.state().failures.contains_key(DELETION) && site.rig.orders.is_empty());
+    site.rig.fail_over();
+    site.rig.pass_ms(MINUTE_MS);
+    site.work(|_| false);
+    assert!(site.state().expired.is_empty() && site.state().failures.is_empty());
+}
+
+#[test]
+fn a_restore_that_was_planned_before_the_expiry_is_rejected() {
+    let mut site = Site::deleting();
+    let backup = site.state().expired.values().next().expect("a backup").clone();
+    let source = Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes: 0 };
+    let volumes = vec![(backup.volumes()[0].clone(), "data".into())];
+    let transfers = vec![Transfer { at: backup.at, source, volumes, phase: Phase::Copying(AGENT) }];
+    let command = services::Command::Platform(Command::StartTransfers { transfers }.into());
+    assert!(
+        site.rig.harness.request(&command).expect_err("rejected").to_string().contains("expired")
+    );
+}
+
+#[test]
+fn nothing_is_deleted_while_a_master_cannot_record_the_expiry() {
+    let mut site = Site::at_level(FeatureLevel::TYPED_LAUNCH);
+    for _ in 0..3 {
+        site.rig.pass_ms(MINUTE_MS);
+        site.work(is_deletion);
+    }
+    assert_eq!((site.state().catalog.len(), site.rig.orders.len()), (9, 0));
+}
+
+#[test]
+fn a_stalled_verification_blocks_no_backup_and_times_out() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    for count in [3, 6, 9] {
+        site.work(is_verification);
+        assert_eq!((site.state().catalog.len(), site.rig.orders.len()), (count, 1));
+        site.rig.pass_ms(MINUTE_MS);
+    }
+    site.rig.pass_ms(HOUR_MS);
+    site.settle();
+    assert_eq!(&*site.state().failures[REPOSITORY].cause, "timed out after 1 h");
+}
+
+#[test]
+fn a_stalled_deletion_gives_way_to_backups() {
+    let mut site = Site::deleting();
+    site.rig.pass_ms(MINUTE_MS);
+    assert_eq!(site.agent_order(), None);
+    site.rig.pass_ms(maintenance::LOCK_MAX_MS);
+    assert!(site.agent_order().is_some() && site.rig.orders.is_empty());
+    assert!(site.state().failures.contains_key(DELETION));
+}
+
+#[test]
+fn the_backup_of_a_silent_or_stalled_agent_fails() {
+    for (status, wait_ms) in
+        [(None, 30_000), (Some(AgentStatus::Running("uploading".into())), volumes::TIMEOUT_MS)]
+    {
+        let mut site = Site::at_level(FeatureLevel::LATEST);
+        site.statuses = site.agent_order().zip(status).into_iter().collect();
+        for (passed_ms, failures) in [(wait_ms - 1, 0), (1, 1)] {
+            site.rig.pass_ms(passed_ms);
+            site.settle();
+            assert_eq!(site.state().failures.len(), failures);
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_in_the_previous_repository_is_not_recorded() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let name = site.agent_order().expect("an order");
+    site.statuses = [(name, AgentStatus::Done(Some(site.snapshot())))].into();
+    site.rig.pass_ms(1);
+    site.rig.request(Command::ConfigureBackups { policy: policy("/b"), is_copy: false });
+    assert!(site.agent_order().is_some() && site.state().catalog.is_empty());
+}
+
+#[test]
+fn a_restored_cluster_takes_no_backup_before_its_recovery() {
+    let mut site = Site { is_recovering: true, ..Site::at_level(FeatureLevel::LATEST) };
+    let invalid = Arc::new(Policy { interval_ms: 1, ..Policy::clone(&policy("/b")) });
+    for policy in [invalid, policy("/b")] {
+        assert_eq!(site.agent_order(), None);
+        site.rig.complete(
+            |order| *order == Order::PrepareRecovery,
+            Ok(Done::Recovery { policy, node_key: "key".into() }),
+        );
+        assert_eq!(site.agent_order(), None);
+        site.rig.pass_ms(1_000);
+    }
+    assert_eq!(site.state().policy, Some(policy("/b")));
+    site.rig.complete(|order| *order == Order::FinishRecovery, Ok(Done::Nothing));
+    assert!(site.agent_order().is_some());
+}

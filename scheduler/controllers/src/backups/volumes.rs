@@ -1,0 +1,178 @@
+//! Has agents back up the volumes that are due, one unit at a time on each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use platform_state::backups::{Content, Transfer, Volume};
+use scheduler_core::model::Path;
+use scheduler_core::volumes::driver::UNCONFIRMED;
+use scheduler_core::volumes::units::Unit;
+use statemachine::{AgentId, Time};
+
+use super::context::{Context, HOUR_MS, failure, success};
+use super::orders::{AgentOrder, AgentStatus};
+
+/// How long an agent may take to confirm an order, or to return after a change of the leader.
+const SILENCE_MAX_MS: u64 = 30_000;
+/// The next attempt reuses what restic has uploaded by then.
+pub(super) const TIMEOUT_MS: u64 = 24 * HOUR_MS;
+/// A rollout that takes longer is stuck, and its data needs backups.
+const ROLLOUT_MAX_MS: u64 = 600_000;
+
+#[derive(Debug)]
+struct Attempt {
+    at: Time,
+    /// Unique, because an agent's report on an earlier order of this name would count.
+    name: String,
+    /// The fingerprint of the repository that it writes to.
+    access: String,
+    volumes: Vec<Volume>,
+    order: AgentOrder,
+}
+
+/// The running backups.
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    running: BTreeMap<AgentId, Attempt>,
+    has_waiting: bool,
+}
+
+/// The volumes of a unit on one agent.
+struct Due<'a> {
+    unit: &'a Unit,
+    agent: AgentId,
+    volumes: Vec<Volume>,
+}
+
+impl Attempts {
+    pub(super) fn is_idle(&self) -> bool {
+        self.running.is_empty() && !self.has_waiting
+    }
+
+    pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, may_start: bool) {
+        let (state, reports, now) = (context.state, context.reports, context.now);
+        self.running.retain(|agent, attempt| {
+            // A transfer is about to replace or remove the directories that it copies.
+            let is_held = state
+                .running()
+                .any(|it| it.phase.is_holding() && affects(it, *agent, &attempt.volumes));
+            let is_enabled = state.policy.as_ref().is_some_and(|policy| !policy.is_paused);
+            reports.access.as_ref() == Ok(&attempt.access) && is_enabled && !is_held
+        });
+        self.has_waiting = false;
+        for Due { unit, agent, volumes } in due(context) {
+            let is_transferred = state.running().any(|transfer| affects(transfer, agent, &volumes));
+            match (&reports.access, context.connected(agent)) {
+                _ if is_transferred => show(context, &volumes, "waiting for its move or restore"),
+                (Err(cause), _) => fail(context, &volumes, now, cause),
+                (_, None) if context.round.has_uptime(SILENCE_MAX_MS) => {
+                    fail(context, &volumes, now, "its agent is not connected");
+                }
+                (Ok(access), Some(_)) if may_start && !self.running.contains_key(&agent) => {
+                    let resources = volumes.iter().map(|volume| volume.resource.clone()).collect();
+                    let order = AgentOrder::Backup { volumes: resources, dumps: unit.dumps() };
+                    let name = format!("backup-{}-{}", now.0, context.round.uptime_ms);
+                    self.running.insert(
+                        agent,
+                        Attempt { at: now, name, access: access.clone(), volumes, order },
+                    );
+                }
+                _ => {
+                    self.has_waiting = true;
+                    show(context, &volumes, "waiting for its turn");
+                }
+            }
+        }
+        // The cluster's backup must include those that this round records.
+        self.has_waiting |= !self.running.is_empty();
+        self.running.retain(|agent, attempt| attempt.continues(context, *agent));
+    }
+}
+
+/// Lists the volumes that need a backup, in the order in which they get one.
+fn due<'r>(context: &Context<'r, '_>) -> Vec<Due<'r>> {
+    let (state, latest, mut queue) = (context.state, context.state.latest_times(), Vec::new());
+    let saved_at = |volume: &Volume| latest.get(&*volume.key()).copied();
+    for unit in context.reports.units.iter() {
+        let agents: BTreeSet<AgentId> = unit.parts.iter().filter_map(|part| part.agent).collect();
+        queue.extend(agents.into_iter().map(|agent| Due {
+            unit,
+            agent,
+            volumes: unit.protected(agent),
+        }));
+    }
+    queue.retain(|Due { unit, volumes, .. }| {
+        let requests =
+            state.requests.iter().filter(|(path, _)| volumes.iter().any(|it| it.is_under(path)));
+        let requested = requests.map(|(_, at)| *at).max();
+        let is_due = volumes
+            .iter()
+            .any(|it| state.is_due(&it.key(), (saved_at(it), requested), context.now));
+        // A first backup of a service that is still starting would protect nothing for a whole interval.
+        is_due
+            && (volumes.iter().any(|it| requested > saved_at(it)) || !is_rolling_out(context, unit))
+    });
+    // A unit that is slow or keeps failing is always due, so the one with the oldest attempt is first.
+    let attempted =
+        |volume: &Volume| state.failures.get(&*volume.key()).map(|it| it.at).max(saved_at(volume));
+    queue.sort_by_cached_key(|due| due.volumes.iter().map(attempted).min());
+    queue
+}
+
+/// Returns whether a transfer takes or replaces any of an agent's volumes.
+fn affects(transfer: &Transfer, agent: AgentId, volumes: &[Volume]) -> bool {
+    volumes.iter().any(|volume| transfer.has(volume) || transfer.writes(agent, volume))
+}
+
+fn is_rolling_out(context: &Context<'_, '_>, unit: &Unit) -> bool {
+    let users = unit.parts.iter().flat_map(|part| &part.users);
+    let mut services =
+        users.filter_map(|id| context.round.state.services.get(&id.parse::<Path>().ok()?));
+    services.any(|it| it.rollout.is_some() && context.now.since_ms(it.current.at) < ROLLOUT_MAX_MS)
+}
+
+fn show(context: &mut Context<'_, '_>, volumes: &[Volume], progress: &str) {
+    for volume in volumes {
+        context.show(&volume.key(), progress);
+    }
+}
+
+fn fail(context: &mut Context<'_, '_>, volumes: &[Volume], at: Time, cause: &str) {
+    context.record([failure(
+        at,
+        volumes.iter().map(|volume| volume.key().into()).collect(),
+        cause,
+    )]);
+}
+
+impl Attempt {
+    /// Repeats the order, and records its result. Returns false once it has ended.
+    fn continues(&self, context: &mut Context<'_, '_>, agent: AgentId) -> bool {
+        match context.assign(agent, self.name.clone(), TIMEOUT_MS, self.order.clone()) {
+            Some(AgentStatus::Running(progress)) => {
+                show(context, &self.volumes, &progress);
+                return true;
+            }
+            None if !context
+                .round
+                .has_lasted(format!("{} {} silent", agent.0, self.name), SILENCE_MAX_MS) =>
+            {
+                show(context, &self.volumes, UNCONFIRMED);
+                return true;
+            }
+            Some(AgentStatus::Done(Some(snapshot))) => {
+                let at = Time(self.at.0.saturating_add(snapshot.delay_ms)).min(context.now);
+                context.record([success(at, snapshot, Content::Volumes(self.volumes.clone()))]);
+            }
+            Some(AgentStatus::Failed(cause)) => fail(context, &self.volumes, self.at, &cause),
+            None | Some(AgentStatus::Done(None)) => {
+                fail(
+                    context,
+                    &self.volumes,
+                    self.at,
+                    "its agent does not respond, or needs an upgrade",
+                );
+            }
+        }
+        false
+    }
+}
