@@ -44,3 +44,12 @@ fn no_manifest_turns_off_tests_that_exist() {
     }
     check("all tests run", &hidden);
 }
+
+/// A crate reuses the generic instances of its dependencies, such as `Vec::push`, at their optimization level.
+#[test]
+fn a_release_has_no_unoptimized_crate() {
+    let manifest = lines(&root().join("Cargo.toml"));
+    let release = manifest.into_iter().skip_while(|line| line != "[profile.release]");
+    let unoptimized: Vec<_> = release.filter(|line| line.contains("opt-level = 0")).collect();
+    check("release builds optimize every crate", &unoptimized);
+}
