@@ -63,9 +63,39 @@ jobs:
           if-no-files-found: error
           compression-level: 0
 
+  macos-client:
+    # Apple silicon.
+    runs-on: macos-15
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install --profile minimal --no-self-update "$RUSTUP_TOOLCHAIN"
+      # This also builds the binary.
+      - run: cargo test --locked --release --package cli-client --test host_commands
+      - name: Build the tarball
+        run: |
+          version=$(target/release/mesolith-client version | cut -d ' ' -f 2)
+          name=mesolith-client-$version-macos-arm64
+          mkdir -p "$name/bin" "$name/share/doc/mesolith"
+          cp target/release/mesolith-client "$name/bin/mesolith"
+          cp LICENSE NOTICE "$name/share/doc/mesolith"
+          cli/package/licenses cli-client >"$name/share/doc/mesolith/THIRD-PARTY-LICENSES"
+          "$name/bin/mesolith" man "$name/share/man/man1"
+          tar -czf "$name.tar.gz" "$name"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-macos
+          path: mesolith-client-*.tar.gz
+          if-no-files-found: error
+          compression-level: 0
+
   publish:
     if: github.ref_type == 'tag'
-    needs: packages
+    needs: [packages, macos-client]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

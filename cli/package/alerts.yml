@@ -149,6 +149,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The ingress of {{ $labels.hostname }} does not serve all its ports, has crashed or lacks memory; see mesolith ingress show"
+      - alert: MesolithVoterBehind
+        expr: max by (job, object) (mesolith_conditions_active{code=~"voter-behind|master-unreachable"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The master {{ $labels.object }} does not follow the leader; see mesolith conditions"
       - alert: MesolithReloadFailed
         expr: mesolith_security_last_reload_failed == 1
         labels: {severity: warning}

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use cli_client::interrupt::Interrupts;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getppid};
 
 use crate::heap;
-use crate::interrupt::Interrupts;
 
 /// Ties a process's lifetime to its parent's.
 #[derive(Debug, Args)]

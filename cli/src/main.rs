@@ -1,19 +1,10 @@
 //! The `mesolith` binary. Data goes to stdout, diagnostics to stderr.
 
-mod client;
 mod daemon;
-mod execute;
-mod exit;
 mod flags;
 mod heap;
-mod interrupt;
 mod local;
-mod logging;
 mod node;
-mod plain;
-mod say;
-mod table;
-mod times;
 mod verbs;
 
 use std::ffi::OsString;
@@ -21,6 +12,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use agent::ExceptInShims;
+use cli_client::{client, exit, logging, plain, say};
 use protocol::build_info::{self, Commit};
 use thread_heap::Heap;
 
@@ -57,14 +49,7 @@ fn main() -> ExitCode {
     {
         build_info::announce(Commit { git_sha, time });
     }
-    match run(words) {
-        Ok(code) => code,
-        Err(error) => {
-            say::say(&say::chain(&error));
-            let code = if client::is_undecided(&error) { exit::UNDECIDED } else { exit::FAILED };
-            code.into()
-        }
-    }
+    run(words).unwrap_or_else(|error| cli_client::report(&error))
 }
 
 fn run(words: Vec<OsString>) -> anyhow::Result<ExitCode> {

@@ -22,6 +22,7 @@ mod tests;
 pub use compat::*;
 pub use raft::closed_entries::serve_closed_entries;
 pub use raft::cluster_clock::ClusterClock;
+pub use raft::lag::{LagCause, LaggingVoter};
 pub use raft::leader_contact::LeaderContact;
 pub use raft::leadership::Leadership;
 pub use raft::membership::ChangeError;

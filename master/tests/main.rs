@@ -3,6 +3,7 @@
 mod access;
 mod agent_sessions;
 mod agents;
+mod channel;
 mod events;
 mod groups;
 mod http;

@@ -57,6 +57,7 @@ fn act(world: &mut World, action: Action) {
         | Action::TearWrite { .. }
         | Action::SlowFsync { .. }
         | Action::HoldFeatureLevel { .. }
+        | Action::RevertDisk { .. }
         | Action::FlipBits { .. } => to_master(world, action),
         Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
         Action::ChangeService { pick, change } => {
@@ -70,6 +71,9 @@ fn act(world: &mut World, action: Action) {
         }
         Action::Administer { subject } => {
             administrator::change(subject, &world.quorum, &mut world.env);
+        }
+        Action::ChangeBackups { change } => {
+            crate::storage::operator::change(change, &world.quorum, &mut world.env)
         }
         Action::SetFlag { flag } => set_flag(world, flag),
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
@@ -124,6 +128,7 @@ fn to_master(world: &mut World, action: Action) {
     | Action::SetClock { pick, .. }
     | Action::FillDisk { pick, .. }
     | Action::SlowDisk { pick, .. }
+    | Action::RevertDisk { pick, .. }
     | Action::FlipBits { pick, .. }
     | Action::TearWrite { pick }
     | Action::SlowFsync { pick, .. }
@@ -155,6 +160,7 @@ fn to_master(world: &mut World, action: Action) {
         Action::SlowFsync { sync_ms, .. } => {
             world.env.executor.faults(id).sync_ms = sync_ms.into();
         }
+        Action::RevertDisk { after_ms, .. } => world.quorum.copy_disk(id, after_ms, &mut world.env),
         Action::TearWrite { .. } => master.tear_write(),
         Action::HoldFeatureLevel { level, for_ms, .. } if world.env.now == 0 => {
             master.set_max_level(

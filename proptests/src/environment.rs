@@ -4,7 +4,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use protocol::agents::from_agent;
+use agent_channel::ToLeader;
 use statemachine::{Session, Settings};
 
 use crate::bug::Bug;
@@ -14,8 +14,10 @@ use crate::executor::Executor;
 use crate::invariants::Oracle;
 use crate::network::Network;
 use crate::plan::Plan;
+use crate::platform::Platform;
 use crate::rng::Rng;
 use crate::sim_event::{End, Endpoint, Generation, Request, SimEvent, ToClient};
+use crate::storage::Storage;
 use crate::trace::Trace;
 
 /// Seeds with these bits set use short offer filters.
@@ -36,6 +38,10 @@ pub struct Environment {
     pub trace: Trace,
     /// Streams and partitions.
     pub network: Network,
+    /// The backup repository and the pushed images.
+    pub storage: Storage,
+    /// The ACME server, the webhook's receiver and the proxies.
+    pub platform: Platform,
     /// The invariants.
     pub oracle: Oracle,
     /// The leader's flags, the same for all masters.
@@ -65,6 +71,8 @@ impl Environment {
             event_queue: EventQueue::default(),
             trace,
             network: Network::default(),
+            storage: Storage::default(),
+            platform: Platform::new(plan.seed),
             oracle: Oracle::default(),
             settings: Arc::new(settings),
             bug,
@@ -130,7 +138,7 @@ impl Environment {
     }
 
     /// Sends an agent's message, if the agent has a stream.
-    pub fn send_from_agent(&mut self, session: Option<Session>, message: from_agent::Message) {
+    pub fn send_from_agent(&mut self, session: Option<Session>, message: ToLeader) {
         if let Some(session) = session {
             self.transmit(session, |master| SimEvent::FromAgent {
                 master,

@@ -8,7 +8,8 @@ use statemachine::task::Task;
 use statemachine::{AgentId, State};
 
 use crate::bug::Bug;
-use crate::client::{administrator, definition, job_owner};
+use crate::client::{definition, job_owner};
+use crate::invariants::conditions;
 use crate::plan::{Plan, Shape};
 use crate::trace::Trace;
 use crate::world::World;
@@ -19,6 +20,8 @@ const FINISH_MS: u64 = 240_000;
 const TASK_MS: u64 = 3_000;
 /// Virtual time within which the cluster is empty once all schedulers have left.
 const LEAVE_MS: u64 = 60_000;
+/// Virtual time within which even a condition that has recurred often ends after that.
+const CLEAR_MS: u64 = 120_000;
 
 /// Virtual time within which a leader serves and all members catch up once the faults are over.
 const RECOVER_MS: u64 = 30_000;
@@ -117,6 +120,13 @@ fn simulate(world: &mut World, end_ms: u64) -> Option<()> {
         let text = left_over(world);
         world.env.oracle.fail("nothing is left when all frameworks are removed", text);
     }
+    let mismatch = |world: &World| {
+        conditions::mismatch(world.env.oracle.services.state(), world.env.oracle.state())
+    };
+    phase(world, CLEAR_MS, &|world| mismatch(world).is_none())?;
+    if let Some(text) = mismatch(world) {
+        world.env.oracle.fail("conditions end once all faults are over", text);
+    }
     Some(())
 }
 
@@ -166,8 +176,9 @@ fn unfinished_workload(world: &World) -> Option<String> {
         .map(|it| format!("agent {} is not registered", it.number))
         .or_else(|| world.deployer.unfinished(&world.env.oracle))
         .or_else(|| world.project.unfinished(&world.env.oracle))
+        .or_else(|| world.env.storage.unfinished(&world.env))
         .or_else(|| job_owner::unfinished(scheduler, cluster))
-        .or_else(|| administrator::undelivered(scheduler))
+        .or_else(|| world.env.platform.unfinished(scheduler, cluster))
 }
 
 fn is_of_service(resource: &Resource) -> bool {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use protocol::agents::{from_agent, to_agent};
+use agent_channel::ToLeader;
+use protocol::agents::to_agent;
 use statemachine::{Command, FrameworkId, FrameworkMessage, Session, TaskId};
 
 use crate::client::ContainerEvent;
@@ -57,7 +58,7 @@ pub enum SimEvent {
         /// The agent's stream.
         session: Session,
         /// The message.
-        message: Box<from_agent::Message>,
+        message: Box<ToLeader>,
     },
     /// A request arrives at a master.
     Ask {
@@ -167,6 +168,8 @@ pub enum ToClient {
     Event(FrameworkMessage),
     /// A message to an agent.
     Agent(Box<to_agent::Message>),
+    /// An order of the built-in scheduler to an agent.
+    Order(Box<task_orders::Order>),
 }
 
 impl From<to_agent::Message> for ToClient {
@@ -184,6 +187,7 @@ impl fmt::Display for ToClient {
             Self::Refused(text) => write!(f, "Refused: {text}"),
             Self::Event(event) => show_event(event, f),
             Self::Agent(directive) => show_directive(directive, f),
+            Self::Order(order) => write!(f, "{order:?}"),
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEO
 use crate::environment::Environment;
 use crate::plan::Plan;
 use crate::sim_event::{End, Endpoint, Request, SimEvent, ToClient};
+use crate::storage;
 use crate::trace::Trace;
 
 /// The cluster and its environment.
@@ -87,7 +88,9 @@ impl World {
     pub fn step(&mut self) -> bool {
         let Some(next_ms) = self.env.event_queue.next_at() else { return false };
         self.env.now = self.env.executor.advance(next_ms);
+        self.env.oracle.damping.now = Some(self.env.now);
         self.quorum.run(&mut self.env);
+        storage::check(&mut self.env);
         if self.env.now < next_ms {
             return true;
         }
@@ -163,8 +166,11 @@ impl World {
         env.oracle.workloads.outages.sample(leader.is_some(), env.now);
         env.oracle.discover(settled_since, env.now);
         self.quorum_operator.tick(&mut self.quorum, env);
-        administrator::deliver(&self.quorum, env);
+        remedies::confirm_restore(&self.agents, &self.quorum, env);
+        env.platform.tick(&mut env.oracle, &env.network, env.now, env.healed);
+        storage::tick(&self.agents, env);
         if env.healed {
+            storage::operator::tick(&self.quorum, env);
             let is_leaving = self.schedulers.iter().all(|it| it.leaving);
             crate::client::repeat_teardowns(&self.schedulers, leader_id, env);
             administrator::tick(self.deployer.needs_secret(), is_leaving, &self.quorum, env);
@@ -178,6 +184,7 @@ impl World {
                 remedies::wipe_retained(&self.quorum, env);
             }
         }
+        self.quorum.tick_reversion(env);
         self.quorum.check_level(env);
         if self.quorum.is_settled(env) {
             self.check_liveness();

@@ -15,10 +15,13 @@ from scenarios import (
     agent_health,
     availability,
     backups,
+    backups_expiry,
     backups_faults,
     backups_features,
     backups_proof,
     batch_queue,
+    channel,
+    client,
     clocks,
     commands,
     compose,
@@ -91,6 +94,7 @@ from scenarios import (
     past,
     patroni,
     preparation,
+    problems,
     production,
     quorum,
     reconcile,
@@ -98,6 +102,7 @@ from scenarios import (
     released_api,
     reservations,
     restore,
+    reverted_master,
     routes,
     secret_access,
     secret_store,
@@ -156,6 +161,7 @@ SCENARIOS = {
     "node-upgrade": node_upgrade.run,
     "nodes-migration": nodes_migration.run,
     "usage": usage.run,
+    "problems": problems.run,
     "everyday": everyday.run,
     "tokens": tokens.run,
     "relay": relay.run,
@@ -204,6 +210,7 @@ SCENARIOS = {
     "availability": availability.run,
     "backups": backups.run,
     "backups-conflict": backups.run_conflict,
+    "backups-expiry": backups_expiry.run,
     "backups-interrupted": backups.run_interrupted,
     "etcd": etcd.run,
     "service-checks": service_checks.run,
@@ -233,6 +240,7 @@ SCENARIOS = {
     "jobs": jobs.run,
     "job-runs": job_runs.run,
     "webhooks": webhooks.run,
+    "client": client.run,
     "logs": logs.run,
     "logs-teams": logs.run_teams,
     "logs-upgrade": logs.run_upgrade,
@@ -247,12 +255,15 @@ SCENARIOS = {
     "past": past.run,
     "production": production.run,
     "restore": restore.run,
+    "reverted-master": reverted_master.run,
     "stored_data": stored_data.run,
     "upgrade": upgrade.run,
     "stored-workloads": upgrade_workloads.run_stored,
     "upgrade-workloads": upgrade_workloads.run,
     "stored-host": stored_host.run,
     "upgrade-managed": upgrade_managed.run,
+    "channel": channel.run,
+    "channel-mixed": channel.run_mixed,
     "released-api": released_api.run,
     "workload-requests": workload_requests.run,
     "tutorial": tutorial.run,
@@ -279,7 +290,7 @@ SCENARIOS = {
 # The main paths, the access tests, and the released APIs and data.
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
-SHORT += ["backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
+SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}

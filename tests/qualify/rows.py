@@ -7,7 +7,6 @@ from dataclasses import dataclass
 SEEDS, SEEDS_PER_PART = 10_000, 125
 # With less other work, more faults hit the same service, in a third of the time. One seed in ten has the default size.
 SIZES = ["", *["--agents=3 --schedulers=2 --tasks=2"] * 9]
-LAST_RELEASE = "4a2ffc08"
 
 
 @dataclass
@@ -27,15 +26,17 @@ cp "$CARGO_TARGET_DIR"/release/{mesolith,proptests,libmesos.so} "$BUILT"
 cp "$(tests/fuzz/run --build)" "$BUILT"
 """
 BUILD = Row("build", {"build": BUILD_SCRIPT})
-# The earlier release is built without optimization, which takes a third of the time.
-UPGRADE = f"""
-source=$TOOLS/{LAST_RELEASE}
-if [ -z "${{MESOLITH_0_3:-}}" ]; then
+# The earlier releases are built without optimization, which takes a third of the time.
+UPGRADE = """
+for release in MESOLITH_0_3=4a2ffc08 MESOLITH_0_4=e660da7a; do
+  variable=${release%=*} commit=${release#*=}
+  source=$TOOLS/$commit
+  [ -z "$(printenv "$variable")" ] || continue
   [ -d "$source" ] || git clone -q --no-checkout . "$source"
-  (cd "$source" && git checkout -q {LAST_RELEASE} && CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p cli --target-dir target)
-  export MESOLITH_0_3=$source/target/debug/mesolith
-fi
-tests/live/run upgrade-managed node-upgrade logs-upgrade
+  (cd "$source" && git checkout -q "$commit" && CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p cli --target-dir target)
+  export "$variable=$source/target/debug/mesolith"
+done
+tests/live/run upgrade-managed channel-mixed node-upgrade logs-upgrade
 """
 
 

@@ -22,7 +22,6 @@ mod modules;
 pub mod network;
 pub mod options;
 pub mod oversubscription;
-pub mod registry_auth;
 mod secrets;
 pub mod xfs;
 
@@ -32,6 +31,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use ::images::registry_auth;
 use agent_model::layout::RUN;
 use clap::{ArgAction, Args, ValueEnum};
 pub use docker_options::image_reference;

@@ -2,6 +2,15 @@
 
 use std::fmt::Debug;
 
+/// A message in the stream to the leader.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all messages are status updates")]
+pub enum Outbound {
+    /// A message of `agents.proto`.
+    Base(protocol::agents::from_agent::Message),
+    Notice(task_orders::Notice),
+}
+
 /// A bounded stream to the master or to an executor, which closes when it is dropped.
 ///
 /// The state machine only stores an outlet and passes it back in effects. The runtime calls its methods.

@@ -1,6 +1,6 @@
 //! The attributes of a shim that its containers inherit. A privileged container can change them from outside.
 
-use agent_sys::{kernel, kernel_files};
+use agent_sys::{kernel, kernel_files, rlimit};
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 use rustix::process::getpriority_process;
@@ -22,7 +22,7 @@ impl Inherited {
     /// Reads the attributes of this process.
     pub(crate) fn read() -> Self {
         Self {
-            limits: std::array::from_fn(|resource| kernel::resource_limit(resource as u32).ok()),
+            limits: std::array::from_fn(|resource| rlimit::current(resource as u32).ok()),
             nice: getpriority_process(None).ok(),
             scheduling: kernel::scheduling_policies(),
             cpus: sched_getaffinity(Pid::from_raw(0)).ok(),

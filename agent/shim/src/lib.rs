@@ -21,5 +21,6 @@ mod supervisor;
 pub mod switchboard;
 #[cfg(test)]
 mod tests;
-pub mod tools;
 pub mod values;
+
+pub use task_tools as tools;

@@ -20,8 +20,8 @@ use std::path::{Path, PathBuf};
 
 use agent_model::exit::{Exit, Limitation};
 use agent_model::launch::Process;
-use agent_sys::file::{Durability, write_file};
 use agent_sys::process::ProcessExt;
+use durable_file::{Durability, Writer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -255,13 +255,7 @@ fn first_record<T: DeserializeOwned>(all: &[u8]) -> io::Result<T> {
 }
 
 fn replace<T: Serialize>(path: &Path, value: &T, durability: Durability) -> io::Result<()> {
-    let draft = path.with_extension("draft");
-    write_file(&draft, &serde_json::to_vec(value)?, durability)?;
-    fs::rename(&draft, path)?;
-    match durability {
-        Durability::Volatile => Ok(()),
-        Durability::Durable => File::open(path.parent().unwrap_or(path))?.sync_all(),
-    }
+    Writer::new(durability).replace(path, &serde_json::to_vec(value)?)
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {

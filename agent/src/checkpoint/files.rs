@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_core::state::event::Event;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use redb::{Database, ReadableDatabase, StorageBackend, TableDefinition};
 
 use super::log::{CheckpointError, Size};
@@ -132,19 +131,13 @@ impl Files {
         write(&database, &mut next, events, &self.size)?;
         let watermark = Watermark::open(&spare_path).map_err(|error| failed(error.into()))?;
         watermark.write(next);
-        let exchange = RenameFlags::RENAME_EXCHANGE;
-        let is_exchanged = renameat2(AT_FDCWD, &spare_path, AT_FDCWD, &path, exchange).is_ok();
-        if !is_exchanged {
-            // Not every filesystem supports `RENAME_EXCHANGE`.
-            std::fs::rename(&spare_path, &path).map_err(|error| failed(error.into()))?;
-        }
+        let is_exchanged =
+            durable_file::exchange(&spare_path, &path).map_err(|error| failed(error.into()))?;
         (self.database, self.watermark, self.next) = (database, watermark, next);
         // Without a new spare there is no further compaction, since the old file is unlinked.
         let new = if is_exchanged { None } else { Storage::spare(&spare_path).ok() };
         self.capacity.swap_files(new, self.size.all());
-        let directory = path.parent().unwrap_or(&path);
-        let synced = File::open(directory).and_then(|directory| directory.sync_all());
-        synced.map_err(|error| CheckpointError::Write(error.into()))
+        durable_file::sync_parent(&path).map_err(|error| CheckpointError::Write(error.into()))
     }
 }
 
@@ -170,10 +163,7 @@ pub(super) fn make(path: &Path, first: &[Event]) -> Result<(), CheckpointError> 
     begin(&database).map_err(failed)?;
     write(&database, &mut 0, first, &Size::default())?;
     drop(database);
-    let directory = path.parent().unwrap_or(path);
-    let renamed =
-        std::fs::rename(&unfinished, path).and_then(|()| File::open(directory)?.sync_all());
-    renamed.map_err(|error| failed(error.into()))
+    durable_file::rename(&unfinished, path).map_err(|error| failed(error.into()))
 }
 
 fn begin(database: &Database) -> Result<(), redb::Error> {

@@ -83,13 +83,16 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     config.images.image_provisioner_backend = Some(startup::backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = startup::volume_directories(&config, &state);
-    let (feed, saving_feed) = network::feed::Feed::open(config.work_dir.join(network::feed::FILE));
+    let (feed, saving_feed) = agent_channel::Feed::open(config.work_dir.join(network::feed::FILE));
     let isolation =
         Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
     let (_resolver, known_masters) = cluster_dns::start(&config, &config.options.cluster_dns)?;
     let member = Arc::clone(&isolation.network);
-    let networking = Arc::clone(&member)
-        .run(cluster_network::config(&config, address.ip(), &isolation)?, feed.clone());
+    let networking = Arc::clone(&member).run(
+        cluster_network::config(&config, address.ip(), &isolation)?,
+        feed.subscribe(),
+        Arc::new(feed.clone()),
+    );
     // Unused images go before any task does, and pushed ones leave another part of the reserve by themselves.
     let (min_free, reserve) =
         (config.options.min_free_disk.unwrap_or(0), eviction::disk_reserve_bytes(&config));

@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agent_containers::storage::volume_directories::VolumeDirectories;
-use agent_core::outlet::Outlet;
-use protocol::agents::{Confirm, FromAgent, from_agent};
+use agent_core::outlet::{Outbound, Outlet};
+use protocol::agents::{Confirm, from_agent};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
@@ -32,7 +32,7 @@ impl Confirmations {
         &mut self,
         mut index: u64,
         volumes: &Arc<VolumeDirectories>,
-        outbound: &Arc<dyn Outlet<FromAgent>>,
+        outbound: &Arc<dyn Outlet<Outbound>>,
     ) -> bool {
         self.is_settled = self.is_settled || volumes.first_missing().is_none();
         if self.is_settled {
@@ -51,13 +51,13 @@ impl Confirmations {
 async fn confirm(
     target: u64,
     volumes: Arc<VolumeDirectories>,
-    outbound: Weak<dyn Outlet<FromAgent>>,
+    outbound: Weak<dyn Outlet<Outbound>>,
 ) {
     loop {
         let missing = volumes.first_missing().filter(|(created, _)| *created <= target);
         let index = missing.as_ref().map_or(target, |(created, _)| created - 1);
-        let message = Some(from_agent::Message::Confirm(Confirm { index }));
-        let Some(is_sent) = outbound.upgrade().map(|it| it.try_send(FromAgent { message })) else {
+        let message = Outbound::Base(from_agent::Message::Confirm(Confirm { index }));
+        let Some(is_sent) = outbound.upgrade().map(|it| it.try_send(message)) else {
             return;
         };
         match &missing {

@@ -11,7 +11,7 @@ use agent_containers::containerizer::{Containerizer, hooks};
 use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_core::decide::live::Stream;
 use agent_core::decide::{Effect, Input, StopReason};
-use agent_core::outlet::Outlet;
+use agent_core::outlet::{Outbound, Outlet};
 use agent_model::check::Check;
 use agent_model::error_text::error_chain;
 use agent_model::keys::ExecutorKey;
@@ -21,7 +21,7 @@ use agent_sys::remove::remove;
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, join_all};
-use protocol::agents::{FromAgent, from_agent};
+use protocol::agents::from_agent;
 use protocol::v1::executor;
 use task_slots::{Assignment, Next};
 use tokio::sync::{Semaphore, mpsc};
@@ -35,7 +35,7 @@ use super::slots::Slots;
 /// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
 const REMOVALS: usize = 32;
 
-/// Maximum number of queued framework messages. Further ones are dropped, since their delivery is best-effort.
+/// Maximum number of queued framework messages and notices. Further ones are dropped, since their delivery is best-effort.
 const MESSAGES_MAX: usize = 64;
 
 /// While more launches than this are in progress, completions are reported together, every [`BATCH_INTERVAL`]. Each
@@ -58,7 +58,7 @@ pub(crate) struct Effects {
     slots: Slots,
     unclaimed_reports: Option<tokio::task::JoinHandle<()>>,
     /// The stream to the leader.
-    outbound: Option<Arc<dyn Outlet<FromAgent>>>,
+    outbound: Option<Arc<dyn Outlet<Outbound>>>,
     /// Set once the agent must stop.
     pub(crate) stopped: Option<StopReason>,
 }
@@ -93,7 +93,8 @@ impl Effects {
     #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
     pub(crate) fn execute(&mut self, effect: Effect) {
         match effect {
-            Effect::Send(message) => self.send(*message),
+            Effect::Send(message) => self.send(Outbound::Base(*message)),
+            Effect::Notify(notice) => self.send(Outbound::Notice(*notice)),
             Effect::Attach(outbound) => self.outbound = Some(outbound),
             Effect::Detach => self.outbound = None,
             // The requester may have disconnected.
@@ -210,19 +211,22 @@ impl Effects {
     }
 
     /// Sends a message to the leader. A full stream is closed, and the next one resends all pending messages.
-    fn send(&mut self, message: from_agent::Message) {
+    fn send(&mut self, message: Outbound) {
         let Some(outbound) = &self.outbound else { return };
-        if let from_agent::Message::Confirm(confirm) = &message
+        if let Outbound::Base(from_agent::Message::Confirm(confirm)) = &message
             && self.confirmations.defer(confirm.index, &self.volumes, outbound)
         {
             return;
         }
-        let is_reliable = !matches!(message, from_agent::Message::ExecutorMessage(_));
+        let is_reliable = !matches!(
+            message,
+            Outbound::Notice(_) | Outbound::Base(from_agent::Message::ExecutorMessage(_))
+        );
         let waiting = outbound.queued();
         if !is_reliable && waiting > MESSAGES_MAX {
             return;
         }
-        let sent = outbound.try_send(FromAgent { message: Some(message) });
+        let sent = outbound.try_send(message);
         if !sent && is_reliable {
             self.outbound = None;
         }

@@ -2,22 +2,25 @@
 
 use std::time::Duration;
 
-use http::uri::PathAndQuery;
-use network::feed::{Feed, METHOD, Reports, TOKEN_HEADER};
+use agent_channel::rpc::{Encoded, TOKEN_HEADER, open_feed};
+use agent_channel::{Dialect, Feed, Reports};
 use protocol::rpc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::WatchStream;
-use tonic::client::Grpc;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Status};
-use tonic_prost::ProstCodec;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Receives views and sends reports. Never returns. An older master sends no token, and the view stays as it is.
-pub(super) async fn follow<T>(feed: &Feed, channel: rpc::Channel, session: MetadataMap) -> T {
+pub(super) async fn follow<T>(
+    feed: &Feed,
+    channel: rpc::Channel,
+    dialect: Dialect,
+    session: MetadataMap,
+) -> T {
     while let Some(token) = session.get(TOKEN_HEADER) {
-        if let Err(status) = watch(feed, channel.clone(), token.clone()).await {
+        if let Err(status) = watch(feed, channel.clone(), dialect, token.clone()).await {
             tracing::debug!(%status, "the feed from the leader has ended; opening it again");
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -28,24 +31,22 @@ pub(super) async fn follow<T>(feed: &Feed, channel: rpc::Channel, session: Metad
 async fn watch(
     feed: &Feed,
     channel: rpc::Channel,
+    dialect: Dialect,
     token: AsciiMetadataValue,
 ) -> Result<(), Status> {
-    let mut sent = Reports::new();
+    let mut sent = Reports::default();
     let reports = WatchStream::new(feed.reports()).map(move |all: Reports| {
-        let mut changed = all.clone();
-        changed.retain(|topic, value| sent.get(topic) != Some(&*value));
+        let changed = all.changed_since(&sent);
         sent = all;
-        serde_json::to_vec(&changed).unwrap_or_default()
+        dialect.encode_reports(changed)
     });
-    let mut request = Request::new(reports);
+    let mut request = Request::<Encoded>::new(Box::pin(reports));
     request.metadata_mut().insert(TOKEN_HEADER, token);
-    let mut client = Grpc::new(channel).max_decoding_message_size(rpc::MAX_AGENT_MESSAGE_BYTES);
-    client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let codec = ProstCodec::<Vec<u8>, Vec<u8>>::default();
-    let response = client.streaming(request, PathAndQuery::from_static(METHOD), codec).await?;
-    let mut messages = response.into_inner();
+    let mut messages = open_feed(channel, dialect, request).await?.into_inner();
     while let Some(message) = messages.message().await? {
-        feed.receive(&message).map_err(|error| Status::internal(error.to_string()))?;
+        if let Some(update) = message {
+            feed.receive(update);
+        }
     }
     Ok(())
 }

@@ -3,15 +3,15 @@
 //! Only views use them, so the file is not synced, and an unreadable one is ignored.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::history::{EndedExecutor, History};
 use agent_core::state::State;
 use agent_core::state::wire::Wire;
+use durable_file::Writer;
 use protocol::v1::FrameworkInfo;
 use rmp_serde::encode::write_named;
 
@@ -58,12 +58,7 @@ pub(crate) async fn run(work_dir: PathBuf, data: SharedData) {
 
 fn save(work_dir: &Path, data: &SharedData) -> io::Result<()> {
     let bytes = encode(&data.read()).map_err(io::Error::other)?;
-    let path = work_dir.join(FILE);
-    let draft = path.with_extension("new");
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-    file.write_all(&bytes).inspect_err(|_| drop(fs::remove_file(&draft)))?;
-    fs::rename(draft, path)
+    Writer::volatile().private().replace(&work_dir.join(FILE), &bytes)
 }
 
 fn encode(data: &AgentData) -> Result<Vec<u8>, rmp_serde::encode::Error> {

@@ -5,12 +5,12 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use agent_channel::Feed;
 use agent_config::Flags;
 use agent_containers::isolators::LogStore;
 use ingress::config::{AGENTS_KEY, Config, KEY_PREFIX};
 use ingress::process::{self, Options};
-use ingress::report::TOPIC;
-use network::feed::{Feed, Table};
+use network::feed::Table;
 use tokio::sync::watch;
 
 use super::usage::Recorder;
@@ -46,8 +46,9 @@ pub(crate) fn run(
     async move {
         let (configs, received) = watch::channel(None);
         let count = move |counts| usage.count_requests(counts);
-        let supervising =
-            process::supervise(options, received, is_published, count, |it| feed.report(TOPIC, it));
+        let supervising = process::supervise(options, received, is_published, count, |report| {
+            feed.report(|all| &mut all.ingress, report)
+        });
         tokio::join!(Box::pin(supervising), translate(&feed, configs));
     }
 }

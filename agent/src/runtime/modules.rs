@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use agent_config::Config;
 use agent_core::decide::Input;
+use agent_core::outlet::Outbound;
 use agent_core::state::Executor;
 use agent_model::keys::ExecutorKey;
 use modules::api::{Hook, RemoveExecutorRequest};
 use modules::{Authenticators, Authorizer, Hooks, LoadError, Modules};
 use protocol::access::Acls;
-use protocol::agents::{FromAgent, from_agent, to_agent};
+use protocol::agents::{from_agent, to_agent};
 use protocol::v1::AgentInfo;
 
 /// The running modules.
@@ -66,9 +67,9 @@ impl AgentModules {
     }
 
     /// Decorates a status update on its way to the master.
-    pub(super) async fn before_send(self: Arc<Self>, mut message: FromAgent) -> FromAgent {
+    pub(super) async fn before_send(self: Arc<Self>, mut message: Outbound) -> Outbound {
         if !self.hooks.is_empty()
-            && let Some(from_agent::Message::Update(update)) = &mut message.message
+            && let Outbound::Base(from_agent::Message::Update(update)) = &mut message
             && let Some(status) = &mut update.status
         {
             Box::pin(self.hooks.agent_task_status(&update.framework_id, status)).await;

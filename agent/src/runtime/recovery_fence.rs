@@ -1,11 +1,12 @@
 //! Remembers the latest recovery of the masters that this agent has seen, so that it never returns to the quorum that
 //! the recovery superseded.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use durable_file::Writer;
 use protocol::recovery_term::RecoveryTerm;
 use tonic::metadata::MetadataMap;
 
@@ -56,12 +57,7 @@ impl RecoveryFence {
 }
 
 fn save(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    Writer::durable().replace(path, text.as_bytes())
 }
 
 #[cfg(test)]

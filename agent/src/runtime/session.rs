@@ -4,20 +4,21 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_channel::rpc::open_session;
+use agent_channel::{Dialect, Feed, FromLeader, ToLeader};
 use agent_core::decide::Input;
-use agent_core::outlet::Outlet;
+use agent_core::outlet::{Outbound, Outlet};
 use agent_model::error_text::error_chain;
 use futures::StreamExt;
 use futures::channel::oneshot;
-use network::feed::Feed;
-use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
+use protocol::agents::{Welcome, from_agent, to_agent};
 use protocol::recovery_term::RecoveryTerm;
 use protocol::rpc::{self, ConnectOptions};
 use rand::RngExt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
 use super::channels::{self, OutletReceiver};
 use super::failure_log::{FailureLog, cause};
@@ -46,6 +47,8 @@ enum Outcome {
     NotLeader { leader: Option<String>, masters: Vec<String> },
     /// The master must adopt this agent, and needs its inventory.
     InventoryRequested,
+    /// The master does not have the gRPC method.
+    Unimplemented,
     /// The connection or the registration failed, for this reason.
     Failed(String),
     /// The agent was registered, and the stream then broke.
@@ -224,6 +227,9 @@ impl Session {
                 Outcome::InventoryRequested => {
                     failures.log(&master, "the master ignored the inventory");
                 }
+                Outcome::Unimplemented => {
+                    failures.log(&master, "the server has no service for agents")
+                }
                 Outcome::Failed(cause) => failures.log(&master, &cause),
             }
             self.add_candidates(vec![master]);
@@ -260,6 +266,22 @@ impl Session {
     async fn try_master(&self, master: &str, with_inventory: bool) -> Result<Outcome, Outcome> {
         let channel = rpc::session_channel(master, &self.options)
             .map_err(|error| Outcome::Failed(error_chain(&error)))?;
+        for dialect in [Dialect::Typed, Dialect::Legacy] {
+            match self.register(master, channel.clone(), dialect, with_inventory).await {
+                Err(Outcome::Unimplemented) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(Outcome::Unimplemented)
+    }
+
+    async fn register(
+        &self,
+        master: &str,
+        channel: rpc::Channel,
+        dialect: Dialect,
+        with_inventory: bool,
+    ) -> Result<Outcome, Outcome> {
         let (outbound, OutletReceiver { messages: received, .. }) =
             channels::outlet(OUTBOUND_LIMIT);
         let hello = self
@@ -271,22 +293,26 @@ impl Session {
                 }
             })
             .await?;
-        let hello = FromAgent { message: Some(from_agent::Message::Hello(*hello)) };
+        let hello = Outbound::Base(from_agent::Message::Hello(*hello));
         if !outbound.try_send(hello) {
             return Err(Outcome::Failed("cannot queue the registration".to_owned()));
         }
         let modules = Arc::clone(&self.modules);
-        let messages =
-            ReceiverStream::new(received).then(move |it| Arc::clone(&modules).before_send(it));
+        let messages = ReceiverStream::new(received)
+            .then(move |it| Arc::clone(&modules).before_send(it))
+            .map(move |message| encode(dialect, message))
+            .boxed();
         let mut reporter =
             HealthReporter { channel: channel.clone(), fault: self.health.subscribe() };
-        let mut client = rpc::agents_client(channel.clone());
         let mut request = reporter.attach(rpc::session_request(messages));
         self.fence.announce(request.metadata_mut());
-        let opened = client.session(request);
+        let opened = open_session(channel.clone(), dialect, request);
         let timed_out = |_| Outcome::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
-        let response = opened.map_err(|status| Outcome::Failed(cause(&status)))?;
+        let response = opened.map_err(|status| match status.code() {
+            Code::Unimplemented => Outcome::Unimplemented,
+            _ => Outcome::Failed(cause(&status)),
+        })?;
         let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
         let silence_max = if has_heartbeats {
             rpc::KEEPALIVE_INTERVAL + HEARTBEAT_DELAY_MAX
@@ -294,30 +320,33 @@ impl Session {
             Duration::MAX
         };
         let reports = reporter.run(response.metadata().clone());
-        let feed = super::feed::follow(&self.feed, channel.clone(), response.metadata().clone());
+        let feed =
+            super::feed::follow(&self.feed, channel.clone(), dialect, response.metadata().clone());
         let secrets = self.secrets.0.attach(channel, response.metadata().clone(), self.secrets.1);
         let recovery = RecoveryTerm::of(response.metadata());
         let mut inbound = Inbound { messages: response.into_inner(), silence_max, recovery };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
-            Some(to_agent::Message::Welcome(welcome)) => {
+            Some(FromLeader::Base(to_agent::Message::Welcome(welcome))) => {
                 tokio::select! {
                     outcome = self.serve(master, (welcome, outbound, inbound), feed) => outcome,
                     outcome = reports => outcome,
                     outcome = secrets => outcome,
                 }
             }
-            Some(to_agent::Message::NotLeader(redirect)) => {
+            Some(FromLeader::Base(to_agent::Message::NotLeader(redirect))) => {
                 let leader = Some(redirect.leader).filter(|leader| !leader.is_empty());
                 Ok(Outcome::NotLeader { leader, masters: redirect.masters })
             }
-            Some(to_agent::Message::Refused(refused)) => {
+            Some(FromLeader::Base(to_agent::Message::Refused(refused))) => {
                 let cause = format!("rejected by the master: {}", refused.reason);
                 let refused = to_agent::Message::Refused(refused);
                 self.submit(Input::Directive(Box::new(refused))).await?;
                 Ok(Outcome::Failed(cause))
             }
-            Some(to_agent::Message::InventoryRequest(_)) => Ok(Outcome::InventoryRequested),
+            Some(FromLeader::Base(to_agent::Message::InventoryRequest(_))) => {
+                Ok(Outcome::InventoryRequested)
+            }
             _ => Err(Outcome::Failed("the master closed the connection".to_owned())),
         }
     }
@@ -325,7 +354,7 @@ impl Session {
     async fn serve(
         &self,
         master: &str,
-        (welcome, outbound, mut inbound): (Welcome, Arc<dyn Outlet<FromAgent>>, Inbound),
+        (welcome, outbound, mut inbound): (Welcome, Arc<dyn Outlet<Outbound>>, Inbound),
         feed: impl Future<Output = Result<(), Outcome>>,
     ) -> Result<Outcome, Outcome> {
         let masters = welcome.masters.clone();
@@ -345,9 +374,15 @@ impl Session {
         tracing::info!(master, term, "registered with the leader");
         self.known_masters.send_replace([&self.configured[..], &masters[..]].concat());
         let directives = async {
-            while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
-                self.modules.before_directive(&mut message).await;
-                self.submit(Input::Directive(Box::new(message))).await?;
+            while let Ok(Some(message)) = timeout(ping_timeout, next(&mut inbound)).await {
+                match message {
+                    FromLeader::Base(mut directive) => {
+                        self.modules.before_directive(&mut directive).await;
+                        self.submit(Input::Directive(Box::new(directive))).await?;
+                    }
+                    FromLeader::Order(order) => self.submit(Input::Order(Box::new(order))).await?,
+                    FromLeader::Unknown => {}
+                }
             }
             Ok::<(), Outcome>(())
         };
@@ -374,9 +409,16 @@ impl Session {
     }
 }
 
+fn encode(dialect: Dialect, message: Outbound) -> Vec<u8> {
+    dialect.encode_to_leader(match message {
+        Outbound::Base(base) => ToLeader::Base(base),
+        Outbound::Notice(notice) => ToLeader::Notice(notice),
+    })
+}
+
 /// The stream from a master.
 struct Inbound {
-    messages: Streaming<ToAgent>,
+    messages: Streaming<FromLeader>,
     /// The master counts as unreachable after this long without a heartbeat or another message.
     silence_max: Duration,
     /// The latest recovery of the master's quorum, if it has had one.
@@ -384,13 +426,12 @@ struct Inbound {
 }
 
 /// Returns the next message, or `None` once the stream has ended for any reason.
-async fn next(inbound: &mut Inbound) -> Option<to_agent::Message> {
+async fn next(inbound: &mut Inbound) -> Option<FromLeader> {
     loop {
         match timeout(inbound.silence_max, inbound.messages.message()).await.ok()? {
             // A heartbeat, or a message of an unknown kind.
-            Ok(Some(ToAgent { message: None })) => {}
-            Ok(Some(ToAgent { message })) => return message,
-            Ok(None) => return None,
+            Ok(Some(FromLeader::Unknown)) => {}
+            Ok(message) => return message,
             Err(status) => {
                 tracing::debug!(%status, "connection to master failed");
                 return None;

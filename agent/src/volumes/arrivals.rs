@@ -15,7 +15,7 @@ use backup::orders;
 use backup::restic::{Repository, Snapshot};
 use tokio::sync::Semaphore;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component, flush};
+use super::host::{Host, RECORDS, SPARSE_FILES, component};
 use super::rsync::Pass;
 use super::work::Work;
 use super::{allocation, changes, rsync, users};
@@ -60,14 +60,14 @@ impl Arrival {
 
     /// Marks the data as complete, once it is durable.
     pub(super) fn seal(&self) -> io::Result<()> {
-        flush(&self.0)?;
+        durable_file::sync_filesystem(&self.0)?;
         File::create(self.0.join("sealed"))?;
-        File::open(&self.0)?.sync_all()
+        durable_file::sync_directory(&self.0)
     }
 
     pub(super) fn unseal(&self) -> io::Result<()> {
         optional(fs::remove_file(self.0.join("sealed")))?;
-        File::open(&self.0)?.sync_all()
+        durable_file::sync_directory(&self.0)
     }
 }
 
@@ -105,7 +105,7 @@ pub(super) fn restore(
             let bytes = changes::bytes(&extracted).unwrap_or(0);
             work.say(format!("extracted {} of {}MB", bytes >> 20, snapshot.bytes >> 20));
             // This shortens the last flush.
-            flush(&arrival.0)?;
+            durable_file::sync_filesystem(&arrival.0)?;
             shown = Instant::now();
         }
         work.check().and_then(|()| host.check_space(0))
@@ -162,16 +162,16 @@ pub(super) fn install(
         if !notes.join("saved").exists() {
             copy_aside(host, (volume, directory), REPLACED, work)?;
             File::create(notes.join("saved"))?;
-            flush(&notes)?;
+            durable_file::sync_filesystem(&notes)?;
         }
         work.say("copying the data to its disk");
         host.directories.set_lacks_data(volume, true)?;
         agent_sys::remove::clear(directory)?;
         rsync::copy(&data, directory, Pass::FINAL, &mut || work.check())?;
         allocation::fill_holes(directory, &allocation::sparse_files(&data)?)?;
-        flush(directory)?;
+        durable_file::sync_filesystem(directory)?;
         fs::rename(data, notes.join("installed"))?;
-        flush(&notes)?;
+        durable_file::sync_filesystem(&notes)?;
     }
     volumes.iter().try_for_each(|(volume, _)| host.directories.set_lacks_data(volume, false))
 }
@@ -220,10 +220,7 @@ fn while_unused(
         }
         volumes.iter().try_for_each(|(volume, directory)| change(volume, directory))?;
     }
-    volumes
-        .iter()
-        .filter_map(|(_, it)| it.parent())
-        .try_for_each(|it| File::open(it)?.sync_all())?;
+    volumes.iter().try_for_each(|(_, directory)| durable_file::sync_parent(directory))?;
     Ok(volumes)
 }
 
@@ -242,7 +239,7 @@ fn copy_aside(
     let kept = host.create(&format!("{parent}/{}", uuid::Uuid::new_v4()))?;
     rsync::copy(directory, &kept.join(&volume.id), Pass::FINAL, &mut || work.check())
         .inspect_err(|_| host.discard(&kept))?;
-    flush(&kept)
+    durable_file::sync_filesystem(&kept)
 }
 
 fn set_aside(host: &Host, directory: &Path, parent: &str) -> io::Result<()> {

@@ -13,8 +13,6 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, utimensat};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::host::flush;
-
 /// Covers the resolution of the filesystem's times.
 const MARGIN_SECS: i64 = 1;
 
@@ -26,7 +24,7 @@ pub(super) fn begin(directory: &Path) -> io::Result<i64> {
         return Ok(0);
     }
     let since = clock_gettime(ClockId::Realtime).tv_sec - MARGIN_SECS;
-    flush(directory).map(|()| since)
+    durable_file::sync_filesystem(directory).map(|()| since)
 }
 
 /// Returns the space that a directory takes, while tasks may change it. A file with several links is counted in parts.

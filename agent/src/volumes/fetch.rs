@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::arrivals::Arrival;
-use super::host::{Host, flush};
+use super::host::Host;
 use super::rsync::Pass;
 use super::source::{Body, HUGE, SPARSE, body_of, forward};
 use super::work::Work;
@@ -150,7 +150,7 @@ pub(super) fn fetch(
         }
     }
     // The first flush shortens the one during which the service is down.
-    if is_final { arrival.seal() } else { flush(&arrival.0) }
+    if is_final { arrival.seal() } else { durable_file::sync_filesystem(&arrival.0) }
 }
 
 /// Prepares the final copy of a volume, and fetches its record of uploaded files.

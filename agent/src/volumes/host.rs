@@ -125,8 +125,3 @@ pub(super) fn component(id: &str) -> io::Result<&str> {
     let is_name = agent_model::container_id::is_name(id) && id != RECORDS && id != SPARSE_FILES;
     is_name.then_some(id).ok_or_else(|| io::Error::other(format!("{id:?} is not a valid name")))
 }
-
-/// Writes everything on the filesystem of `path` to its disk.
-pub(super) fn flush(path: &Path) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
-}

@@ -19,9 +19,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::orders::{KEY, Order, Orders, Report, Status, TOPIC};
+use agent_channel::Feed;
+use backup::orders::{Order, Orders, Report, Status};
 use backup::restic::Snapshot;
-use network::feed::Feed;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 pub(crate) use self::host::Host;
@@ -43,9 +43,9 @@ impl Drop for Job {
     }
 }
 
-/// Never completes. The view that the feed has stored is ignored, because its orders may have been withdrawn.
+/// Follows the orders in the feed. Never completes.
 pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use<> {
-    let mut views = feed.subscribe();
+    let mut received = feed.volume_orders();
     async move {
         let (mut orders, mut jobs) = (None::<Orders>, BTreeMap::<String, Job>::new());
         let cleaned = host.clone();
@@ -59,14 +59,14 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
                 is_busy |= jobs.values().any(|it| !it.thread.is_finished());
                 let ordered = jobs.iter().filter(|(name, _)| orders.contains_key(*name));
                 feed.report(
-                    TOPIC,
+                    |all| &mut all.volumes,
                     &ordered
                         .map(|(name, job)| (name.clone(), job.work.status()))
                         .collect::<Report>(),
                 );
             }
             tokio::select! {
-                Ok(()) = views.changed() => orders = views.borrow_and_update().table.get(KEY).or(orders),
+                Ok(()) = received.changed() => orders.clone_from(&received.borrow_and_update()),
                 () = tokio::time::sleep(REPORT_INTERVAL), if is_busy => {}
                 _ = expiry.tick() => arrivals::expire(&host),
             }

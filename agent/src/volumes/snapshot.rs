@@ -16,7 +16,7 @@ use backup::restic::{Repository, Snapshot};
 use protocol::v1::TaskState;
 use task_checks::Hook;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component, flush};
+use super::host::{Host, RECORDS, SPARSE_FILES, component};
 use super::pause::{Pause, thaw_all};
 use super::rsync::Pass;
 use super::work::Work;
@@ -49,7 +49,8 @@ pub(super) fn back_up(
     volumes.iter().try_for_each(|it| host.directories.check_data(it))?;
     std::thread::scope(|scope| {
         // The disk is idle meanwhile. The snapshot flushes again, and reports any error.
-        let flushing = || directories.iter().try_for_each(|it: &PathBuf| flush(it));
+        let flushing =
+            || directories.iter().try_for_each(|it: &PathBuf| durable_file::sync_filesystem(it));
         std::thread::Builder::new().spawn_scoped(scope, flushing)?;
         repository.open()
     })?;

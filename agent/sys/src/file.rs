@@ -1,7 +1,6 @@
-//! Opens paths without following symlinks, and writes files in place.
+//! Opens paths without following symlinks.
 
-use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
@@ -31,24 +30,4 @@ pub fn optional<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 /// Returns the path that reopens a descriptor.
 pub fn proc_fd_path(descriptor: &impl AsRawFd) -> PathBuf {
     Path::new("/proc/self/fd").join(descriptor.as_raw_fd().to_string())
-}
-
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Durability {
-    /// Survives a process crash but not a host crash, after which no container runs anyway.
-    Volatile,
-    Durable,
-}
-
-/// Overwrites a file in place, reusing its disk blocks.
-pub fn write_file(path: &Path, content: &[u8], durability: Durability) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-    file.write_all(content)?;
-    if file.metadata()?.len() > content.len() as u64 {
-        file.set_len(content.len() as u64)?;
-    }
-    if durability == Durability::Durable {
-        file.sync_all()?;
-    }
-    Ok(())
 }

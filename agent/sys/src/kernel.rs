@@ -51,7 +51,7 @@ pub fn spawn_single_threaded(mut work: impl FnMut(Spawned)) -> io::Result<Pid> {
     });
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
     // SAFETY: this is the only thread (checked above), and it resumes only when the child no longer uses this memory,
-    // so it is as if `work` had been called. The child has its own stack, which outlives it.
+    // so it is as if `work` had been called. The child has its own stack, which outlives it and has a guard.
     unsafe { clone(work, stack.bytes(), flags, Some(libc::SIGCHLD)) }.map_err(Into::into)
 }
 
@@ -307,26 +307,6 @@ pub fn install_seccomp_filter(program: &[libc::sock_filter]) -> io::Result<()> {
         libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
     };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
-}
-
-/// Sets a resource limit (`RLIMIT_*`) of this process and its future children.
-pub fn set_resource_limit(resource: u32, soft: u64, hard: u64) -> io::Result<()> {
-    let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };
-    // SAFETY: the kernel only reads the structure, which outlives the call. An unknown resource is an error.
-    if unsafe { libc::setrlimit(resource, &raw const limit) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(())
-}
-
-/// Returns the soft and the hard value of a resource limit, by its Linux number.
-pub fn resource_limit(resource: u32) -> io::Result<(u64, u64)> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the kernel only writes the structure, which outlives the call. An unknown resource is an error.
-    if unsafe { libc::getrlimit(resource, &raw mut limit) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok((limit.rlim_cur, limit.rlim_max))
 }
 
 /// Returns this process's CPU scheduling policy and its I/O priority. Either is -1 if it is unknown.

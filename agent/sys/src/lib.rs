@@ -24,6 +24,5 @@ pub mod rlimit;
 pub mod root;
 mod stack;
 pub mod subprocess;
-pub mod tar_entries;
 pub mod testing;
 pub mod walk;

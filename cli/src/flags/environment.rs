@@ -1,9 +1,10 @@
 //! Reads a daemon's settings from `MESOLITH_*`, `MESOS_*` and `LIBPROCESS_*` variables.
 
 use clap::Command;
+use cli_client::flags::boolean;
 
 use super::settings::{Setting, Settings, Source};
-use super::values::{boolean, is_security};
+use super::values::is_security;
 use super::{DAEMONS, Variables};
 
 /// Flags that would make an inherited variable change what a command does.

@@ -1,8 +1,9 @@
 //! The Mesos flags that Mesolith does not implement: ignored with a notice, or rejected if ignoring would do harm.
 
+use cli_client::flags::boolean;
+
 use self::Treatment::{Ignore, Reject, RejectUnless};
 use super::settings::Settings;
-use super::values::boolean;
 
 #[derive(Clone, Copy)]
 enum Treatment {

@@ -4,29 +4,27 @@
 //! message can report every problem.
 
 mod command_line;
-pub(crate) mod common;
 pub(crate) mod entry_points;
 mod environment;
 mod etc;
 mod ip_discovery;
 mod mesos_only;
 mod misreads;
-pub(crate) mod near_miss;
+mod near_miss;
 mod remote;
 mod reported;
 mod settings;
-pub(crate) mod ssl_prefix;
 mod stock_modules;
 #[cfg(test)]
 mod tests;
 mod translate;
 mod values;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Command};
+use cli_client::flags::{Variables, rewrite_client, ssl_prefix};
 use protocol::tls::{CipherList, Policy};
 
 pub(crate) use self::command_line::accept_booleans;
@@ -35,9 +33,6 @@ pub(crate) use self::settings::Report;
 use self::settings::Settings;
 
 const DAEMONS: [&str; 2] = ["master", "agent"];
-
-/// Environment variables by name.
-pub(crate) type Variables = BTreeMap<String, OsString>;
 
 /// Flags of both daemons that take effect before the daemon runs.
 #[derive(Debug, Args)]
@@ -78,13 +73,6 @@ impl StartupFlags {
     }
 }
 
-/// Returns the environment of this process.
-pub(crate) fn variables() -> Variables {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
-        .collect()
-}
-
 /// Returns the command and the words to parse, with the notices and problems of a daemon's configuration.
 pub(crate) fn resolve(
     root: Command,
@@ -98,7 +86,7 @@ pub(crate) fn resolve(
         .find_map(|(at, word)| Some((at, root.find_subcommand(word)?)));
     let Some((at, verb)) = verb else { return (root, words, Report::default()) };
     let Some(daemon) = DAEMONS.into_iter().find(|name| *name == verb.get_name()) else {
-        let rest = command_line::rewrite_client(verb, words.split_off(at + 1));
+        let rest = rewrite_client(verb, words.split_off(at + 1));
         return (root, [words, rest].concat(), Report::default());
     };
     let mut settings = Settings::new(&root, verb);

@@ -1,34 +1,11 @@
 //! Warns about valid settings that are probably mistakes, such as the resource name `cpu`.
 
+use cli_client::flags::near_miss::resource;
+
 use super::settings::Settings;
 
-const STANDARD: [&str; 5] = ["cpus", "mem", "disk", "gpus", "ports"];
 /// The default minimum of an offer. Less was probably meant as gigabytes.
 const SMALL_MEMORY_MB: f64 = 32.0;
-
-/// Returns the candidate that `name` is most likely a misspelling of.
-pub(super) fn closest<'a>(
-    name: &str,
-    candidates: impl IntoIterator<Item = &'a str>,
-) -> Option<&'a str> {
-    let distances = candidates.into_iter().map(|it| (strsim::osa_distance(name, it), it));
-    distances
-        .min()
-        .filter(|(distance, _)| *distance <= 1 + usize::from(name.len() > 8))
-        .map(|it| it.1)
-}
-
-/// Returns a warning if a resource name resembles a standard one.
-pub(crate) fn resource(name: &str) -> Option<String> {
-    let standard = match name.to_ascii_lowercase().as_str() {
-        "cores" | "vcpu" => "cpus",
-        "memory" | "ram" => "mem",
-        "storage" => "disk",
-        "tpus" | "npus" => return None,
-        other => closest(other, STANDARD)?,
-    };
-    (standard != name).then(|| format!("'{name}' is a custom resource; did you mean '{standard}'?"))
-}
 
 pub(super) fn check(settings: &mut Settings<'_>) {
     for flag in ["resources", "oversubscribed-resources", "min-allocatable-resources"] {

@@ -1,14 +1,14 @@
 //! Collects a daemon's settings from all sources, by precedence.
 
-use std::any::TypeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fmt::Display;
 
 use clap::{Arg, ArgAction, Command};
+use cli_client::flags::{holds, is_named, near_miss};
+use cli_client::plain::plain;
 
-use super::{mesos_only, near_miss};
-use crate::plain::plain;
+use super::mesos_only;
 
 /// Deprecated Mesos names, other than the `slave` spellings.
 const RENAMED: [(&str, &str); 4] = [
@@ -231,15 +231,4 @@ pub(super) fn is_confidential(name: &str, value: &str) -> bool {
 
 fn normalize(spelling: &str) -> String {
     spelling.to_ascii_lowercase().replace('_', "-").replace("slave", "agent")
-}
-
-pub(super) fn is_named(flag: &Arg, name: &str) -> bool {
-    flag.get_long() == Some(name)
-        || flag
-            .get_all_aliases()
-            .is_some_and(|all| all.iter().any(|it| it.replace('_', "-") == name))
-}
-
-pub(super) fn holds<T: 'static>(flag: &Arg) -> bool {
-    flag.get_value_parser().type_id() == TypeId::of::<T>()
 }

@@ -1,8 +1,9 @@
 //! Adapts Mesos values of supported flags that need another form here.
 
+use cli_client::flags::boolean;
+
 use super::environment::uses_tls;
 use super::settings::{Setting, Settings, Source, V0_AUTHENTICATION};
-use super::values::boolean;
 
 /// Isolators that confine nothing, so a configuration is safe without them.
 const OPTIONAL_ISOLATORS: [(&str, &str); 3] = [

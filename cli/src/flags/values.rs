@@ -4,9 +4,10 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use clap::{Arg, Command};
+use cli_client::flags::{boolean, holds};
 use protocol::text_file;
 
-use super::settings::{Settings, holds};
+use super::settings::Settings;
 
 /// Flags that need the path of their file, to reload it or to resolve paths in it.
 const READERS: [&str; 4] = ["acls", "docker-config", "modules", "whitelist"];
@@ -35,14 +36,6 @@ pub(super) fn is_security(flag: &str) -> bool {
 }
 /// Flags whose parser would accept an empty value by mistake.
 const NEVER_EMPTY: [&str; 4] = ["cluster", "default-role", "hostname", "ip-discovery-command"];
-
-pub(super) fn boolean(text: &str) -> Option<bool> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "t" | "1" | "yes" | "y" | "on" => Some(true),
-        "false" | "f" | "0" | "no" | "n" | "off" => Some(false),
-        _ => None,
-    }
-}
 
 pub(super) fn expand(settings: &mut Settings<'_>) {
     let is_tls_off = settings.get("ssl-enabled").and_then(|it| boolean(&it.value)) == Some(false);

@@ -4,11 +4,12 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use cli_client::say::say;
+
 use super::children::{ChildExit, Children};
 use super::plan::Plan;
 use super::readiness::{self, NotReady};
 use super::report::{Process, Report};
-use crate::say::say;
 
 /// The number of log lines shown for a process that exited.
 const LOG_LINES: usize = 5;
@@ -78,7 +79,7 @@ impl Cluster {
                 say(&format!("cannot remove the secrets of {}: {error}", member.name));
             }
             if let Err(error) = network::host::remove(&member.work_dir) {
-                crate::say::say(&format!(
+                cli_client::say::say(&format!(
                     "cannot remove the cluster network of {}: {error}",
                     member.name
                 ));

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use crate::client::Address;
+use cli_client::client::Address;
 
 /// The distance between the ports of consecutive masters or agents. The two series collide only if their first ports
 /// differ by a multiple of it.

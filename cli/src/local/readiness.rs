@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use cli_client::client::{Address, Leader};
 use protocol::v1::master::call::Type;
 use tokio::time::{Instant, sleep};
-
-use crate::client::{Address, Leader};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

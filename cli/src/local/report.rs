@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cli_client::client::Address;
+use cli_client::table::{self, Row};
 use serde::Serialize;
 
 use super::plan::{Kind, Member};
-use crate::client::Address;
-use crate::table::{self, Row};
 
 /// A spawned process.
 #[derive(Clone, Debug, Serialize)]

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use cli_client::interfaces::has_address;
+use cli_client::say::say;
 use pki::api::Change;
 use pki::client::{self, ClientError};
 use pki::{JoinToken, Role};
@@ -13,7 +15,6 @@ use super::daemons::Daemon;
 use super::host::Host;
 use super::start::Mode;
 use super::{machine, units};
-use crate::say::say;
 
 /// The file that marks the journal of a demoted master.
 const DEMOTED: &str = "demoted";
@@ -37,7 +38,7 @@ pub(super) struct Request<'a> {
 /// Returns whether the node's address is no longer one of this host's. A daemon with its own `--ip` may never have had it.
 pub(super) fn has_lost_address(host: &Host) -> bool {
     let mut flags = host.profile.agent_flags.iter().chain(&host.profile.master_flags);
-    !machine::has_address(host.local_ip()) && !flags.any(|it| it.split('=').next() == Some("--ip"))
+    !has_address(host.local_ip()) && !flags.any(|it| it.split('=').next() == Some("--ip"))
 }
 
 /// Follows a change of the host's address before a daemon starts.
@@ -95,7 +96,7 @@ pub(super) async fn apply(
     }
     let (local, has_moved) = (wanted.local_ip(), wanted.profile.node.ip != host.profile.node.ip);
     ensure!(
-        local == host.local_ip() || request.mode == Mode::None || machine::has_address(local),
+        local == host.local_ip() || request.mode == Mode::None || has_address(local),
         "this host does not have the address {local}; if that belongs to a NAT, pass it as --advertise-ip"
     );
     let roles = (host.profile.node.role, wanted.profile.node.role);

@@ -57,7 +57,7 @@ pub(crate) fn stop(host: &Host) -> anyhow::Result<()> {
         ensure!(running.is_empty(), "timed out waiting for containers {}", running.join(", "));
     }
     if let Err(error) = network::host::remove(&agent) {
-        crate::say::say(&format!(
+        cli_client::say::say(&format!(
             "warning: cannot remove the cluster network, which a reboot does: {error}"
         ));
     }

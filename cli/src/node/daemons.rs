@@ -24,7 +24,7 @@ const FOREIGN_PREFIXES: [&str; 4] =
     ["MESOS_", "LIBPROCESS_", "MESOLITH_MASTER", "MESOLITH_CREDENTIAL="];
 
 /// One of a node's processes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Daemon {
     Master,
     Agent,

@@ -4,6 +4,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use cli_client::say::say;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
@@ -14,7 +15,6 @@ use super::daemons::Daemon;
 use super::host::Host;
 use crate::daemon::PARENT_PID;
 use crate::heap;
-use crate::say::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RESTART_DELAY: Duration = Duration::from_secs(5);

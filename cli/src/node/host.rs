@@ -4,11 +4,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+pub(crate) use cli_client::host::WORK_DIR;
 use pki::client::ClientError;
 use pki::{NodeDir, Profile};
-
-/// The default of `--work-dir`.
-pub(crate) const WORK_DIR: &str = "/var/lib/mesolith";
 
 /// A host that is a node.
 #[derive(Clone, Debug)]

@@ -4,12 +4,12 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
+use cli_client::client::{Address, Leader, OtherCluster};
 use identity::api::NewToken;
 use nix::unistd::{Uid, User};
 use pki::Role;
 
 use super::host::Host;
-use crate::client::{Address, Leader, OtherCluster};
 
 /// Runs requests with the administrator's certificate.
 pub(crate) async fn as_administrator<T>(

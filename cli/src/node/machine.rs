@@ -3,26 +3,11 @@
 use std::fs;
 use std::net::{IpAddr, UdpSocket};
 
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use cli_client::interfaces::{interfaces, ip_of};
+use nix::ifaddrs::InterfaceAddress;
 
 /// A documentation address (RFC 5737), which only a default route leads to.
 const DEFAULT_ROUTE: &str = "203.0.113.1:9";
-
-fn interfaces() -> Vec<InterfaceAddress> {
-    getifaddrs().map(Iterator::collect).unwrap_or_default()
-}
-
-fn ip_of(interface: &InterfaceAddress) -> Option<IpAddr> {
-    let address = interface.address?;
-    address
-        .as_sockaddr_in()
-        .map(|it| it.ip().into())
-        .or(address.as_sockaddr_in6().map(|it| it.ip().into()))
-}
-
-pub(super) fn has_address(ip: IpAddr) -> bool {
-    ip.is_loopback() || interfaces().iter().any(|it| ip_of(it) == Some(ip))
-}
 
 /// Returns the address on the route to `peer`.
 fn routed(peer: &str) -> Option<IpAddr> {

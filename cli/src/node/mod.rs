@@ -9,6 +9,5 @@ pub(crate) mod login;
 mod machine;
 pub(crate) mod packages;
 pub(crate) mod setup;
-pub(crate) mod ssh;
 pub(crate) mod start;
 mod units;

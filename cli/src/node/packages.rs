@@ -4,8 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail, ensure};
-
-use crate::say::{chain, say};
+use cli_client::say::{chain, say};
 
 /// The PATH of systemd units.
 const PROGRAM_DIRS: [&str; 6] =

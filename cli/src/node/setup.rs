@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use cli_client::say::say;
 use nix::sys::stat::{Mode as Permissions, umask};
 use pki::{JoinToken, Profile, Role, Subject};
 use platform_state::nodes::{ALT_NAMES_MAX, check_name};
@@ -16,26 +17,11 @@ use super::daemons::Daemon;
 use super::host::{Host, WORK_DIR};
 use super::start::Mode;
 use super::{change, machine, units};
-use crate::say::say;
 
 const MASTER_PORT: u16 = 5050;
 const AGENT_PORT: u16 = 5051;
 /// The names under which a master's own host reaches it.
 const LOCAL_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
-
-/// The flag of the commands that create a join token.
-#[derive(Debug, Args)]
-pub(crate) struct RoleFlag {
-    /// What the hosts run: an agent, or a master and an agent
-    #[arg(long, default_value = "agent", value_parser = ["agent", "master"])]
-    role: String,
-}
-
-impl RoleFlag {
-    pub(crate) fn get(&self) -> Role {
-        if self.role == "master" { Role::Master } else { Role::Agent }
-    }
-}
 
 /// How to set up this host.
 #[derive(Debug, Args)]

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
+use cli_client::interrupt::Interrupts;
+use cli_client::say::say;
 use pki::Role;
 use pki::api::Cluster;
 use pki::client::ClientError;
@@ -12,8 +14,6 @@ use super::daemons::Daemon;
 use super::foreground::Children;
 use super::host::Host;
 use super::{packages, units};
-use crate::interrupt::Interrupts;
-use crate::say::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);

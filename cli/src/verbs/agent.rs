@@ -6,12 +6,9 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use cli_client::verbs::AgentVerb;
 
-use super::agent_change::{AgentAction, Change, Drain, Gone};
-use super::agent_held::{AgentGiveUp, AgentHeld};
-use super::agent_list::AgentList;
 use super::agent_load_images::LoadImages;
-use super::agent_show::AgentShow;
 use super::agent_stop_containers::StopContainers;
 use crate::daemon::{self, ParentWatch};
 use crate::flags::StartupFlags;
@@ -26,16 +23,6 @@ Examples:
   mesolith agent --master 10.0.0.1:5050 --work-dir DIR --resources 'cpus:8;mem:16384'
   mesolith agent list
   mesolith agent drain ID --max-grace-period 10mins --wait";
-
-const DRAINING: &str = "\
-An agent is drained once all its tasks are terminal and acknowledged. It is not offered again until
-`mesolith agent reactivate`, which also cancels a drain in progress.
-
-Examples:
-  mesolith agent drain ID                                   # use each task's grace period
-  mesolith agent drain ID --max-grace-period 10mins --wait
-  mesolith agent drain ID --mark-gone                       # decommission the host
-  mesolith agent drain ID --cancel";
 
 /// Run an agent, or list and manage agents
 #[derive(Debug, Args)]
@@ -97,21 +84,8 @@ impl FromArgMatches for Daemon {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    #[command(visible_alias = "ls")]
-    List(AgentList),
-    #[command(alias = "inspect")]
-    Show(AgentShow),
-    /// Stop offering an agent's resources and kill its tasks gracefully
-    #[command(after_help = DRAINING)]
-    Drain(Drain),
-    /// Stop offering an agent's resources; its tasks keep running
-    Deactivate(Change),
-    /// Resume offers for an agent and cancel its drain; kills already sent are not undone
-    Reactivate(Change),
-    Held(AgentHeld),
-    GiveUp(AgentGiveUp),
-    /// Mark an agent permanently gone: its tasks become terminal and it cannot reregister
-    Gone(Gone),
+    #[command(flatten)]
+    Client(AgentVerb),
     StopContainers(StopContainers),
     LoadImages(LoadImages),
 }
@@ -119,14 +93,7 @@ enum Verb {
 impl Agent {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self.verb {
-            Some(Verb::List(list)) => return list.run(),
-            Some(Verb::Show(show)) => return show.run(),
-            Some(Verb::Held(held)) => return held.run(),
-            Some(Verb::GiveUp(give_up)) => return give_up.run(),
-            Some(Verb::Drain(drain)) => return drain.run(),
-            Some(Verb::Deactivate(change)) => return change.run(AgentAction::Deactivate),
-            Some(Verb::Reactivate(change)) => return change.run(AgentAction::Reactivate),
-            Some(Verb::Gone(gone)) => return gone.run(),
+            Some(Verb::Client(verb)) => return verb.run(),
             Some(Verb::StopContainers(stop)) => return stop.run(),
             Some(Verb::LoadImages(load)) => return load.run(),
             None => {}

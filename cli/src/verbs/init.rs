@@ -6,16 +6,16 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use cli_client::say::{chain, say};
+use cli_client::verbs::block_on;
+use cli_client::verbs::node::parse_lifetime;
 use pki::api::NewToken;
 use pki::{Authority, Role};
 
-use super::backups::cluster::{self, RecoveryFlags};
-use super::connection::block_on;
+use super::init_restore::{self, RecoveryFlags};
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::{login, start};
-use crate::say::{chain, say};
-use crate::times::parse_duration;
 
 /// The validity of the first join tokens.
 const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
@@ -58,11 +58,6 @@ pub(crate) struct Init {
     recovery: RecoveryFlags,
 }
 
-/// Parses the lifetime of certificates into milliseconds.
-pub(super) fn parse_lifetime(text: &str) -> Result<u64, String> {
-    parse_duration(text).and_then(pki::check_lifetime)
-}
-
 impl Init {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let mode = self.host.mode().context("cannot create a cluster")?;
@@ -75,7 +70,7 @@ impl Init {
                     return Ok(());
                 }
                 let restored = login::as_administrator(&host, async |leader| {
-                    cluster::follow(leader, began.0).await
+                    init_restore::follow(leader, began.0).await
                 })
                 .await;
                 match restored

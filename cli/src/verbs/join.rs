@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
+use cli_client::verbs::block_on;
 use pki::client::{self, ClientError};
 use pki::{JoinToken, Leaf, Role};
 use tokio::time::{Instant, sleep};
 
-use super::connection::block_on;
 use crate::node::change;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use cli_client::say::say;
+use cli_client::verbs::block_on;
 use pki::Role;
 use pki::client::{self, ClientError};
 use tokio::time::{Instant, sleep};
 
-use super::connection::block_on;
 use crate::node::cleanup::{self, Kept};
 use crate::node::host::{Host, WORK_DIR};
-use crate::say::say;
 
 /// How long the masters may take to elect a leader, or to copy this host's pushed images.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);

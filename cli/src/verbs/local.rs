@@ -6,15 +6,15 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use cli_client::execute::{self, Work};
+use cli_client::exit;
+use cli_client::interrupt::Interrupts;
+use cli_client::say::say;
+use cli_client::verbs::block_on;
 use identity::contexts::Contexts;
 use tempfile::TempDir;
 
-use super::block_on;
-use crate::execute::{self, Work};
-use crate::exit;
-use crate::interrupt::Interrupts;
 use crate::local::{Cluster, Plan, Shape, check_own};
-use crate::say::say;
 
 const EXAMPLES: &str = "\
 Masters listen on --port, +10, +20 and so on; agents likewise from --agent-port. Processes are not
@@ -97,7 +97,7 @@ impl Local {
     async fn work(
         &self,
         cluster: &mut Cluster,
-        masters: &[crate::client::Address],
+        masters: &[cli_client::client::Address],
     ) -> anyhow::Result<ExitCode> {
         let report = cluster.ready().await?;
         // With a command, stdout is reserved for its output.
@@ -123,7 +123,7 @@ impl Local {
         }
         let work = Work::default();
         tokio::select! {
-            code = execute::run(crate::client::Leader::among(masters), &work, &self.command) => code.context("cannot execute the command"),
+            code = execute::run(cli_client::client::Leader::among(masters), &work, &self.command) => code.context("cannot execute the command"),
             never = cluster.watch() => match never {},
         }
     }

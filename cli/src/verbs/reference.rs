@@ -5,8 +5,9 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{Arg, Args, Command, CommandFactory};
+use cli_client::verbs::Masters;
 
-use super::{Arguments, Masters};
+use super::Arguments;
 
 const PREAMBLE: &str = "\
 # Command and flag reference

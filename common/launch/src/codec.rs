@@ -5,7 +5,7 @@ use protocol::v1::{self, ExecutorInfo, SeccompInfo, TaskInfo, TaskStatus};
 use task_checks::Plan;
 
 use crate::legacy::{self, label, value_of};
-use crate::message::{LaunchMessage, Mount, Reference, TaskReport};
+use crate::message::{LaunchMessage, Mount, Reference, SkippedEdits, TaskReport};
 
 /// The capability of an agent that reads version 1. Neither Mesos nor an agent's policy uses this number.
 pub const CAPABILITY: i32 = task_preparation::replica::CAPABILITY;
@@ -45,6 +45,10 @@ impl LaunchMessage {
         let message = serde_json::from_slice::<Self>(body).ok();
         message
             .filter(|message| message.checks.as_ref().is_none_or(Plan::is_within_limits))
+            .map(|message| Self {
+                prints_digest: message.prints_digest || legacy::prints_digest(task),
+                ..message
+            })
             .ok_or("The launch message is invalid")
     }
 
@@ -76,6 +80,10 @@ impl LaunchMessage {
             }
         }
         let Some(container) = &mut task.container else { return };
+        if let Some(docker) = container.docker.as_mut().filter(|_| self.prints_digest) {
+            // An agent that ignores the field must not start the image's own program.
+            docker.parameters.push(legacy::digest_parameter());
+        }
         if self.is_confined {
             let profile = if is_legacy { legacy::CONFINED } else { SeccompInfo::default() };
             container.linux_info.get_or_insert_default().seccomp = Some(profile);
@@ -115,6 +123,14 @@ impl TaskReport {
             digits.len() != SHA256_DIGITS || !digits.bytes().all(|digit| digit.is_ascii_hexdigit())
         });
         report
+    }
+
+    /// Returns the edits that it reports as skipped.
+    pub fn into_skipped_edits(self) -> Option<SkippedEdits> {
+        let summary = self.skipped_edits?;
+        let has_stale_files =
+            self.has_stale_files.unwrap_or_else(|| legacy::has_stale_files(&summary));
+        Some(SkippedEdits { summary, has_stale_files })
     }
 
     /// Encodes the report as the labels of a status update.

@@ -1,11 +1,16 @@
 //! The forms of release 0.3.0, which spread a launch message and a report over Mesos's fields. Older agents and masters
 //! use them, and checkpoints and journals contain them. They cannot express `default_variables`.
+//!
+//! Release 0.4.0 adds two: a program name for `prints_digest`, and a wording for `has_stale_files`.
 
 use protocol::v1::volume::source::DockerVolume;
 use protocol::v1::{self, ContainerInfo, ExecutorInfo, Label, Labels, SeccompInfo, TaskInfo};
 use task_checks::Plan;
 
 use crate::message::{GroupVolume, LaunchMessage, Mount, Reference, TaskReport};
+
+/// The entrypoint that requests [`LaunchMessage::prints_digest`] in release 0.4.0. No image has such a program.
+pub const DIGEST_PROGRAM: &str = "mesolith:digest";
 
 // The labels of a task, of its network and of its status updates.
 const PRINCIPAL: &str = "mesolith.principal";
@@ -44,6 +49,7 @@ pub(crate) fn read(task: &TaskInfo, executor: Option<&ExecutorInfo>) -> LaunchMe
         workload: container.into_iter().chain(of_pod).find_map(workload).map(str::to_owned),
         is_job: variables.clone().any(|variable| variable.name == JOB_VARIABLE),
         may_be_slot: task.data() == SLOT_MARKER,
+        prints_digest: prints_digest(task),
         checks: plan
             .and_then(|json| serde_json::from_slice(json).ok())
             .filter(Plan::is_within_limits),
@@ -84,6 +90,20 @@ pub fn is_confined(container: &ContainerInfo) -> bool {
 /// Returns the workload that a container claims to be on the cluster network.
 pub fn workload(container: &ContainerInfo) -> Option<&str> {
     container.network_infos.iter().find_map(|network| value_of(network.labels.as_ref(), WORKLOAD))
+}
+
+pub(crate) fn digest_parameter() -> v1::Parameter {
+    v1::Parameter { key: "entrypoint".into(), value: DIGEST_PROGRAM.into() }
+}
+
+pub(crate) fn prints_digest(task: &TaskInfo) -> bool {
+    let docker = task.container.as_ref().and_then(|container| container.docker.as_ref());
+    docker.is_some_and(|docker| docker.parameters.contains(&digest_parameter()))
+}
+
+/// Returns whether release 0.4.0's summary of skipped edits is about more than deletions.
+pub fn has_stale_files(summary: &str) -> bool {
+    !summary.starts_with(task_preparation::replica::KEPT_FILES)
 }
 
 fn mount(volume: &v1::Volume) -> Option<Mount> {
@@ -135,6 +155,7 @@ pub(crate) fn read_report(labels: Option<&Labels>) -> TaskReport {
         checks: value_of(labels, CHECKS).and_then(|text| serde_json::from_str(text).ok()),
         image_digest: value_of(labels, DIGEST).map(str::to_owned),
         skipped_edits: None,
+        has_stale_files: None,
         slot_position: value_of(labels, POSITION).and_then(|text| text.parse().ok()),
         replica: None,
         accounting: None,

@@ -2,7 +2,7 @@
 //! [`LaunchMessage`] with the task, and a [`TaskReport`] with its status updates.
 //!
 //! Both can grow. A reader skips unknown fields, so a field that an agent must not ignore needs a new version and a new
-//! [`CAPABILITY`]. Only [`legacy`] knows the forms of release 0.3.0.
+//! [`CAPABILITY`]. Only [`legacy`] knows the forms of earlier releases.
 #![forbid(unsafe_code)]
 
 mod codec;
@@ -12,5 +12,5 @@ mod message;
 mod tests;
 
 pub use codec::{CAPABILITY, Form};
-pub use message::{GroupVolume, LaunchMessage, Mount, Reference, TaskReport};
+pub use message::{GroupVolume, LaunchMessage, Mount, Reference, SkippedEdits, TaskReport};
 pub use task_preparation::replica::ReplicaStatus;

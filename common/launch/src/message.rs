@@ -32,6 +32,10 @@ pub struct LaunchMessage {
     /// such a task, it has not run.
     #[serde(skip_serializing_if = "is_default")]
     pub is_gated: bool,
+    /// For a service's task with an image, the latest version that replaced the instances. Tasks with the same revision
+    /// must run the same image. Only restored masters read it, and the legacy form lacks it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub revision: Option<u64>,
     /// Whether a job's task may run further indexes of its array.
     #[serde(skip_serializing_if = "is_default")]
     pub may_be_slot: bool,
@@ -41,6 +45,9 @@ pub struct LaunchMessage {
     /// Whether a DOCKER container starts in its sandbox where Docker would start it in `/` by default.
     #[serde(skip_serializing_if = "is_default")]
     pub starts_in_sandbox: bool,
+    /// Whether a DOCKER container prints the digest of its image instead of running a command.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prints_digest: bool,
     /// Replaces the `health_check` and `check` of a service's task.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: Option<Plan>,
@@ -118,6 +125,9 @@ pub struct TaskReport {
     /// Describes the uploaded edits that its volumes have not received. Not in the legacy form.
     #[serde(skip_serializing_if = "is_default")]
     pub skipped_edits: Option<String>,
+    /// See [`SkippedEdits::has_stale_files`]. Agents of release 0.4.0 omit it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_stale_files: Option<bool>,
     /// The position of the index that a task slot's terminal update is about.
     #[serde(skip_serializing_if = "is_default")]
     pub slot_position: Option<u32>,
@@ -127,6 +137,14 @@ pub struct TaskReport {
     /// Only in the terminal update of a job's task, and not in the legacy form.
     #[serde(skip_serializing_if = "is_default")]
     pub accounting: Option<task_slots::Accounting>,
+}
+
+/// The uploaded edits that the volumes of a task have not received.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SkippedEdits {
+    pub summary: String,
+    /// Whether any of them is more than a deletion.
+    pub has_stale_files: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

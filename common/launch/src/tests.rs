@@ -66,9 +66,9 @@ prop_compose! {
         let plan = commands.map(|all| plan_of(all.iter().map(|line| json!({"shell": line}))));
         let checks = plan.filter(|_| !is_job).map(|text| serde_json::from_str::<Plan>(&text).expect("a plan"));
         LaunchMessage {
-            is_typed: false, value: None, starts_in_sandbox: false, is_gated: false, login_owner: None,
+            is_typed: false, prints_digest: false, value: None, starts_in_sandbox: false, is_gated: false, login_owner: None,
             principal, is_confined, workload, is_job, may_be_slot: is_job && is_array, checks,
-            post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None,
+            post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None, revision: None,
             default_variables, secret_variables, pull_secret, mounts,
         }
     }
@@ -221,5 +221,44 @@ fn an_incomplete_digest_is_not_read() {
             let status = TaskStatus { labels: report.to_labels(form), ..TaskStatus::default() };
             assert_eq!(TaskReport::of(&status).image_digest, None);
         }
+    }
+}
+
+#[test]
+fn agents_and_masters_of_either_release_agree_on_printing_the_digest() {
+    let docker = protocol::v1::ContainerInfo {
+        docker: Some(protocol::v1::container_info::DockerInfo::default()),
+        ..Default::default()
+    };
+    for form in [Form::Typed, Form::Legacy] {
+        let mut task = TaskInfo { container: Some(docker.clone()), ..TaskInfo::default() };
+        let prints = |task: &TaskInfo| LaunchMessage::of(task, None).expect("valid").prints_digest;
+        assert!(!prints(&task));
+        LaunchMessage { prints_digest: true, ..LaunchMessage::default() }
+            .attach(form, &mut task, None);
+        assert!(
+            prints(&task)
+                && format!("{task:?}").contains(r#"key: "entrypoint", value: "mesolith:digest""#)
+        );
+        LaunchMessage::default().attach(form, &mut task, None);
+        assert!(prints(&task), "an older master sends only the entrypoint");
+    }
+}
+
+#[test]
+fn only_an_older_agents_wording_says_whether_files_are_stale() {
+    let kept = "kept files that are missing locally (1)";
+    for (summary, has_stale_files, expected) in [
+        (kept, None, false),
+        ("other", None, true),
+        (kept, Some(true), true),
+        ("other", Some(false), false),
+    ] {
+        let report = TaskReport {
+            skipped_edits: Some(summary.into()),
+            has_stale_files,
+            ..TaskReport::default()
+        };
+        assert_eq!(report.into_skipped_edits().map(|edits| edits.has_stale_files), Some(expected));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The key of the [`Receiver`] in the agents' feed, and the topic on which each reports its problem with it.
+/// The key of the [`Receiver`] in the agents' feed.
 pub const SHIPPING_KEY: &str = "log-shipping";
 /// The last time that RFC 3339 can express, in microseconds since the epoch.
 pub const TIME_MAX: u64 = 253_402_300_799_999_999;

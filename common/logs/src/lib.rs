@@ -10,6 +10,7 @@ pub mod layout;
 pub mod merge;
 pub mod read;
 pub mod retention;
+pub mod sandbox;
 #[cfg(test)]
 mod tests;
 pub mod write;

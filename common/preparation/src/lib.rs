@@ -1,7 +1,7 @@
 //! How the built-in scheduler learns that an instance can start on an agent, before it launches one.
 //!
 //! An agent registers with its [`Policy`]. Before an update stops an instance, the scheduler also sends the launch of
-//! the replacement to [`EXECUTOR`], as a `LaunchGroup` whose index is the version. The agent *prepares* it: it validates
+//! the replacement to an agent, as a `LaunchGroup` whose index is the version. The agent *prepares* it: it validates
 //! the tasks, pulls their images, starts nothing, and responds with a [`Verdict`]. Both messages may be lost or repeated.
 
 mod policy;
@@ -9,10 +9,6 @@ pub mod replica;
 
 pub use policy::{Permission, Policy};
 use serde::{Deserialize, Serialize};
-
-/// The executor id of both messages, and the framework id of the request. No framework can have an id with a slash, so
-/// no master of any release relays such a request for one.
-pub const EXECUTOR: &str = "mesolith/preparation";
 
 /// An agent's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,30 +20,13 @@ pub struct Verdict {
     pub error: Option<String>,
 }
 
-impl Verdict {
-    /// Encodes the body of a framework message.
-    pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
-    }
-
-    /// Decodes the output of [`Self::encode`].
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes).ok()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// Masters and agents are upgraded separately.
     #[test]
-    fn messages_keep_their_encoding() {
-        let verdict = Verdict { task: "t".into(), version: 7, error: Some("no".into()) };
-        assert_eq!(verdict.encode(), br#"{"task":"t","version":7,"error":"no"}"#);
-        assert_eq!(Verdict::decode(b"{"), None);
-        let order = replica::Order::Retain { framework: "f".into(), ids: ["a".into()].into() };
-        assert_eq!(order.encode(), br#"{"retain":{"framework":"f","ids":["a"]}}"#);
+    fn policies_keep_their_encoding() {
         let denied = [Permission::Images, Permission::SecretResolver, Permission::Capability(40)];
         let policy = Policy::denying(denied.into_iter().chain([Permission::Capability(41)]));
         assert_eq!(policy.numbers().collect::<Vec<_>>(), [1010, 1011, 1017, 1060]);

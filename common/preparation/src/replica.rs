@@ -37,7 +37,7 @@ pub struct ReplicaLaunch {
     pub scratch: Vec<String>,
 }
 
-/// A message to [`EXECUTOR`](crate::EXECUTOR) that is not a preparation. It may be lost or repeated.
+/// The scheduler's request about an agent's replicas. It may be lost or repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
@@ -59,35 +59,11 @@ pub enum Order {
     },
 }
 
-impl Order {
-    /// Encodes the body of a framework message.
-    pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
-    }
-
-    /// Decodes the output of [`Self::encode`].
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes).ok()
-    }
-}
-
 /// An agent's report of the data of deleted replicas that is no volume yet. It is repeated until the volumes exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unclaimed {
     /// The role of each, by its persistence id.
     pub volumes: BTreeMap<String, String>,
-}
-
-impl Unclaimed {
-    /// Encodes the body of an executor's message.
-    pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
-    }
-
-    /// Decodes the output of [`Self::encode`].
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes).ok()
-    }
 }
 
 /// Formats the default host name of a container, as Docker does.

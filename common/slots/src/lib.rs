@@ -11,13 +11,11 @@ mod queue;
 mod removal;
 mod usage;
 
-pub use message::{Assignment, Next, Progress, Report, decode, encode};
+pub use message::{Assignment, Next, Progress, Report};
 pub use queue::{QUEUED_MAX, Queue, SHORT_INDEX, Step};
 pub use removal::Removal;
 pub use usage::{Accounting, Usage};
 
-/// The executor id of the framework messages that carry reports and assignments. No such executor exists.
-pub const EXECUTOR: &str = "mesolith.slots";
 /// The variable that holds a task's index.
 pub const INDEX_VARIABLE: &str = "MESOLITH_JOB_INDEX";
 /// The variable that holds the line of the job's values that belongs to the index.

@@ -1,6 +1,5 @@
-//! The messages between the scheduler and an agent. Each is a JSON list with one item per slot, and can grow by fields.
+//! What the scheduler, an agent and a shim exchange about one slot.
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::usage::Usage;
@@ -63,16 +62,6 @@ pub enum Next {
     Closed,
 }
 
-/// Encodes the body of a framework message.
-pub fn encode<T: Serialize>(items: &[T]) -> Vec<u8> {
-    serde_json::to_vec(items).unwrap_or_default()
-}
-
-/// Decodes the body of a framework message. An invalid one has no items, like one that was lost.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Vec<T> {
-    serde_json::from_slice(bytes).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,16 +77,15 @@ mod tests {
             next: Next::Wait,
             recorded: None,
         };
-        assert_eq!(encode(&[assignment]), text);
+        assert_eq!(serde_json::to_vec(&[assignment]).expect("it encodes"), text);
         let text = br#"[{"task":"t.0","later":1,"progress":{"position":1,"elapsed_ms":2,
             "queued":3,"wanted":4,"is_idle":false,"is_closed":true}}]"#;
         let (position, elapsed_ms, queued, wanted) = (1, 2, 3, 4);
         let progress =
             Progress { position, elapsed_ms, queued, wanted, is_idle: false, is_closed: true };
         assert_eq!(
-            decode::<Report>(text),
+            serde_json::from_slice::<Vec<Report>>(text).expect("it decodes"),
             [Report { task: "t.0".into(), progress, earlier: Vec::new() }]
         );
-        assert_eq!(decode::<Report>(b"[{"), []);
     }
 }

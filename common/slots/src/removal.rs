@@ -12,9 +12,6 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// The executor id of the framework messages that carry removals. No such executor exists.
-    pub const EXECUTOR: &str = "mesolith.removal";
-
     /// Returns whether a task id belongs to the job.
     pub fn covers(&self, task: &str) -> bool {
         let parts: Vec<&str> = task.split('~').collect();

@@ -13,9 +13,6 @@ use serde::{Deserialize, Serialize};
 
 /// The key of the [`Budgets`] in the feed.
 pub const KEY: &str = "quotas";
-/// The topics of an agent's [`Report`]s.
-pub const MEMORY_TOPIC: &str = "memory-usage";
-pub const DISK_TOPIC: &str = "disk-usage";
 /// The file that replaces the content of a job's sandbox that was deleted for disk space. It has the cause.
 pub const TOMBSTONE: &str = "DELETED-BY-AGENT";
 /// The maximum length of [`Usage::excesses`].
@@ -33,7 +30,7 @@ pub type Layers = BTreeMap<String, u64>;
 pub struct Usage {
     pub used: u64,
     /// How far its users are above their reservations, in descending order. The last is the sum of the remaining users.
-    excesses: Vec<u64>,
+    pub excesses: Vec<u64>,
     /// The layers from registries that its tasks use. They are not part of `used`, and count once in the cluster.
     pub layers: Layers,
 }

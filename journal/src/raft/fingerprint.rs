@@ -10,7 +10,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::storage::identity::{Identity, read};
-use crate::storage::lineage::mark_superseded;
 use crate::types::raft::{StoredMembership, term_of};
 
 /// A membership with its term. IDs are hashed, because unauthenticated callers may receive it.
@@ -76,13 +75,7 @@ pub(crate) fn compare(core: &JournalContext, run: &RaftInstance, address: &str, 
          restore`. Start this master with --join and an empty --work-dir, then run `mesolith quorum add`",
         identity.cluster_id, other.term, own.term
     );
-    if core.superseded.borrow().is_none() {
-        if let Err(error) = mark_superseded(core.dir(), &reason) {
-            tracing::warn!(%error, "cannot mark the work directory as superseded");
-        }
-        core.fault.report_superseded(&reason);
-        core.superseded.send_replace(Some(reason));
-    }
+    run.server.admission.supersession.report(core.dir(), &reason);
 }
 
 fn digest(id: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
@@ -93,8 +93,8 @@ pub(crate) async fn add(raft: &Raft, node: u64, member: Member) -> Change {
 }
 
 /// Removes a member permanently.
-pub(crate) async fn remove(raft: &Raft, node: u64) -> Change {
-    let (voters, nodes_by_id) = members(raft);
+pub(crate) async fn remove(core: &JournalContext, raft: &Raft, node: u64) -> Change {
+    let (mut voters, nodes_by_id) = members(raft);
     if !nodes_by_id.contains_key(&node) {
         return Err(ChangeError::Invalid(format!("node {node} is not in the quorum")));
     }
@@ -104,13 +104,21 @@ pub(crate) async fn remove(raft: &Raft, node: u64) -> Change {
     if voters.len() == 1 {
         return Err(ChangeError::Invalid(format!("node {node} is the only voter")));
     }
+    voters.remove(&node);
+    await_majority(core, raft, &voters, &format!("remove node {node}")).await?;
     change(raft, ChangeMembers::RemoveVoters(BTreeSet::from([node]))).await?;
     remove_former_voter(raft, node).await
 }
 
 /// Replaces `old` with `new` in one step, so that the number of voters never changes. May be retried when the outcome
 /// is unknown.
-pub(crate) async fn replace(raft: &Raft, old: u64, new: u64, member: Member) -> Change {
+pub(crate) async fn replace(
+    core: &JournalContext,
+    raft: &Raft,
+    old: u64,
+    new: u64,
+    member: Member,
+) -> Change {
     let (mut voters, _) = members(raft);
     let is_voter = voters.remove(&old);
     if !is_voter && voters.contains(&new) {
@@ -121,6 +129,7 @@ pub(crate) async fn replace(raft: &Raft, old: u64, new: u64, member: Member) -> 
     }
     add_learner(raft, new, member).await?;
     voters.insert(new);
+    await_majority(core, raft, &voters, &format!("replace node {old}")).await?;
     change(raft, ChangeMembers::ReplaceAllVoters(voters)).await?;
     remove_former_voter(raft, old).await
 }
@@ -155,10 +164,8 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
     if raft.metrics().borrow_watched().id == node {
         return Ok(());
     }
-    // openraft rejects writes from here on, so an unreachable target would cause an outage.
-    if !matches!(runtime::timeout(READ_TIMEOUT, await_heartbeat(raft, node)).await, Ok(Ok(()))) {
-        return Err(ChangeError::Invalid(format!("node {node} is unreachable")));
-    }
+    // openraft rejects writes from here on, so a lagging target would cause an outage.
+    await_majority(core, raft, &BTreeSet::from([node]), "transfer leadership").await?;
     let term = raft.metrics().borrow_watched().current_term;
     core.transfer_term.store(term, Ordering::SeqCst);
     tracing::info!(term, to = node, "transferring leadership on request");
@@ -177,6 +184,59 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
         runtime::sleep(TRANSFER_POLL).await;
     }
     Ok(())
+}
+
+/// Waits until a majority of `voters` has responded and has every entry that was committed before this call.
+async fn await_majority(
+    core: &JournalContext,
+    raft: &Raft,
+    voters: &BTreeSet<u64>,
+    operation: &str,
+) -> Change {
+    let (requested, committed) = (runtime::now(), raft.metrics().borrow_watched().local_committed);
+    let lagging = |metrics: &RaftMetrics<TypeConfig>| -> Vec<u64> {
+        let is_current = |node: u64| {
+            let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(&node)?);
+            matched >= committed
+                && has_responded(metrics, node, requested)
+                && core
+                    .network
+                    .acknowledgements
+                    .reverted_since(metrics.current_term, node)
+                    .is_none()
+        };
+        voters.iter().copied().filter(|node| *node != metrics.id && !is_current(*node)).collect()
+    };
+    let is_minority = |nodes: &[u64]| 2 * nodes.len() < voters.len();
+    let triggered = raft.trigger().heartbeat().await;
+    triggered.map_err(|error| ChangeError::Stopped(error.to_string()))?;
+    let wait = raft.wait(Some(READ_TIMEOUT));
+    // The checks below report a timeout.
+    let _ = wait
+        .metrics(
+            |metrics| !metrics.state.is_leader() || is_minority(&lagging(metrics)),
+            "a majority",
+        )
+        .await;
+    if !raft.is_leader() {
+        return Err(not_leader(raft));
+    }
+    let nodes = lagging(&raft.metrics().borrow_watched());
+    if is_minority(&nodes) {
+        return Ok(());
+    }
+    let causes: Vec<_> =
+        nodes.iter().map(|node| format!("node {node} is unreachable or behind")).collect();
+    Err(ChangeError::Invalid(format!(
+        "cannot {operation}: writes would stop, because {}; retry once `mesolith quorum show` lists it as up to date",
+        causes.join(" and ")
+    )))
+}
+
+/// Returns whether `node` has acknowledged a request that was sent at or after `since`.
+fn has_responded(metrics: &RaftMetrics<TypeConfig>, node: u64, since: Instant) -> bool {
+    let sent = metrics.heartbeat.as_ref().and_then(|sent| *sent.get(&node)?);
+    sent.is_some_and(|at| at.elapsed() <= runtime::elapsed(since))
 }
 
 async fn add_learner(raft: &Raft, node: u64, member: Member) -> Change {
@@ -201,12 +261,8 @@ async fn await_heartbeat(raft: &Raft, node: u64) -> Change {
     let requested = runtime::now();
     let triggered = raft.trigger().heartbeat().await;
     triggered.map_err(|error| ChangeError::Stopped(error.to_string()))?;
-    let has_acknowledged = |metrics: &RaftMetrics<TypeConfig>| {
-        let acknowledgements = metrics.heartbeat.as_ref();
-        let acknowledged = acknowledgements
-            .and_then(|acknowledgements| acknowledgements.get(&node).copied().flatten());
-        acknowledged.is_some_and(|at| at.elapsed() <= runtime::elapsed(requested))
-    };
+    let has_acknowledged =
+        |metrics: &RaftMetrics<TypeConfig>| has_responded(metrics, node, requested);
     let wait = raft.wait(Some(CHANGE_TIMEOUT));
     let has_acknowledged = wait.metrics(has_acknowledged, "a heartbeat response").await;
     let timed_out = ChangeError::TooLate("the new member did not respond", CHANGE_TIMEOUT);

@@ -16,12 +16,14 @@ use crate::raft::Raft;
 use crate::raft::applier::Applier;
 use crate::raft::cluster_clock::ClusterClock;
 use crate::raft::election::Elections;
+use crate::raft::lag::LagMonitor;
 use crate::raft::leader_contact::LeaderContact;
-use crate::raft::network::{Connection, Divergence, Network, Server};
+use crate::raft::network::{Admission, Connection, Divergence, Network, Server};
 use crate::raft::repair::{RETRY_TIMEOUT, Repairer};
 use crate::raft::replica::Replica;
 use crate::storage::history::range_in_name;
 use crate::storage::identity::Identity;
+use crate::storage::lineage::Supersession;
 use crate::storage::snapshot::{SnapshotFile, Snapshots};
 use crate::storage::store::{Disk, LogStore, TAIL};
 use crate::types::config::Config;
@@ -56,6 +58,7 @@ pub(crate) struct RaftInstance {
     pub(crate) raft: Raft,
     pub(crate) replica: Replica,
     pub(crate) server: Server,
+    pub(crate) lag: LagMonitor,
 }
 
 impl JournalContext {
@@ -185,7 +188,18 @@ impl JournalContext {
             OpenError::Raft { dir: self.config.dir.clone(), what }
         })?;
         let identity = self.identity.clone();
+        let admission = Admission {
+            raft: raft.clone(),
+            log: replica.store.downgrade(),
+            applied: self.applied.clone(),
+            rebuild: self.network.rebuild.clone(),
+            supersession: Supersession {
+                fault: self.fault.clone(),
+                reason: self.superseded.clone(),
+            },
+        };
         let server = Server {
+            admission: Arc::new(admission),
             raft: raft.clone(),
             replica: replica.clone(),
             identity,
@@ -195,7 +209,7 @@ impl JournalContext {
             auto_prune: self.network.auto_prune.clone(),
             recovery_term: self.network.recovery_term.clone(),
         };
-        Ok(RaftInstance { raft, replica, server })
+        Ok(RaftInstance { raft, replica, server, lag: LagMonitor::default() })
     }
 }
 

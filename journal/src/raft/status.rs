@@ -33,7 +33,7 @@ pub struct Status {
     pub snapshot: u64,
     /// All members, by node ID.
     pub members: Vec<MemberStatus>,
-    /// leader, follower, candidate, learner or stopped.
+    /// leader, follower, candidate, learner, rebuilding or stopped.
     pub state: String,
     /// Why the journal is stopped, such as a full disk or an entry from a newer version.
     pub stopped: Option<String>,
@@ -73,6 +73,7 @@ impl Status {
         self.committed = metrics.local_committed.map_or(0, |committed| committed.index);
         self.state = match metrics.state {
             ServerState::Leader => "leader",
+            _ if run.server.admission.rebuild.is_pending() => "rebuilding",
             ServerState::Follower => "follower",
             ServerState::Candidate => "candidate",
             ServerState::Learner => "learner",

@@ -11,15 +11,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
 use crate::raft::applier::Applier;
 use crate::raft::cluster_clock::ClusterClock;
+use crate::raft::lag::LaggingVoter;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::leadership::{Leadership, LeadershipPublisher, holds_read_lease, is_acknowledged};
 use crate::raft::membership::{self, ChangeError};
 use crate::raft::network::{Network, PeerHealth, PeerResponse, SnapshotResult, is_check, to_bytes};
 use crate::raft::propose::{Completion, Outcome, Proposals};
+use crate::raft::rebuild::{Acknowledgements, Rebuild};
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::raft::status::{MemberStatus, Status};
 use crate::runtime;
@@ -111,6 +114,8 @@ impl Journal {
                 transport,
                 identity: identity.clone(),
                 peers: PeerHealth::default(),
+                acknowledgements: Acknowledgements::default(),
+                rebuild: Rebuild::load(&config.dir)?,
                 log: WeakLog::default(),
                 auto_prune: Arc::new(config.dir.join(AUTO_PRUNE).exists().into()),
                 recovery_term: Arc::new(lineage::recovery_term(&config.dir).into()),
@@ -256,6 +261,13 @@ impl Journal {
         self.core.network.peers.unreachable_for(node, self.core.config.quorum_timeout())
     }
 
+    /// Lists the voters that are behind, for any cause. The list is empty unless this node leads.
+    pub fn lagging_voters(&self) -> Vec<LaggingVoter> {
+        let Ok(run) = self.run() else { return Vec::new() };
+        let metrics = run.raft.metrics().borrow_watched().clone();
+        run.lag.list(&metrics, &self.core.network, self.core.config.quorum_timeout())
+    }
+
     /// Checks that this member is running and that its leader can commit.
     ///
     /// # Errors
@@ -293,10 +305,10 @@ impl Journal {
     /// Removes a member permanently. Its node ID and data directory must not be reused.
     ///
     /// # Errors
-    /// When this node does not lead, or the member is unknown or the only voter.
+    /// When this node does not lead, the member is unknown or the only voter, or no majority of the others is up to date.
     pub async fn remove(&self, node: u64) -> Result<(), ChangeError> {
         let raft = self.run()?.raft;
-        membership::settled(&raft, membership::remove(&raft, node)).await
+        membership::settled(&raft, membership::remove(&self.core, &raft, node)).await
     }
 
     /// Replaces a lost member with a new one.
@@ -305,7 +317,7 @@ impl Journal {
     /// When this node does not lead, `old` is unknown, or the new member cannot be reached.
     pub async fn replace(&self, old: u64, new: u64, member: Member) -> Result<(), ChangeError> {
         let raft = self.run()?.raft;
-        membership::settled(&raft, membership::replace(&raft, old, new, member)).await
+        membership::settled(&raft, membership::replace(&self.core, &raft, old, new, member)).await
     }
 
     /// Records a member's new address. The transport must already reach a majority.

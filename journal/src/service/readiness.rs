@@ -43,6 +43,9 @@ async fn check(core: &JournalContext, run: &RaftInstance, leadership: Leadership
     if DiskSpace::of(core.dir()).is_ok_and(DiskSpace::is_full) {
         return Err("the journal's disk is full".into());
     }
+    if core.network.rebuild.is_pending() {
+        return Err("this member was reverted, and is not rebuilt yet".into());
+    }
     let pending = run.replica.store.write_pending_for();
     if pending > core.config.quorum_timeout() {
         let seconds = pending.as_secs();

@@ -1,6 +1,5 @@
 //! Monitors the Raft instance and restarts it after a recoverable failure.
 
-use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +15,6 @@ use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
 use crate::service::maintenance;
 use crate::service::retention;
-use crate::storage::identity::rename_durably;
 use crate::storage::store::{LogStore, TAIL};
 use crate::types::error::{OpenError, Report};
 use crate::types::fault::Reason;
@@ -154,8 +152,5 @@ async fn try_recover(
 
 /// Replaces the file with a synced copy. After a failed sync the kernel may treat pages as clean that are not on disk.
 fn rewrite(path: &Path) -> io::Result<()> {
-    let copy = path.with_extension("tmp");
-    fs::copy(path, &copy)?;
-    File::open(&copy)?.sync_all()?;
-    rename_durably(&copy, path)
+    durable_file::copy(path, path)
 }

@@ -1,11 +1,9 @@
 //! Copies segments and snapshots to the archive directory before they are pruned.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::storage::history::{Segment, range_in_name};
-use crate::storage::identity::rename_durably;
 use crate::types::error::{OpenError, ReadError};
 
 /// Copies files durably into `archive`, unless they exist there. A corrupt segment is not copied, because readers would
@@ -26,7 +24,7 @@ pub(crate) fn copy<'a>(
             Err(error) if error.path().is_some() => corrupt.push((file.to_path_buf(), error)),
             checked => {
                 checked.map_err(|error| OpenError::io(file)(error.into()))?;
-                copy_one(file, &path).map_err(OpenError::io(&path))?;
+                durable_file::copy(file, &path).map_err(OpenError::io(&path))?;
             }
         }
     }
@@ -39,11 +37,4 @@ fn check(file: &Path) -> Result<(), ReadError> {
         return Ok(());
     }
     Segment::open(file)?.verify()
-}
-
-fn copy_one(from: &Path, to: &Path) -> io::Result<()> {
-    let temporary = to.with_extension("tmp");
-    fs::copy(from, &temporary)?;
-    File::open(&temporary)?.sync_all()?;
-    rename_durably(&temporary, to)
 }

@@ -1,9 +1,9 @@
-//! The `identity` file, which binds a data directory to one member of one cluster, and durable file operations.
+//! The `identity` file, which binds a data directory to one member of one cluster.
 
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{PoisonError, RwLock};
 
 use serde::{Deserialize, Serialize};
@@ -28,10 +28,16 @@ pub struct Identity {
 
 /// The contents of the `identity` file.
 #[derive(Serialize, Deserialize)]
-struct IdentityFile {
+pub(crate) struct IdentityFile {
     #[serde(flatten)]
-    identity: Identity,
+    pub(crate) identity: Identity,
     check: String,
+}
+
+impl From<Identity> for IdentityFile {
+    fn from(identity: Identity) -> Self {
+        Self { check: identity.check(), identity }
+    }
 }
 
 pub(crate) const FILE: &str = "identity";
@@ -46,7 +52,7 @@ const EXTENDED_FORMAT: u32 = 5;
 /// The format of a directory whose entries and snapshots may have parts that release 0.2.0 would skip.
 const WORKLOADS_FORMAT: u32 = 6;
 /// The format of a directory whose entries and snapshots may have parts that release 0.3.0 would skip.
-const TYPED_LAUNCH_FORMAT: u32 = 7;
+pub(super) const TYPED_LAUNCH_FORMAT: u32 = 7;
 /// The format of a directory whose entries and snapshots may have parts that release 0.4.0 would skip.
 const CONDITIONS_FORMAT: u32 = 8;
 /// Entries that filesystems create, which a data directory may hold before its identity is written.
@@ -90,7 +96,7 @@ impl Identity {
     pub fn load(dir: &Path) -> Result<Option<Self>, OpenError> {
         let path = dir.join(FILE);
         let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
+            Ok(bytes) => super::envelope::unwrap(bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(OpenError::io(&path)(error)),
         };
@@ -194,7 +200,7 @@ impl Identity {
 
     pub(crate) fn save(&self, dir: &Path) -> Result<(), OpenError> {
         let path = dir.join(FILE);
-        let checked = IdentityFile { identity: self.clone(), check: self.check() };
+        let checked = IdentityFile::from(self.clone());
         let bytes = rmp_serde::to_vec_named(&checked).map_err(io::Error::other);
         bytes.and_then(|bytes| write_durably(&path, &bytes)).map_err(OpenError::io(&path))
     }
@@ -217,11 +223,7 @@ pub(super) fn without_checksum(line: &str) -> Option<&str> {
 
 /// Replaces a file atomically and durably.
 pub(super) fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = private().truncate(true).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    rename_durably(&temporary, path)
+    durable_file::Writer::durable().private().replace(path, bytes)
 }
 
 /// Returns options for files that only the owner can read, even after a move: the journal may hold secrets.
@@ -229,18 +231,6 @@ pub(crate) fn private() -> OpenOptions {
     let mut options = File::options();
     options.read(true).write(true).create(true).mode(0o600);
     options
-}
-
-/// Renames a synced file within one directory, durably.
-pub(crate) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
-    sync_dir(to)
-}
-
-/// Syncs the directory that contains `path`.
-pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
-    let dir = path.parent().map_or_else(PathBuf::new, Path::to_path_buf);
-    File::open(dir)?.sync_all()
 }
 
 pub(crate) fn random_hex() -> String {

@@ -4,8 +4,11 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::identity::{sync_dir, with_checksum, without_checksum, write_durably};
+use tokio::sync::watch;
+
+use super::identity::{with_checksum, without_checksum, write_durably};
 use crate::types::error::OpenError;
+use crate::types::fault::Fault;
 
 /// Holds the Raft term in which the latest recovery started.
 const RECOVERY: &str = "recovery";
@@ -22,15 +25,32 @@ pub(crate) fn save_recovery_term(dir: &Path, term: u64) -> io::Result<()> {
     write_durably(&dir.join(RECOVERY), with_checksum(&term.to_string()).as_bytes())
 }
 
-pub(crate) fn mark_superseded(dir: &Path, reason: &str) -> io::Result<()> {
-    write_durably(&dir.join(SUPERSEDED), reason.as_bytes())
+/// Stops a journal whose quorum must not run again.
+#[derive(Clone)]
+pub(crate) struct Supersession {
+    pub(crate) fault: Fault,
+    pub(crate) reason: watch::Sender<Option<String>>,
+}
+
+impl Supersession {
+    /// Records the first reason in `dir`, and publishes it.
+    pub(crate) fn report(&self, dir: &Path, reason: &str) {
+        if self.reason.borrow().is_some() {
+            return;
+        }
+        if let Err(error) = write_durably(&dir.join(SUPERSEDED), reason.as_bytes()) {
+            tracing::warn!(%error, "cannot mark the work directory as superseded");
+        }
+        self.fault.report_superseded(reason);
+        self.reason.send_replace(Some(reason.to_owned()));
+    }
 }
 
 pub(crate) fn clear_superseded(dir: &Path) -> io::Result<()> {
     let path = dir.join(SUPERSEDED);
     match fs::remove_file(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync_dir(&path)),
+        removed => removed.and_then(|()| durable_file::sync_parent(&path)),
     }
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-use crate::storage::identity::{private, sync_dir};
+use crate::storage::identity::private;
 use crate::types::config::Config;
 
 /// Empty marker file: this cluster prunes on low disk space by default.
@@ -79,7 +79,7 @@ pub(crate) fn release_reserve(dir: &Path) -> io::Result<()> {
     let path = dir.join(RESERVE);
     match fs::remove_file(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync_dir(&path)),
+        removed => removed.and_then(|()| durable_file::sync_parent(&path)),
     }
 }
 
@@ -90,5 +90,5 @@ pub(crate) fn mark_auto_prune(dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     private().truncate(false).open(&path)?;
-    sync_dir(&path)
+    durable_file::sync_parent(&path)
 }

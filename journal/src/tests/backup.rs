@@ -4,6 +4,7 @@ use std::fs;
 
 use tempfile::{TempDir, tempdir};
 
+use crate::storage::identity::{Identity, IdentityFile};
 use crate::testing::{Quorum, damage, eventually, files};
 use crate::{BackupError, BackupScope, Config, OpenError, Reader, recover, restore, save_backup};
 
@@ -121,4 +122,29 @@ async fn bad_input_leaves_the_destination_unchanged() {
     let restored = empty();
     restore(dir.path(), restored.path(), "a:1", scope).expect_err("corrupt");
     assert!(files(restored.path(), "").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_release_saves_a_backup_and_only_one_that_knows_its_format_restores_it() {
+    let (quorum, scope) = (with_history(1).await, BackupScope::Full);
+    let source = quorum.nodes[&1].journal.backup(scope).await.expect("a backup");
+    let identity = Identity::load(quorum.dir(1)).expect("read").expect("an identity");
+    for format in [7, 8, u32::MAX] {
+        Identity { format, ..identity.clone() }.save(quorum.dir(1)).expect("saved");
+        let (mut bytes, extracted, saved) = (Vec::new(), empty(), empty());
+        source.write_to(&mut bytes).expect("written");
+        save_backup(bytes.as_slice(), saved.path(), scope).expect("saved");
+        // A released CLI keeps the files as they arrive, and reads only these fields.
+        tar::Archive::new(bytes.as_slice()).unpack(extracted.path()).expect("extracted");
+        let file = fs::read(extracted.path().join("identity")).expect("read");
+        let seen = rmp_serde::from_slice::<IdentityFile>(&file).expect("decoded").identity;
+        assert_eq!((seen.format, seen.node), if format == 7 { (7, 1) } else { (4, 0) });
+        for backup in [extracted, saved] {
+            let restored = restore(backup.path(), empty().path(), "a:1", scope);
+            assert_eq!(
+                restored.ok().map(|recovery| recovery.identity.format),
+                (format < u32::MAX).then_some(format)
+            );
+        }
+    }
 }

@@ -13,6 +13,7 @@ mod low_space;
 mod malformed;
 mod members;
 mod repair;
+mod reverted;
 mod suite;
 mod superseded;
 mod timing;

@@ -108,6 +108,8 @@ impl Config {
             },
             election_timeout_min: deadline - 1,
             election_timeout_max: deadline,
+            // `raft::rebuild` makes this safe. Without it, replication to a reverted member stalls.
+            allow_log_reversion: Some(true),
             enable_elect: false,
             enable_leader_restore: Some(runtime::planted("LeaderResumesTerm")),
             enable_pre_vote: Some(true),

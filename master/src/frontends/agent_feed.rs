@@ -1,17 +1,19 @@
 //! The gRPC method that streams the feed to a registered agent, and receives its reports.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::orders::{self, Orders};
+use agent_channel::rpc::{TOKEN_HEADER, feed_server};
+use agent_channel::{Dialect, Reports, Update};
+use backup::orders::Orders;
 use futures::Stream;
-use network::feed::{REPORT_BYTES_MAX, TOKEN_HEADER, TOPICS_MAX, Table};
+use network::feed::View;
+use network::model::Probe;
 use statemachine::{AgentId, Session};
 use tokio::sync::watch;
-use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
-use tonic_prost::ProstCodec;
 
 use super::agent_health;
 use super::transport::GrpcUpload;
@@ -26,19 +28,19 @@ type Messages = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Status>> + Send>>;
 /// Serves one call.
 pub(crate) async fn handle(
     master: Arc<Master>,
+    dialect: Dialect,
     request: http::Request<GrpcUpload>,
 ) -> http::Response<tonic::body::Body> {
-    let service = tower::service_fn(move |request: Request<Streaming<Vec<u8>>>| {
-        std::future::ready(open(master.clone(), request))
+    let service = tower::service_fn(move |request: Request<Streaming<Reports>>| {
+        std::future::ready(open(master.clone(), dialect, request))
     });
-    let mut server = Grpc::new(ProstCodec::<Vec<u8>, Vec<u8>>::default())
-        .max_decoding_message_size(TOPICS_MAX * REPORT_BYTES_MAX);
-    server.streaming(service, request).await
+    feed_server(dialect).streaming(service, request).await
 }
 
 fn open(
     master: Arc<Master>,
-    request: Request<Streaming<Vec<u8>>>,
+    dialect: Dialect,
+    request: Request<Streaming<Reports>>,
 ) -> Result<Response<Messages>, Status> {
     let token = request.metadata().get(TOKEN_HEADER).and_then(|it| it.to_str().ok());
     let session = token.and_then(agent_health::verify);
@@ -49,6 +51,7 @@ fn open(
     published.mark_changed();
     let (number, reports) = (master.feed.open(agent), request.into_inner());
     let assignments = master.feed.assignments.subscribe();
+    let probes = master.feed.probes.subscribe();
     let feed = OpenFeed {
         master,
         session,
@@ -57,11 +60,12 @@ fn open(
         reports,
         published,
         assignments,
+        probes,
         orders: None,
         sent: None,
     };
-    let messages = futures::stream::unfold(feed, |mut feed| async move {
-        let message = feed.next().await?;
+    let messages = futures::stream::unfold(feed, move |mut feed| async move {
+        let message = dialect.encode_update(feed.next().await?);
         Some((Ok(message), feed))
     });
     Ok(Response::new(Box::pin(messages)))
@@ -72,12 +76,13 @@ struct OpenFeed {
     session: Session,
     agent: AgentId,
     number: u64,
-    reports: Streaming<Vec<u8>>,
+    reports: Streaming<Reports>,
     published: watch::Receiver<Published>,
     assignments: watch::Receiver<Arc<Assignments>>,
-    /// The orders in `sent`.
+    probes: watch::Receiver<BTreeMap<String, Probe>>,
+    /// The orders that were sent last.
     orders: Option<Orders>,
-    sent: Option<Table>,
+    sent: Option<View>,
 }
 
 impl OpenFeed {
@@ -87,15 +92,25 @@ impl OpenFeed {
             .then(|| all.orders.get(&self.agent).cloned().unwrap_or_default())
     }
 
+    /// Returns what has changed since the previous update.
+    fn update(&mut self, published: &Published) -> Update {
+        let view =
+            View { probes: self.probes.borrow_and_update().clone(), ..published.view(self.agent) };
+        let (change, orders) = (view.change_since(self.sent.as_ref()), self.current_orders());
+        let volume_orders = orders.clone().filter(|_| orders != self.orders);
+        (self.sent, self.orders) = (Some(view), orders);
+        Update { change, volume_orders }
+    }
+
     /// Receives reports until there is a message to send. Returns `None` once the session has ended.
-    async fn next(&mut self) -> Option<Vec<u8>> {
+    async fn next(&mut self) -> Option<Update> {
         loop {
             let has_changed = tokio::select! {
                 changed = self.published.changed() => changed.ok().map(|()| true)?,
                 changed = self.assignments.changed() => changed.ok().map(|()| self.current_orders() != self.orders)?,
-                message = self.reports.message() => {
-                    let reports = serde_json::from_slice(&message.ok()??).ok()?;
-                    self.master.feed.receive(self.agent, self.number, reports);
+                changed = self.probes.changed() => changed.ok().map(|()| true)?,
+                reports = self.reports.message() => {
+                    self.master.feed.receive(self.agent, self.number, reports.ok()??);
                     false
                 }
                 () = tokio::time::sleep(SESSION_INTERVAL) => false,
@@ -107,14 +122,7 @@ impl OpenFeed {
                 let published = self.published.borrow_and_update().clone();
                 // A session belongs to one term. Until that term's table is complete, the agent keeps its own.
                 if published.term == self.session.0 >> 32 {
-                    let mut view = published.view(self.agent);
-                    self.orders = self.current_orders();
-                    if let Some(own) = &self.orders {
-                        view.table.set(orders::KEY, own);
-                    }
-                    let message = view.encode_since(self.sent.as_ref());
-                    self.sent = Some(view.table);
-                    return Some(message);
+                    return Some(self.update(&published));
                 }
             }
         }

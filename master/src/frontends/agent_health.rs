@@ -50,7 +50,7 @@ pub(super) fn initial_fault(request: &MetadataMap) -> Option<HealthFault> {
 /// Adds the token that lets only this session's agent report for it.
 pub(super) fn add_token(response: &mut MetadataMap, session: Session) {
     if let Ok(token) = token::of(session).parse::<tonic::metadata::AsciiMetadataValue>() {
-        response.insert(network::feed::TOKEN_HEADER, token.clone());
+        response.insert(agent_channel::rpc::TOKEN_HEADER, token.clone());
         response.insert(rpc::HEALTH_TOKEN_HEADER, token);
     }
 }

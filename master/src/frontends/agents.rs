@@ -1,14 +1,14 @@
-//! The gRPC service for agents. Each agent holds one stream to the leader.
+//! Serves an agent's session: its registration, and then its messages in order.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use agent_channel::{Dialect, ToLeader};
 use futures::Stream;
-use protocol::agents::agents_server::Agents;
 use protocol::agents::{
-    ExecutorExited, ExecutorMessage, FrameworkStopped, FromAgent, HealthFault, Hello, NotLeader,
-    Ping, Refused, ToAgent, Update, from_agent, to_agent,
+    ExecutorExited, ExecutorMessage, FrameworkStopped, HealthFault, Hello, NotLeader, Ping,
+    Refused, ToAgent, Update, from_agent, to_agent,
 };
 use protocol::recovery_term::RecoveryTerm;
 use protocol::{rpc, v1};
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::auth::Realm;
 use crate::frontends::http::Peer;
+use crate::frontends::transport::GrpcUpload;
 use crate::frontends::{agent_health, agent_stream};
 use crate::leader::{Caller, ReplyTo, SubmitError};
 use crate::quorum::leadership::LeaderStatus;
@@ -29,102 +30,101 @@ use crate::sessions::streams::Opened;
 use crate::wire::convert;
 use crate::wire::validate::size;
 
-#[derive(Clone, Debug)]
-pub(crate) struct AgentsService(pub(crate) Arc<Master>);
+type ToAgents = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Status>> + Send>>;
 
-type ToAgents = Pin<Box<dyn Stream<Item = Result<ToAgent, Status>> + Send>>;
+/// Serves one call.
+pub(crate) async fn handle(
+    master: Arc<Master>,
+    dialect: Dialect,
+    request: http::Request<GrpcUpload>,
+) -> http::Response<tonic::body::Body> {
+    let service = tower::service_fn(move |request| open(master.clone(), dialect, request));
+    agent_channel::rpc::session_server(dialect).streaming(service, request).await
+}
 
-#[tonic::async_trait]
-impl Agents for AgentsService {
-    type SessionStream = ToAgents;
-
-    #[expect(
-        clippy::too_many_lines,
-        reason = "the checks of a registration, in their required order"
-    )]
-    async fn session(
-        &self,
-        request: Request<Streaming<FromAgent>>,
-    ) -> Result<Response<ToAgents>, Status> {
-        let headers = request.metadata().as_ref();
-        let authenticated = self.0.access.authenticate(Realm::Agents, headers).await;
-        let fault = agent_health::initial_fault(request.metadata());
-        let peer = request.extensions().get::<Peer>().copied();
-        let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
-            && self.0.streams.agents() < HEARTBEAT_AGENTS_MAX;
-        let recovery = RecoveryTerm::of(request.metadata());
-        let mut incoming = request.into_inner();
-        let first = tokio::time::timeout(self.0.config.agent_ping_timeout, incoming.message());
-        let first = first.await.map_err(|_| {
-            Status::deadline_exceeded("timed out waiting for the agent's registration")
-        })?;
-        let first = match first {
-            // Without authentication, only a small Hello is read. It identifies the agent in the log.
-            Err(_) if authenticated.is_err() => {
-                Some(FromAgent { message: Some(from_agent::Message::Hello(Hello::default())) })
+async fn open(
+    master: Arc<Master>,
+    dialect: Dialect,
+    request: Request<Streaming<ToLeader>>,
+) -> Result<Response<ToAgents>, Status> {
+    let headers = request.metadata().as_ref();
+    let authenticated = master.access.authenticate(Realm::Agents, headers).await;
+    let fault = agent_health::initial_fault(request.metadata());
+    let peer = request.extensions().get::<Peer>().copied();
+    let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
+        && master.streams.agents() < HEARTBEAT_AGENTS_MAX;
+    let recovery = RecoveryTerm::of(request.metadata());
+    let mut incoming = request.into_inner();
+    let first = tokio::time::timeout(master.config.agent_ping_timeout, incoming.message());
+    let first = first
+        .await
+        .map_err(|_| Status::deadline_exceeded("timed out waiting for the agent's registration"))?;
+    let first = match first {
+        // Without authentication, only a small Hello is read. It identifies the agent in the log.
+        Err(_) if authenticated.is_err() => {
+            Some(ToLeader::Base(from_agent::Message::Hello(Hello::default())))
+        }
+        first => first?,
+    };
+    let Some(ToLeader::Base(from_agent::Message::Hello(hello))) = first else {
+        return Err(Status::invalid_argument("the first message must be a hello"));
+    };
+    let term = match master.leadership.now() {
+        LeaderStatus::Leading(term) => term,
+        leader_status => return Ok(single_message(dialect, not_leader(&master, leader_status))),
+    };
+    let address = address(peer, &hello);
+    let Ok(principal) = authenticated else {
+        let reason = if master.access.is_managed() {
+            "authentication failed: the agent has no valid certificate, or its node was removed; see `mesolith join`"
+        } else {
+            "authentication failed; check the agent's --credential"
+        };
+        return Ok(single_message(dialect, reject(&master, &address, &hello, &reason)));
+    };
+    let cluster_id = master.journal.identity().cluster_id;
+    if let Some(recovery) = recovery.filter(|it| it.supersedes(&cluster_id, term)) {
+        let reason = superseded(&recovery, term);
+        return Ok(single_message(dialect, reject(&master, &address, &hello, &reason)));
+    }
+    if let Some(Peer(source)) = peer
+        && let Err(reason) = nodes::registration::check_original(
+            &master,
+            principal.as_ref(),
+            source.to_canonical(),
+            &hello,
+        )
+        .await
+    {
+        return Ok(single_message(dialect, reject(&master, &address, &hello, &reason)));
+    }
+    match register_agent(&master, term, dialect, (hello, fault), address, principal).await {
+        Ok(opened) => {
+            let session = opened.session;
+            tokio::spawn(run_session(
+                master.clone(),
+                (session, term),
+                incoming,
+                Heartbeats::new(has_heartbeats),
+            ));
+            let mut response = Response::<ToAgents>::new(Box::pin(futures::stream::empty()));
+            agent_stream::attach(response.extensions_mut(), opened);
+            agent_health::add_token(response.metadata_mut(), session);
+            if has_heartbeats {
+                response.metadata_mut().insert(rpc::HEARTBEAT_HEADER, 1.into());
             }
-            first => first?,
-        };
-        let Some(from_agent::Message::Hello(hello)) = first.and_then(|first| first.message) else {
-            return Err(Status::invalid_argument("the first message must be a hello"));
-        };
-        let term = match self.0.leadership.now() {
-            LeaderStatus::Leading(term) => term,
-            leader_status => return Ok(single_message(not_leader(&self.0, leader_status))),
-        };
-        let address = address(peer, &hello);
-        let Ok(principal) = authenticated else {
-            let reason = if self.0.access.is_managed() {
-                "authentication failed: the agent has no valid certificate, or its node was removed; see `mesolith join`"
-            } else {
-                "authentication failed; check the agent's --credential"
-            };
-            return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
-        };
-        let cluster_id = self.0.journal.identity().cluster_id;
-        if let Some(recovery) = recovery.filter(|it| it.supersedes(&cluster_id, term)) {
-            let reason = superseded(&recovery, term);
-            return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
-        }
-        if let Some(Peer(source)) = peer
-            && let Err(reason) = nodes::registration::check_original(
-                &self.0,
-                principal.as_ref(),
-                source.to_canonical(),
-                &hello,
-            )
-            .await
-        {
-            return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
-        }
-        match register_agent(&self.0, term, (hello, fault), address, principal).await {
-            Ok(opened) => {
-                let session = opened.session;
-                tokio::spawn(run_session(
-                    self.0.clone(),
-                    (session, term),
-                    incoming,
-                    Heartbeats::new(has_heartbeats),
-                ));
-                let mut response = Response::<ToAgents>::new(Box::pin(futures::stream::empty()));
-                agent_stream::attach(response.extensions_mut(), opened);
-                agent_health::add_token(response.metadata_mut(), session);
-                if has_heartbeats {
-                    response.metadata_mut().insert(rpc::HEARTBEAT_HEADER, 1.into());
-                }
-                if let term @ 1.. = self.0.journal.recovery_term() {
-                    RecoveryTerm::new(&cluster_id, term).insert_into(response.metadata_mut());
-                }
-                Ok(response)
+            if let term @ 1.. = master.journal.recovery_term() {
+                RecoveryTerm::new(&cluster_id, term).insert_into(response.metadata_mut());
             }
-            Err(last) => Ok(single_message(last)),
+            Ok(response)
         }
+        Err(last) => Ok(single_message(dialect, last)),
     }
 }
 
 /// Returns a stream of one message.
-fn single_message(message: to_agent::Message) -> Response<ToAgents> {
-    let message = ToAgent { message: Some(message) };
+fn single_message(dialect: Dialect, message: to_agent::Message) -> Response<ToAgents> {
+    let message = dialect.wrap_directive(protocol::pb::to_vec(&ToAgent { message: Some(message) }));
     Response::new(Box::pin(futures::stream::iter([Ok(message)])))
 }
 
@@ -140,6 +140,7 @@ fn not_leader(master: &Master, leader_status: LeaderStatus) -> to_agent::Message
 async fn register_agent(
     master: &Master,
     term: u64,
+    dialect: Dialect,
     (hello, fault): (Hello, Option<HealthFault>),
     address: String,
     principal: Option<Principal>,
@@ -147,7 +148,7 @@ async fn register_agent(
     let bytes = prost::Message::encoded_len(&hello);
     let is_new = hello.agent_id.is_empty();
     master.counters.count_either(is_new, ["messages_register_slave", "messages_reregister_slave"]);
-    let opened = master.streams.open_agent(term);
+    let opened = master.streams.open_agent(term, dialect);
     let state = master.committed.state();
     let invalid = |error| reject(master, &address, &hello, &error);
     let mut register =
@@ -210,7 +211,7 @@ pub(super) fn caller(principal: Option<Principal>) -> Caller {
 async fn run_session(
     master: Arc<Master>,
     (session, term): (Session, u64),
-    mut incoming: Streaming<FromAgent>,
+    mut incoming: Streaming<ToLeader>,
     mut heartbeats: Heartbeats,
 ) {
     let mut pings = aligned_interval(master.config.agent_ping_timeout);
@@ -219,10 +220,8 @@ async fn run_session(
         // Boxed, so that an idle session does not hold space for a message and its command.
         let handling = tokio::select! {
             next = incoming.message() => match next {
-                Ok(Some(FromAgent { message: Some(message) })) => {
-                    Box::pin(handle_message(&master, (session, term), message))
-                }
-                Ok(Some(FromAgent { message: None })) => continue,
+                Ok(Some(ToLeader::Unknown)) => continue,
+                Ok(Some(message)) => Box::pin(handle_message(&master, (session, term), message)),
                 Ok(None) | Err(_) => break agent::Cause::Closed,
             },
             _ = heartbeats.tick() => {
@@ -255,16 +254,27 @@ pub(super) struct Ended;
 pub(super) async fn handle_message(
     master: &Master,
     (session, term): (Session, u64),
-    message: from_agent::Message,
+    message: ToLeader,
 ) -> Result<(), Ended> {
     let agent = master.streams.note_message(session);
-    if matches!(message, from_agent::Message::Pong(_)) {
+    if matches!(message, ToLeader::Base(from_agent::Message::Pong(_))) {
         return Ok(());
     }
     let Some(agent) = agent else {
         // The agent is not registered yet, or its session has just ended.
         master.counters.count("dropped_messages");
         return if master.streams.is_open(session) { Ok(()) } else { Err(Ended) };
+    };
+    let message = match message {
+        ToLeader::Base(message) => message,
+        ToLeader::Notice(notice) => {
+            return master
+                .inbox
+                .notify(term, agent, session, notice)
+                .await
+                .map_err(|SubmitError| Ended);
+        }
+        ToLeader::Unknown => return Ok(()),
     };
     let ticket = match message {
         from_agent::Message::Unregister(_) => ReplyTo::UnregisteringAgent(session),

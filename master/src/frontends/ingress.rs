@@ -48,8 +48,7 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
         DISABLE_ACME => commit(Command::ConfigureAcme { acme: None }).await?,
         ASSIGN_HOST(given) => commit(assignment(host, &given)?).await?,
         RELEASE_HOST => commit(Command::ReleaseHost { host, unless_reserved: false }).await?,
-        UPLOAD_CERTIFICATE(api::Upload { chain, key }) =>
-            commit(store.prepare(&host, &Pair { chain, key }, Issuer::Uploaded).await.map_err(ApiError::BadRequest)?).await?,
+        UPLOAD_CERTIFICATE(given) => commit(upload(store, host, given).await?).await?,
         DELETE_CERTIFICATE => commit(Command::DeleteCertificate { host }).await?,
         RENEW_CERTIFICATE => commit(Command::RenewCertificate { host }).await?,
     }
@@ -204,6 +203,13 @@ fn assignment(
         host,
         owner: Host { namespace: namespace.as_str().into(), is_reserved: true },
     })
+}
+
+async fn upload(store: Store<'_>, host: Arc<str>, given: api::Upload) -> Result<Command, ApiError> {
+    let pair = Pair { chain: given.chain, key: given.key };
+    let certificate =
+        store.prepare(&host, &pair, Issuer::Uploaded).await.map_err(ApiError::BadRequest)?;
+    Ok(Command::StoreCertificate { host, certificate })
 }
 
 async fn commit(store: Store<'_>, parts: &Parts, command: Command) -> Result<(), ApiError> {

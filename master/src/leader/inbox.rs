@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use statemachine::{Command, Rejection, Reply, Session, State};
+use statemachine::{AgentId, Command, Rejection, Reply, Session, State};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::core::{Caller, Input, Transaction, TransactionBody, Work};
@@ -33,6 +33,8 @@ pub(crate) enum ReplyTo {
     Agent { session: Session, address: String, id: String },
     /// The stream of an unregistering agent, which ends with the reply.
     UnregisteringAgent(Session),
+    /// An agent's stream, which receives this order of the built-in scheduler.
+    Order(Session, Box<task_orders::Order>),
     /// An operator's stream. The reply is the state from which its events continue.
     Operator(Session, oneshot::Sender<State>),
     /// The leader itself, which then starts serving in this term.
@@ -101,6 +103,17 @@ impl Inbox {
         ticket: ReplyTo,
     ) -> Result<(), SubmitError> {
         self.enqueue(term, Work::Planned(plan, caller, ticket), bytes).await
+    }
+
+    /// Queues an agent's message to the built-in scheduler.
+    pub(crate) async fn notify(
+        &self,
+        term: u64,
+        agent: AgentId,
+        session: Session,
+        notice: task_orders::Notice,
+    ) -> Result<(), SubmitError> {
+        self.enqueue(term, Work::Notice(agent, session, notice), 0).await
     }
 
     async fn enqueue(

@@ -199,7 +199,8 @@ impl Shell {
         }
     }
 
-    fn configure<T>(&self, mut core: Core<T>) -> Core<T> {
+    fn configure(&self, mut core: Core<ReplyTo>) -> Core<ReplyTo> {
+        core.order_ticket = Some(ReplyTo::Order);
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler_core::Scheduler::new(committed, self.scheduler.clone());
@@ -284,7 +285,10 @@ fn internal(command: Command) -> Work<ReplyTo> {
 impl Request {
     fn is_awaited(&self) -> bool {
         !self.can_wait()
-            && !matches!(self.work, Work::Command(Input { ticket: ReplyTo::Discard, .. }))
+            && !matches!(
+                self.work,
+                Work::Command(Input { ticket: ReplyTo::Discard, .. }) | Work::Notice(..)
+            )
     }
 
     /// Returns whether not even a later message depends on this request.
@@ -295,7 +299,9 @@ impl Request {
     fn command_mut(&mut self) -> Option<&mut Command> {
         match &mut self.work {
             Work::Command(input) => Some(&mut input.command),
-            Work::Transaction(..) | Work::Planned(..) | Work::Explained(..) => None,
+            Work::Transaction(..) | Work::Planned(..) | Work::Notice(..) | Work::Explained(..) => {
+                None
+            }
         }
     }
 
@@ -305,7 +311,7 @@ impl Request {
                 admit.term_start = term_start;
             }
             Work::Planned(plan, ..) => plan.term_start = term_start,
-            Work::Command(_) | Work::Transaction(..) | Work::Explained(..) => {}
+            Work::Command(_) | Work::Transaction(..) | Work::Notice(..) | Work::Explained(..) => {}
         }
         self.work
     }

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use agent_channel::rpc::Method;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
@@ -15,7 +16,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use libprocess::{Dialer, Origin, Protocol, Replay};
 use pki::Presented;
-use protocol::agents::agents_server::AgentsServer;
 use protocol::quorum::quorum_server::QuorumServer;
 use protocol::rpc;
 use protocol::tls::{Accepted, Tls};
@@ -31,7 +31,6 @@ use super::capacity::{Capacity, Slot, link_descriptors};
 use super::plaintext;
 use crate::auth::{self, Realm};
 use crate::config::Options;
-use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
@@ -39,7 +38,7 @@ use crate::frontends::transport::{
     CoalescingStream, GrpcUpload, MeteredStream, PendingConnections, Socket, Upload,
 };
 use crate::frontends::v0;
-use crate::frontends::{agent_feed, agent_health, agent_secrets, agent_stream};
+use crate::frontends::{agent_feed, agent_health, agent_secrets, agent_stream, agents};
 use crate::quorum::features::FeatureGate;
 use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
@@ -79,7 +78,6 @@ pub(crate) struct Services {
 #[derive(Clone, Debug)]
 struct Open {
     master: Arc<Master>,
-    agents: AgentsServer<AgentsService>,
     v0: Arc<v0::Frontend>,
 }
 
@@ -103,7 +101,6 @@ impl Services {
     /// Starts serving clients and agents.
     pub(crate) fn open(&self, master: Arc<Master>) {
         master.access.attach(Arc::<Master>::downgrade(&master));
-        let agents = rpc::agents_server(AgentsService(master.clone()));
         let dialer = Dialer::new(
             self.tls.clone(),
             master.config.access.require_peer_address_ip_match,
@@ -111,7 +108,7 @@ impl Services {
         );
         let v0 = v0::Frontend::new(master.clone(), dialer);
         // Called only once.
-        let _ = self.master.set(Open { master, agents, v0 });
+        let _ = self.master.set(Open { master, v0 });
     }
 
     /// Shuts down the journal, if it is open. Acknowledged entries are already on disk.
@@ -184,16 +181,20 @@ impl Services {
             Ok(_) => GrpcUpload::admitted(upload, Class::Agent, rpc::MAX_AGENT_MESSAGE_BYTES),
             Err(_) => GrpcUpload::unauthenticated(upload),
         });
-        if request.uri().path() == network::feed::METHOD {
-            return agent_feed::handle(open.master, request).await.map(boxed);
-        }
         if request.uri().path().starts_with(agent_health::PATH) {
             return grpc(agent_health::server(open.master).oneshot(request).await);
         }
         if request.uri().path() == task_secrets::rpc::PATH {
             return agent_secrets::serve(open.master, request).await.map(boxed);
         }
-        agent_stream::with_attached(grpc(open.agents.oneshot(request).await))
+        let response = match Method::parse(request.uri().path()) {
+            Some((Method::Session, dialect)) => agents::handle(open.master, dialect, request).await,
+            Some((Method::Feed, dialect)) => {
+                agent_feed::handle(open.master, dialect, request).await
+            }
+            None => Status::unimplemented("unknown method").into_http(),
+        };
+        agent_stream::with_attached(response.map(boxed))
     }
 }
 

@@ -79,6 +79,7 @@ fn reply(
         (ReplyTo::Discard | ReplyTo::Acknowledgement { .. } | ReplyTo::Operator(..), _) => {}
         // The caller may have disconnected.
         (ReplyTo::Caller(caller), outcome) => drop(caller.send(outcome)),
+        (ReplyTo::Order(session, order), _) => master.streams.order(session, *order),
         (ReplyTo::Committed(completion), _) => (completion.0)(),
         (ReplyTo::Scheduler(session), Ok(Reply::Subscribed(framework, wire_id))) => {
             master.counters.retain(state);
@@ -214,11 +215,7 @@ pub(crate) fn directive_message(state: &State, directive: Directive) -> to_agent
             })
         }
         Directive::Message { framework, executor, data } => {
-            // Only the built-in scheduler can send to this executor, and the framework id shows that to the agent.
-            let is_preparation = *executor == *task_preparation::EXECUTOR;
-            let framework_id =
-                if is_preparation { executor.to_string() } else { wire_id(framework) };
-            let executor_id = executor.to_string();
+            let (framework_id, executor_id) = (wire_id(framework), executor.to_string());
             let message = agents::FrameworkMessage { framework_id, executor_id, data };
             to_agent::Message::FrameworkMessage(message)
         }

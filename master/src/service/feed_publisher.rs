@@ -57,7 +57,6 @@ async fn publish(master: &Arc<Master>, term: u64) {
         }
         tokio::select! {
             _ = applied.recv() => {}
-            () = master.feed.woken.notified() => {}
             () = sleep(INTERVAL_MAX) => {}
         }
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use controllers::secrets::{Reseal, outdated};
 use futures::future::join_all;
 use journal::MemberStatus;
 use platform_state::Sealed;
@@ -15,8 +16,6 @@ use super::builtin::{Snapshot, decide_platform};
 use super::master::Master;
 use crate::leader::Caller;
 
-/// The maximum size of the values that one journal entry reseals.
-const RESEALED_BYTES_MAX: usize = 4 << 20;
 /// How long a leader waits for the active key before it replaces it, as after a restore without the keys.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -58,23 +57,20 @@ pub(crate) async fn rotate(master: &Master, term: u64, caller: Caller) -> Result
 
 /// Seals the values of earlier keys with the active one, except those whose key this master lacks.
 pub(crate) async fn reseal(master: &Master, term: u64) -> Result<(), KeyError> {
-    let Some(key) = usable(master) else { return Ok(()) };
-    let mut outdated = master.committed.machines().scheduler.platform.sealed();
-    outdated.retain(|it| it.key != key);
-    while !outdated.is_empty() {
-        let (mut values, mut bytes) = (Vec::new(), 0);
-        while bytes < RESEALED_BYTES_MAX
-            && let Some(old) = outdated.pop()
-        {
-            let Ok(new) = master.keyring.reseal(key, &old) else { continue };
-            bytes += new.bytes.len();
-            values.push(Replacement::of(&old, new));
-        }
+    let batches = outdated(&master.committed.machines().scheduler.platform);
+    for batch in batches {
+        let values = replacements(master, &batch);
         if !values.is_empty() {
             commit(master, term, Caller::default(), Command::ResealValues { values }).await?;
         }
     }
     Ok(())
+}
+
+/// Seals values with another key, except those for which this master lacks a key.
+pub(super) fn replacements(master: &Master, batch: &Reseal) -> Vec<Replacement> {
+    let replace = |old| Some(Replacement::of(old, master.keyring.reseal(batch.key, old).ok()?));
+    batch.values.iter().filter_map(replace).collect()
 }
 
 /// Sends this master's keys to the others, and returns the keys of each member. An unreachable one counts as empty.

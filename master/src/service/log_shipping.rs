@@ -39,7 +39,7 @@ pub(crate) fn status(master: &Master) -> Shipping {
     let agents = machines.cluster.state.agents.values();
     let problems =
         agents.filter(|it| url.is_some() && it.unreachable_since.is_none()).filter_map(|agent| {
-            let problem = master.feed.report::<String>(agent.id, SHIPPING_KEY);
+            let problem = master.feed.report(agent.id, |all| &all.log_shipping);
             let problem = problem.unwrap_or_else(|| {
                 "no report; the agent is disconnected, or of an earlier release".into()
             });

@@ -1,90 +1,62 @@
-//! Finds the agents of service instances and proxies that have stopped responding, long before their ping timeouts expire.
+//! Pings agents for the probe controller, and passes on which of them are silent.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use statemachine::{AgentId, Session};
-use tokio_util::task::AbortOnDropHandle;
+use controllers::Adapter;
+use controllers::probes::{Order, Probe, Probes, Silence, UNANSWERED_MAX};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use scheduler_core::{State, View};
+use statemachine::AgentId;
 
 use super::master::Master;
-use crate::leader::Caller;
-use crate::quorum::leadership::LeaderStatus;
+use crate::leader::{Caller, changes_of};
 
-/// The interval between probes of an agent.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Lengthens the interval in large clusters, so that the leader sends at most 1,000 probes per second.
-const INTERVAL_PER_AGENT: Duration = Duration::from_millis(1);
-/// An agent is silent once it has sent nothing since this many probes.
-const UNANSWERED_MAX: u8 = 2;
+/// The adapter of [`Probes`].
+pub(crate) struct ProbeAdapter(pub(crate) Arc<Master>);
 
-/// Probes agents whenever this master leads. Dropping the handle stops it.
-pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(async move {
-        let mut hosts = Hosts::default();
-        // The sessions in a report belong to one term, so those of the next leadership always differ.
-        let (mut reported, mut probed) = (BTreeMap::new(), 0);
-        loop {
-            tokio::time::sleep(INTERVAL.max(INTERVAL_PER_AGENT * probed)).await;
-            let LeaderStatus::Leading(term) = master.leadership.now() else {
-                (hosts, probed) = (Hosts::default(), 0);
-                continue;
-            };
-            let machines = master.committed.machines();
-            hosts.update(&machines.scheduler);
-            let mut serving = hosts.agents.clone();
-            // An adopted agent may run a service that the restore has lost.
-            let all =
-                machines.scheduler.restored_at.iter().flat_map(|_| &machines.cluster.state.agents);
-            serving.extend(all.filter_map(|(id, agent)| agent.adoption.map(|_| *id)));
-            let mut agents = serving.clone();
-            agents.extend(master.ingress.lock().agents.keys());
-            probed = agents.len() as u32;
-            let mut silent = probe(&master, &agents);
-            master.feed.silent.send_replace(silent.keys().copied().collect());
-            silent.retain(|agent, _| serving.contains(agent));
-            if silent != reported && report(&master, term, silent.clone()).await {
-                for agent in silent.keys().filter(|it| !reported.contains_key(*it)) {
-                    let agent = master.committed.state().agent_text(*agent);
-                    tracing::warn!(
-                        agent,
-                        "agent does not respond; its instances do not count as serving"
-                    );
-                }
-                reported = silent;
-            }
-        }
-    }))
-}
-
-/// The agents that run service instances.
-#[derive(Default)]
-struct Hosts {
-    state: scheduler_core::State,
-    agents: BTreeSet<AgentId>,
-}
-
-impl Hosts {
-    fn update(&mut self, state: &scheduler_core::State) {
-        if !self.state.services.ptr_eq(&state.services) {
-            let instances = state.services.values().flat_map(|it| it.instances.values());
-            self.agents = instances.map(|it| it.agent).collect();
-        }
-        self.state = state.clone();
+impl Adapter<Probes> for ProbeAdapter {
+    fn reports(&self, _: &State, _: View<'_>) -> Vec<AgentId> {
+        self.0.ingress.lock().agents.keys().copied().collect()
     }
-}
 
-/// Pings the agents, and returns those that did not respond to the earlier pings.
-fn probe(master: &Master, agents: &BTreeSet<AgentId>) -> BTreeMap<AgentId, Session> {
-    let silent = |agent: &AgentId| {
-        let (session, unanswered) = master.streams.probe(*agent, UNANSWERED_MAX)?;
-        (unanswered >= UNANSWERED_MAX).then_some((*agent, session))
-    };
-    agents.iter().filter_map(silent).collect()
-}
+    fn changes(&self) -> BoxStream<'static, ()> {
+        changes_of(self.0.feed.published.subscribe())
+    }
 
-async fn report(master: &Master, term: u64, silent: BTreeMap<AgentId, Session>) -> bool {
-    let reported =
-        master.inbox.transact(term, 0, Caller::default(), |it| it.report_silence(silent));
-    reported.await.is_ok()
+    fn perform(&self, term: u64, order: Order) -> BoxFuture<'static, Vec<Probe>> {
+        let master = self.0.clone();
+        Box::pin(async move {
+            match order {
+                Order::Ping(agents) => {
+                    let probe = |agent| {
+                        let (session, unanswered) = master.streams.probe(agent, UNANSWERED_MAX)?;
+                        Some(Probe { agent, session, unanswered })
+                    };
+                    agents.into_iter().filter_map(probe).collect()
+                }
+                Order::Report(silent) => {
+                    // This fails only when the leadership has ended.
+                    let _ = master
+                        .inbox
+                        .transact(term, 0, Caller::default(), |leader| {
+                            leader.report_silence(silent)
+                        })
+                        .await;
+                    Vec::new()
+                }
+            }
+        })
+    }
+
+    fn publish(&self, _: u64, silence: Silence) {
+        self.0
+            .feed
+            .silent
+            .send_if_modified(|known| std::mem::replace(known, silence.agents) != *known);
+        for agent in silence.newly_reported {
+            let agent = self.0.committed.state().agent_text(agent);
+            tracing::warn!(agent, "agent does not respond; its instances do not count as serving");
+        }
+    }
 }

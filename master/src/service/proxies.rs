@@ -2,24 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ingress::config::Version;
 use ingress::report::Report;
 use ingress::statistics::Statistics;
 use scheduler_core::model::{Path, Uuid};
 use statemachine::AgentId;
-
-/// How long an ingress host may be out of contact before nothing waits for its confirmation any more.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
+use tokio::sync::watch;
 
 /// Shares the [`Proxies`].
 #[derive(Debug, Default)]
-pub(crate) struct SharedProxies(Mutex<Proxies>);
+pub(crate) struct SharedProxies {
+    proxies: Mutex<Proxies>,
+    /// Changes when [`Proxies::withdrawn`] may have gained an instance.
+    pub(crate) withdrawals: watch::Sender<()>,
+}
 
 impl SharedProxies {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Proxies> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.proxies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -42,28 +44,20 @@ pub(crate) struct Withdrawal {
 }
 
 /// An agent that runs a proxy.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct IngressHost {
     /// Its latest report, without the traffic.
     pub(crate) report: Report,
-    /// When its feed was last open with a report, or else when it was selected.
-    pub(crate) seen_at: Instant,
+    /// Since when this leader has had no open feed with a report from it.
+    pub(crate) absent_since: Option<Instant>,
     pub(crate) is_connected: bool,
 }
 
 impl Proxies {
-    /// Returns whether every proxy uses at least `version`, and has no request for `instance`.
-    pub(crate) fn have_confirmed(&self, version: Version, instance: Option<Uuid>) -> bool {
-        let instance = instance.map(|it| it.to_string());
-        self.agents.values().filter(|it| it.seen_at.elapsed() < SILENCE_MAX).all(|it| {
-            it.report.version >= Some(version)
-                && instance.as_ref().is_none_or(|id| !it.report.busy.contains(id))
-        })
-    }
-
-    /// Waits for every agent's report again, in a new leadership. The counters of services keep their values.
-    pub(crate) fn restart(&mut self) {
-        self.agents.values_mut().for_each(|it| it.seen_at = Instant::now());
+    /// Makes the next leadership wait for every agent's report again. The counters of services keep their values.
+    pub(crate) fn reset(&mut self) {
+        self.withdrawn.clear();
+        self.agents.values_mut().for_each(|host| host.absent_since = None);
         self.statistics.retain(|_| false, |_| true);
     }
 }

@@ -1,27 +1,25 @@
-//! Seals uploaded secrets, and maintains the store in the background.
+//! Seals uploaded secrets, reseals values for their controller, and shares the keys in the background.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use platform_state::secrets::context;
+use controllers::Adapter;
+use controllers::secrets::{Reseal, Secrets};
+use futures::future::BoxFuture;
+use platform_state::secrets::{Replacement, context};
 use protocol::access::Rights;
 use scheduler_api::{Attachment, Error, Request, Upload};
-use scheduler_core::services::secrets::collection;
+use scheduler_core::{State, View};
 use statemachine::Time;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::builtin::decide_platform;
 use super::keys;
 use super::master::Master;
-use crate::leader::Caller;
-use crate::quorum::leadership::LeaderStatus;
 
 /// The interval at which a master with keys checks that the others have them.
 const SHARE_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which the leader completes an interrupted rotation, and collects unused values and files.
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Converts the raw body of an upload. A secret's plaintext goes no further than this function.
 pub(crate) async fn attachment(
@@ -81,40 +79,26 @@ pub(crate) fn masked(master: &Master, permissions: &Rights, text: &str) -> Strin
     protocol::redact::uri_passwords(&String::from_utf8_lossy(&masked)).into_owned()
 }
 
-/// Shares keys, and maintains the store whenever this master leads. Dropping the handle stops it.
-pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
+/// Keeps sending this master's keys to the others, whether or not it leads. Dropping the handle stops it.
+pub(crate) fn spawn_sharing(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
-        let sharing = async {
-            loop {
-                sleep(SHARE_INTERVAL).await;
-                if !master.keyring.ids().is_empty() {
-                    keys::share(&master).await;
-                }
+        loop {
+            sleep(SHARE_INTERVAL).await;
+            if !master.keyring.ids().is_empty() {
+                keys::share(&master).await;
             }
-        };
-        let maintaining = async {
-            loop {
-                sleep(MAINTENANCE_INTERVAL).await;
-                if let LeaderStatus::Leading(term) = master.leadership.now() {
-                    maintain(&master, term).await;
-                }
-            }
-        };
-        tokio::select! {
-            () = sharing => {}
-            () = maintaining => {}
         }
     }))
 }
 
-async fn maintain(master: &Master, term: u64) {
-    if let Err(error) = keys::reseal(master, term).await {
-        tracing::debug!(%error, "cannot seal values with the active key; retrying");
-    }
-    let (machines, now) = (master.committed.machines(), master.now());
-    let unused = tokio::task::spawn_blocking(move || collection(&machines.scheduler, now)).await;
-    if let Ok(Some(command)) = unused {
-        // The next leader, or the next round, repeats it.
-        let _ = decide_platform(master, term, Caller::default(), command.into()).await;
+/// The adapter of [`Secrets`].
+pub(crate) struct SecretAdapter(pub(crate) Arc<Master>);
+
+impl Adapter<Secrets> for SecretAdapter {
+    fn reports(&self, _: &State, _: View<'_>) {}
+
+    fn perform(&self, _: u64, batch: Reseal) -> BoxFuture<'static, Vec<Replacement>> {
+        let master = self.0.clone();
+        Box::pin(async move { keys::replacements(&master, &batch) })
     }
 }

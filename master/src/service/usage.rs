@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use agent_channel::Select;
 use network::feed::Table;
 use statemachine::Role;
 use statemachine::resources::Name;
-use task_usage::{Budget, Budgets, DISK_TOPIC, KEY, MEMORY_TOPIC, Report, distinct_layers};
+use task_usage::{Budget, Budgets, KEY, Report, distinct_layers};
 
 use super::feed_source::Source;
 use super::master::Master;
@@ -22,8 +23,8 @@ impl Source for UsageSource {
     }
 
     fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
-        let memory = divide(master, machines, &Name::Mem, MEMORY_TOPIC);
-        let disk = divide(master, machines, &Name::Disk, DISK_TOPIC);
+        let memory = divide(master, machines, &Name::Mem, |all| &all.memory);
+        let disk = divide(master, machines, &Name::Disk, |all| &all.disk);
         self.is_published = !memory.is_empty() || !disk.is_empty();
         if self.is_published {
             let frameworks = &machines.cluster.state.frameworks;
@@ -40,9 +41,9 @@ fn divide(
     master: &Master,
     machines: &Machines,
     name: &Name,
-    topic: &str,
+    kind: Select<Report>,
 ) -> BTreeMap<String, Budget> {
-    let (mut budgets, reports) = (BTreeMap::new(), master.feed.reports::<Report>(topic));
+    let (mut budgets, reports) = (BTreeMap::new(), master.feed.reports(kind));
     for namespace in machines.scheduler.platform.namespaces.names() {
         let Some(quota) = quota_mb(machines, namespace, name) else { continue };
         let agents: Vec<_> = (reports.iter())
@@ -65,7 +66,7 @@ pub(crate) fn image_budget(master: &Master, namespace: &str) -> u64 {
     let Some(quota) = quota_mb(&master.committed.machines(), namespace, &Name::Disk) else {
         return u64::MAX;
     };
-    let reports = master.feed.reports::<Report>(DISK_TOPIC);
+    let reports = master.feed.reports(|all| &all.disk);
     let usages = || reports.iter().filter_map(|(_, report)| report.get(namespace));
     let used = usages().map(|usage| usage.used).chain(distinct_layers(usages()).into_values());
     used.fold(quota, u64::saturating_sub).saturating_mul(1 << 20)

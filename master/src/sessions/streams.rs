@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use agent_channel::Dialect;
 use bytes::Bytes;
 use protocol::agents::{Ping, ToAgent, to_agent};
 use protocol::media::ContentType;
@@ -64,7 +65,8 @@ struct Scheduler {
 #[derive(Debug)]
 #[expect(clippy::struct_field_names, reason = "the id is named as in the other streams")]
 struct Agent {
-    /// Encoded [`ToAgent`] messages.
+    dialect: Dialect,
+    /// The messages, encoded in that dialect.
     outbox: Outbox<Vec<u8>>,
     /// Set once the registration is committed.
     agent: Option<AgentId>,
@@ -117,9 +119,11 @@ impl Streams {
     }
 
     /// Opens an agent's stream to the leader of `term`.
-    pub(crate) fn open_agent(&self, term: u64) -> Opened<Vec<u8>> {
+    pub(crate) fn open_agent(&self, term: u64, dialect: Dialect) -> Opened<Vec<u8>> {
         let (outbox, opened) = self.opened(term);
-        self.lock().agents.insert(opened.session, Agent { outbox, agent: None, unanswered: 0 });
+        self.lock()
+            .agents
+            .insert(opened.session, Agent { dialect, outbox, agent: None, unanswered: 0 });
         opened
     }
 
@@ -229,8 +233,18 @@ impl Streams {
 
     /// Sends an encoded [`ToAgent`].
     pub(crate) fn direct_encoded(&self, session: Session, message: Vec<u8>) {
+        self.send_to_agent(session, |dialect| dialect.wrap_directive(message));
+    }
+
+    /// Sends an order of the built-in scheduler.
+    pub(crate) fn order(&self, session: Session, order: task_orders::Order) {
+        self.send_to_agent(session, |dialect| dialect.encode_order(order));
+    }
+
+    fn send_to_agent(&self, session: Session, encode: impl FnOnce(Dialect) -> Vec<u8>) {
         let open = self.lock();
         let Some(agent) = open.agents.get(&session) else { return };
+        let message = encode(agent.dialect);
         let is_full = agent.outbox.push(message.len(), message).is_err();
         drop(open);
         if is_full {

@@ -24,6 +24,15 @@ use crate::quorum::leadership::{LeaderStatus, LeadershipWatch};
 use crate::quorum::replica::Reader;
 use crate::wire::builtin::BuiltinWire;
 
+/// What a released decision is delivered as.
+#[derive(Debug)]
+pub enum Ticket {
+    /// The reply to the request with this number.
+    Reply(u64),
+    /// An order of the built-in scheduler, for an agent's session.
+    Order(Session, Box<task_orders::Order>),
+}
+
 /// A handle on a running leader loop.
 #[derive(Clone, Debug)]
 pub struct LeaderLoop {
@@ -44,7 +53,7 @@ impl LeaderLoop {
         settings: Arc<Settings>,
         max_level: FeatureLevel,
         peers: Arc<dyn SimulatedPeers>,
-        deliver: impl Fn(Option<Release<u64>>) + Send + 'static,
+        deliver: impl Fn(Option<Release<Ticket>>) + Send + 'static,
     ) -> Self {
         let (inbox, requests) = inbox();
         let (outgoing, mut released) = mpsc::channel(2 * WINDOW_BATCHES);
@@ -98,6 +107,11 @@ impl LeaderLoop {
         runtime::spawn(runner.run(Arc::new(adapter)));
     }
 
+    /// Returns the problems of the other masters.
+    pub fn quorum_findings(&self) -> controllers::conditions::Findings {
+        crate::quorum::problems::findings(&self.journal)
+    }
+
     /// Returns the term in which this master serves.
     pub fn term(&self) -> Option<u64> {
         match self.status.now() {
@@ -120,11 +134,34 @@ impl LeaderLoop {
         let _ = self.inbox.submit(term, (command, 0), Caller::default(), ticket).now_or_never();
     }
 
+    /// Queues an agent's message to the built-in scheduler, unless the inbox is full.
+    pub fn notify(
+        &self,
+        term: u64,
+        agent: statemachine::AgentId,
+        session: Session,
+        notice: task_orders::Notice,
+    ) {
+        let _ = self.inbox.notify(term, agent, session, notice).now_or_never();
+    }
+
     /// Records an agent's report of whether its disk is full.
     pub fn report_disk(&self, session: Session, is_full: bool) {
         let fault =
             || HealthFault { cause: "disk_full".into(), message: "the disk is full".into() };
         self.faults.set(session, is_full.then(fault), |_| true);
+    }
+
+    /// Passes the agents that do not respond to probes to the built-in scheduler.
+    pub async fn report_silence(
+        &self,
+        term: u64,
+        silent: std::collections::BTreeMap<statemachine::AgentId, Session>,
+    ) {
+        let _ = self
+            .inbox
+            .transact(term, 0, Caller::default(), |leader| leader.report_silence(silent))
+            .await;
     }
 
     /// Prepares a change on the committed state and decides it, as the front end does. The response is discarded.
@@ -176,13 +213,14 @@ impl LeaderLoop {
     }
 }
 
-fn numbered(release: Release<ReplyTo>, status: &LeadershipWatch) -> Release<u64> {
+fn numbered(release: Release<ReplyTo>, status: &LeadershipWatch) -> Release<Ticket> {
     let decided = release.decided.into_iter().map(|Decided { ticket, outcome, effects }| {
         if let (Some(ReplyTo::Leader(term)), Ok(_)) = (&ticket, &outcome) {
             status.serve(*term);
         }
         let ticket = match ticket {
-            Some(ReplyTo::Scheduler(Session(number))) => Some(number),
+            Some(ReplyTo::Scheduler(Session(number))) => Some(Ticket::Reply(number)),
+            Some(ReplyTo::Order(session, order)) => Some(Ticket::Order(session, order)),
             Some(ReplyTo::Committed(completion)) => {
                 (completion.0)();
                 None

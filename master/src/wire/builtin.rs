@@ -119,6 +119,10 @@ impl Wire for BuiltinWire {
         scheduler_render::image_digest(status)
     }
 
+    fn running_image(&self, task: &Task) -> Option<scheduler_core::model::RunningImage> {
+        scheduler_render::running_image(task, &convert::task::write_grouped(task))
+    }
+
     fn replica_status(&self, status: &statemachine::Status) -> Option<task_launch::ReplicaStatus> {
         scheduler_render::replica_status(status)
     }

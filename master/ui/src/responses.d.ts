@@ -78,6 +78,19 @@ export type Composed = {
   version?: string;
   warnings: Array<string>;
 };
+export type Condition = {
+  cause: string;
+  code: string;
+  end: string | null;
+  host: string | null;
+  kind: string;
+  object: string;
+  owner: string | null;
+  start: string | null;
+  state: ConditionState;
+};
+export type ConditionState = "pending" | "open" | "clearing" | "ended" | "unknown";
+export type Conditions = { conditions: Array<Condition>; };
 export type Container = {
   artifacts?: Array<Artifact>;
   command?: Command;

@@ -89,6 +89,7 @@ export interface Incident {
 export interface IncidentReport {
   until: number;
   incidents: Incident[];
+  conditions: Incident[];
   actions: Incident[];
   warnings: string[];
 }

@@ -44,7 +44,7 @@ test("one click leads from the first page to a failed deployment's author, chang
   await open("/");
   await see("Nothing needs attention");
   await define("/shop/web", "echo DATABASE_URL is $((6 * 7)) >&2; exit 1", { update: { deadline: 5, autoRollback: true } });
-  await see("Update failed", ".problems");
+  await see("Update rolled back", ".problems");
   await follow("/shop/web");
   await see("The deployment failed, and was rolled back");
   await see("DATABASE_URL is 42", "pre");
@@ -83,7 +83,7 @@ test("the first page lists an update whose instances fail their health check, wh
   await settled("/sick/web");
   await send("PUT", "services", { services: [{ id: "/sick/web", template: template(idle(), { healthChecks: [check] }) }] });
   await open("/");
-  await see("1 of 1 serving. Health check failed: ", ".problems");
+  await see("1 of 1 serving: Health check failed: ", ".problems");
   await send("DELETE", "groups/sick?force=true");
 });
 

@@ -1,6 +1,7 @@
 //! What an agent reports about its current state.
 
-use std::collections::BTreeMap;
+/// The maximum size of one encoded report.
+pub(crate) const REPORT_BYTES_MAX: usize = 1 << 20;
 
 /// Selects one kind of report, as in `|all| &all.network`.
 pub type Select<T> = fn(&Reports) -> &Option<T>;
@@ -31,8 +32,8 @@ macro_rules! reports {
 reports! {
     /// The agent's part of the cluster network.
     network: network::model::Status,
-    /// The results of connection tests, by the id of their probe. A running probe has `None`.
-    findings: BTreeMap<String, Option<Vec<network::model::Finding>>>,
+    /// The results of connection tests.
+    findings: network::model::Findings,
     /// The broken links to other hosts.
     links: network::links::Report,
     /// The state and the traffic of the agent's proxies.
@@ -45,4 +46,12 @@ reports! {
     disk: task_usage::Report,
     /// Why logs cannot be shipped. It is empty while they can.
     log_shipping: String,
+}
+
+/// Returns whether a report of this size may be sent, and logs a warning if not.
+pub(crate) fn fits(kind: &str, bytes: usize) -> bool {
+    if bytes > REPORT_BYTES_MAX {
+        tracing::warn!(kind, "cannot send a report: it exceeds {REPORT_BYTES_MAX} bytes");
+    }
+    bytes <= REPORT_BYTES_MAX
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{env, fmt};
 
+use durable_file::{Durability, Writer};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "contexts.json";
@@ -107,15 +108,8 @@ fn update_at<T>(
     lock.lock().map_err(failed)?;
     let mut all = Contexts::read(path)?;
     let result = change(&mut all)?;
-    let write = || -> io::Result<()> {
-        // A temporary file has mode 0600.
-        let mut draft = tempfile::NamedTempFile::new_in(directory)?;
-        draft.write_all(&serde_json::to_vec_pretty(&all)?)?;
-        draft.as_file().sync_all()?;
-        draft.persist(path)?;
-        Ok(())
-    };
-    write().map_err(failed)?;
+    let text = serde_json::to_vec_pretty(&all).map_err(|error| failed(error.into()))?;
+    Writer::new(Durability::Consistent).private().replace(path, &text).map_err(failed)?;
     Ok(result)
 }
 

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::str::FromStr;
 
 use crate::pack::Local;
+use crate::spool::Spool;
 
 /// A program that builds and stores images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +85,7 @@ impl Builder {
 
     /// Exports an image to a temporary file.
     pub fn export(self, name: &str) -> io::Result<Local> {
-        let (archive, mut command) = (tempfile::tempfile()?, Command::new(self.to_string()));
+        let (archive, mut command) = (Spool::create()?, Command::new(self.to_string()));
         match self {
             Self::Docker => command.args(["save", "--", name]),
             Self::Podman => {
@@ -94,7 +95,7 @@ impl Builder {
                 command.args(["push", "--quiet", "--", name, "docker-archive:/dev/stdout"])
             }
         };
-        self.run(command.stdout(archive.try_clone()?), "export")?;
+        self.run(command.stdout(archive.file.try_clone()?), "export")?;
         // Without a tag, Docker saves all tags of the name.
         Local::of_file(archive, |it| it.ends_with(":latest"))
     }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
-use std::os::fd::AsRawFd;
 use std::path::Path;
 
 use serde::Deserialize;
@@ -11,6 +10,7 @@ use crate::api::Push;
 use crate::archive::{Blob, Parts, Saved};
 use crate::blob::digest_of;
 use crate::compression::{decompress, is_compressed};
+use crate::spool::Spool;
 
 /// The fastest level of zstd that still halves a typical layer.
 const LEVEL: i32 = 1;
@@ -26,8 +26,8 @@ pub struct Local {
     /// The paths of its `VOLUME` instructions.
     pub volumes: Vec<String>,
     parts: Parts,
-    /// The unlinked file that `parts` is in.
-    _archive: Option<File>,
+    /// The temporary file that `parts` is in.
+    _archive: Option<Spool>,
 }
 
 #[derive(Deserialize)]
@@ -55,14 +55,14 @@ impl Local {
 
     /// Like [`Self::open`], for a stream.
     pub fn read(input: impl Read, select: impl Fn(&str) -> bool) -> io::Result<Self> {
-        let mut archive = tempfile::tempfile()?;
-        io::copy(&mut decompress(input)?, &mut archive)?;
+        let mut archive = Spool::create()?;
+        io::copy(&mut decompress(input)?, &mut archive.file)?;
         Self::of_file(archive, select)
     }
 
     /// Like [`Self::open`], for an uncompressed temporary file.
-    pub(crate) fn of_file(archive: File, select: impl Fn(&str) -> bool) -> io::Result<Self> {
-        let saved = Saved::open(Path::new(&format!("/proc/self/fd/{}", archive.as_raw_fd())));
+    pub(crate) fn of_file(archive: Spool, select: impl Fn(&str) -> bool) -> io::Result<Self> {
+        let saved = Saved::open(&archive.path());
         let saved =
             saved.map_err(|_| io::Error::other(format!("{NO_IMAGE}, or it is incomplete")))?;
         Self::choose(&saved, select, Some(archive))
@@ -71,7 +71,7 @@ impl Local {
     fn choose(
         saved: &Saved,
         select: impl Fn(&str) -> bool,
-        archive: Option<File>,
+        archive: Option<Spool>,
     ) -> io::Result<Self> {
         let (parts, name) = if saved.has("manifest.json") {
             let image = only(saved.docker_images()?, |it| it.tags().to_vec(), &select)?;

@@ -114,13 +114,14 @@ impl Store {
     }
 
     /// Stores a received file, so that it survives a power loss.
-    pub(crate) async fn keep(&self, key: &Key, draft: NamedTempFile) -> Result<(), Error> {
+    pub(crate) async fn keep(&self, key: &Key, mut draft: NamedTempFile) -> Result<(), Error> {
         let path = self.path(key);
         blocking(move || {
             draft.as_file().sync_all()?;
             fs::create_dir_all(path.parent().unwrap_or(Path::new("")))?;
-            draft.persist(&path).map_err(|it| it.error)?;
-            path.ancestors().skip(1).take(3).try_for_each(|it| File::open(it)?.sync_all())?;
+            durable_file::rename(draft.path(), &path)?;
+            draft.disable_cleanup(true);
+            path.ancestors().skip(2).take(2).try_for_each(durable_file::sync_directory)?;
             Ok(())
         })
         .await

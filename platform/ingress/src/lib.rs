@@ -9,12 +9,16 @@
 //! - [`process`]: runs a proxy beside an agent, and replaces it without closing its sockets.
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "proxy")]
 pub mod acme;
 pub mod api;
+#[cfg(feature = "proxy")]
 pub mod certificates;
 pub mod config;
 pub mod password;
+#[cfg(feature = "proxy")]
 pub mod process;
+#[cfg(feature = "proxy")]
 pub mod proxy;
 pub mod report;
 pub mod requests;

@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::config::Version;
 use crate::requests::Requests;
 
-/// The topic of a [`Report`] in the agents' feed.
-pub const TOPIC: &str = "ingress";
 /// The upper bounds of the latency histogram, in microseconds. A last bucket has no bound.
 pub const LATENCY_BOUNDS_US: [u64; 13] = [
     1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use durable_file::Writer;
 use platform_state::Sealed;
 use zeroize::Zeroizing;
 
@@ -137,13 +138,7 @@ impl Keyring {
 
     fn write(&self, path: &Path, key: &Key) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0.directory)?;
-        let draft = path.with_extension("tmp");
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-        file.write_all(key.line().as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&draft, path)?;
-        File::open(&self.0.directory)?.sync_all()?;
-        File::open(self.0.directory.join(".."))?.sync_all()
+        Writer::durable().private().replace(path, key.line().as_bytes())?;
+        durable_file::sync_directory(&self.0.directory.join(".."))
     }
 }

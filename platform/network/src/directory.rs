@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use crate::feed::Table;
-use crate::model::{
-    HOSTS, Host, MASTERS, PREFIX, PROBES, Probe, SETTINGS, Settings, WORKLOADS, Workload,
-};
+use crate::model::{HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, WORKLOADS, Workload};
 
 /// The hosts and workloads of the network.
 #[derive(Debug, Default)]
@@ -19,8 +17,6 @@ pub struct Directory {
     pub hosts: BTreeMap<String, Host>,
     /// By the id of a service, or `job:NAME`.
     pub workloads: BTreeMap<String, Workload>,
-    /// By their ids.
-    pub probes: BTreeMap<String, Probe>,
     /// Pairs of the path that an alias stands for, and the service that has it.
     aliases: BTreeSet<(String, String)>,
     table: Table,
@@ -37,8 +33,6 @@ impl Directory {
                 self.replace_workload(id, table.get(key));
             } else if let Some(agent) = key.strip_prefix(HOSTS) {
                 replace(&mut self.hosts, agent, table.get(key));
-            } else if let Some(id) = key.strip_prefix(PROBES) {
-                replace(&mut self.probes, id, table.get(key));
             } else if key == SETTINGS {
                 self.settings = table.get(key);
             } else if key == MASTERS {

@@ -7,7 +7,9 @@
 pub mod directory;
 pub mod explain;
 pub mod feed;
+#[cfg(feature = "host")]
 pub mod host;
+#[cfg(feature = "host")]
 pub mod kernel;
 pub mod links;
 pub mod model;

@@ -11,8 +11,6 @@ use serde::{Deserialize, Serialize};
 
 /// The prefix of each [`Target`] in the feed, before an agent's number or a master's address.
 pub const PREFIX: &str = "links/";
-/// The topic of an agent's [`Report`].
-pub const TOPIC: &str = "links";
 /// The numbers of healthy and of failing targets in one round.
 const ROUND_TARGETS: usize = 4;
 /// A link is broken after this many consecutive failures.

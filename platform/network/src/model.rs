@@ -17,12 +17,6 @@ pub const MASTERS: &str = "network/masters";
 pub const HOSTS: &str = "network/hosts/";
 /// The prefix of each [`Workload`], before the id of a service or `job:NAME`.
 pub const WORKLOADS: &str = "network/workloads/";
-/// The prefix of each [`Probe`], before its id.
-pub const PROBES: &str = "network/probes/";
-/// The topic of an agent's [`Status`].
-pub const STATUS_TOPIC: &str = "network";
-/// The topic of an agent's [`Finding`]s, by the id of their probe.
-pub const FINDINGS_TOPIC: &str = "network-findings";
 /// The name of the network in a `NetworkInfo`.
 pub const NAME: &str = "mesolith-cluster";
 /// The UDP port of the VXLAN tunnels.
@@ -203,6 +197,9 @@ pub struct Probe {
     /// Without a TCP port, only the tunnels are tested.
     pub port: Option<u16>,
 }
+
+/// The results of probes, by their ids. A running probe has `None`.
+pub type Findings = BTreeMap<String, Option<Vec<Finding>>>;
 
 /// The result of a [`Probe`] for one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

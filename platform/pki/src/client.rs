@@ -33,18 +33,28 @@ const ATTEMPTS_MAX: usize = 16;
 /// The difference between the clocks of a joining host and a master.
 const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
-/// The remedy for a master whose certificate this node cannot verify.
-const UNTRUSTED: &str =
-    "if the masters were restored or have moved, run `mesolith join` with a new token";
-
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A master's certificate that this node cannot verify.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}; if the masters were restored or have moved, run `mesolith join` with a new token")]
+struct Untrusted(io::Error);
+
+/// Why no leader responded.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+pub struct Outage {
+    cause: String,
+    /// Whether the certificate of any master was not trusted.
+    has_untrusted_master: bool,
+}
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No leader responded. The call may have taken effect, and can be repeated.
     #[error("{0}")]
-    Unavailable(String),
+    Unavailable(Outage),
     /// The call had no effect, and a repetition would fail too.
     #[error("{0}")]
     Rejected(String),
@@ -95,7 +105,9 @@ pub async fn verify_cluster(token: &JoinToken) -> Result<Verified, ClientError> 
              cluster, or the connection is intercepted; create another with `mesolith node token create`"
         )));
     }
-    Err(mismatch.unwrap_or_else(|| ClientError::Unavailable(causes.join("; "))))
+    Err(mismatch.unwrap_or_else(|| {
+        ClientError::Unavailable(Outage { cause: causes.join("; "), has_untrusted_master: false })
+    }))
 }
 
 pub(crate) fn check_clock(own_ms: u64, master_ms: u64, address: &str) -> Result<(), ClientError> {
@@ -170,7 +182,7 @@ async fn post_as(
 
 /// After an error that an unknown CA has caused, trusts the newest CA that descends from a trusted one.
 pub(crate) async fn follow_rotations(dir: &NodeDir, error: &ClientError) {
-    if !matches!(error, ClientError::Unavailable(cause) if cause.contains(UNTRUSTED)) {
+    if !matches!(error, ClientError::Unavailable(outage) if outage.has_untrusted_master) {
         return;
     }
     for master in dir.masters().unwrap_or_default() {
@@ -189,16 +201,14 @@ fn invalid(error: impl std::fmt::Display) -> Error {
 }
 
 /// Adds the remedy if a master's certificate is invalid. A running master renews its own, so it has not expired.
-fn add_remedy(error: io::Error) -> io::Error {
+fn add_remedy(error: io::Error) -> BoxError {
     use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
     match error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidCertificate(
             ExpiredContext { .. } | NotValidYetContext { .. },
-        )) => io::Error::other(format!("{error}; synchronize the clocks of both hosts")),
-        Some(rustls::Error::InvalidCertificate(_)) => {
-            io::Error::other(format!("{error}; {UNTRUSTED}"))
-        }
-        _ => error,
+        )) => format!("{error}; synchronize the clocks of both hosts").into(),
+        Some(rustls::Error::InvalidCertificate(_)) => Untrusted(error).into(),
+        _ => error.into(),
     }
 }
 
@@ -237,6 +247,7 @@ impl Client {
         limit: Duration,
     ) -> Result<(String, Cluster), ClientError> {
         masters.reverse();
+        let mut has_untrusted_master = false;
         let (mut tried, mut causes) = (Vec::new(), Vec::new());
         while let Some(address) = masters.pop().filter(|_| tried.len() < ATTEMPTS_MAX) {
             if tried.contains(&address) {
@@ -246,6 +257,8 @@ impl Client {
             let response = match timeout(limit, self.exchange(&address, call)).await {
                 Ok(Ok(response)) => response,
                 failed => {
+                    has_untrusted_master |=
+                        matches!(&failed, Ok(Err(error)) if error.is::<Untrusted>());
                     let cause = failed
                         .ok()
                         .and_then(Result::err)
@@ -270,11 +283,9 @@ impl Client {
                 _ => causes.push(format!("{address}: {}", text.trim())),
             }
         }
-        Err(ClientError::Unavailable(if causes.is_empty() {
-            "no leader is elected".into()
-        } else {
-            causes.join("; ")
-        }))
+        let cause =
+            if causes.is_empty() { "no leader is elected".into() } else { causes.join("; ") };
+        Err(ClientError::Unavailable(Outage { cause, has_untrusted_master }))
     }
 
     async fn exchange(

@@ -2,12 +2,13 @@
 //!
 //! A host's master and agent share it, so every file is replaced atomically.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
+use std::fs::{self, DirBuilder};
+use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use durable_file::Writer;
 use rcgen::{KeyPair, PublicKeyData};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -247,20 +248,8 @@ impl NodeDir {
         if self.read(name).is_ok_and(|current| current == text) {
             return Ok(());
         }
-        let (path, temporary) =
-            (self.0.join(name), self.0.join(format!(".{name}.{}", hex(&random::<4>()))));
-        let write = || {
-            let mut file =
-                File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)?;
-            File::open(&self.0)?.sync_all()
-        };
-        write().map_err(|error| {
-            // The first error is the one to report.
-            let _ = fs::remove_file(&temporary);
-            Error::Write(path.clone(), error)
-        })
+        let path = self.0.join(name);
+        let written = Writer::durable().private().concurrent().replace(&path, text.as_bytes());
+        written.map_err(|error| Error::Write(path, error))
     }
 }

@@ -9,6 +9,18 @@ impl Event {
     /// Returns what to record instead at feature level 6, which is what release 0.4.0 would have done.
     pub fn at_level_6(self) -> Result<Option<Self>, Rejection> {
         Ok(Some(match self {
+            Self::Conditions(_) => return Ok(None),
+            Self::Webhooks(crate::webhooks::Event::WebhookSet { subscription, .. })
+                if subscription.kinds.iter().any(|kind| kind.is_of_condition()) =>
+            {
+                let cause = "notifications of conditions require feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
+            Self::Projects(_) => {
+                let cause =
+                    "a project's record requires feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
             other => other,
         }))
     }

@@ -9,6 +9,7 @@
 mod events;
 pub mod audit;
 pub mod backups;
+pub mod conditions;
 pub mod images;
 pub mod ingress;
 mod level;
@@ -17,6 +18,7 @@ pub mod namespaces;
 pub mod network;
 pub mod nodes;
 pub mod people;
+pub mod projects;
 mod rejection;
 mod sealed;
 pub mod secrets;

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use crate::{
-    Facts, Rejection, audit, backups, images, ingress, logs, namespaces, network, nodes, people,
-    secrets, webhooks,
+    Facts, Rejection, audit, backups, conditions, images, ingress, logs, namespaces, network,
+    nodes, people, projects, secrets, webhooks,
 };
 
 macro_rules! subjects {
@@ -41,6 +41,9 @@ macro_rules! subjects {
 
             /// Applies an event that was decided at `at`.
             pub fn apply(&mut self, at: Time, event: &Event) {
+                if let Event::Namespaces(namespaces::Event::NamespaceDeleted { name }) = event {
+                    self.projects.delete_namespace(name);
+                }
                 match event {
                     Event::Secrets(secrets::Event::ValuesResealed { values }) => self.reseal(values),
                     $(Event::$name(it) => self.$module.apply(at, it),)*
@@ -109,7 +112,9 @@ subjects! {
     Ingress: ingress,
     Images: images,
     Logs: logs,
+    Projects: projects,
     Webhooks: webhooks,
+    Conditions: conditions,
     Backups: backups
 }
 
@@ -123,6 +128,12 @@ impl State {
 impl AsRef<backups::State> for State {
     fn as_ref(&self) -> &backups::State {
         &self.backups
+    }
+}
+
+impl AsRef<conditions::State> for State {
+    fn as_ref(&self) -> &conditions::State {
+        &self.conditions
     }
 }
 

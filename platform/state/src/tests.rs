@@ -16,7 +16,9 @@ const SAMPLES: &str = concat!(
     include_str!("network/golden.txt"),
     include_str!("ingress/golden.txt"),
     include_str!("images/golden.txt"),
+    include_str!("conditions/golden.txt"),
     include_str!("logs/golden.txt"),
+    include_str!("projects/golden.txt"),
     include_str!("webhooks/golden.txt"),
     include_str!("backups/golden.txt"),
 );

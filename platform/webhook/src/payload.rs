@@ -22,6 +22,7 @@ pub fn payload(webhook: &str, notification: &Notification) -> String {
         failed_indexes,
         deployment,
         message,
+        condition,
     } = notification;
     let is_service = workload.starts_with('/');
     let mut body = json!({
@@ -38,6 +39,13 @@ pub fn payload(webhook: &str, notification: &Notification) -> String {
         "service": is_service.then_some(workload),
         "deployment": deployment,
         "message": message,
+        "condition": condition.as_ref().map(|condition| json!({
+            "code": condition.code,
+            "kind": condition.kind,
+            "object": condition.object,
+            "start": timestamp(condition.start),
+            "end": condition.end.map(timestamp),
+        })),
     });
     if let Value::Object(fields) = &mut body {
         fields.retain(|_, it| !it.is_null());

@@ -45,6 +45,10 @@ bugs! {
     SyncSkipped: "a master restarts" | "committed entries";
     /// A restarted leader resumes its term.
     LeaderResumesTerm: "a term has one leader" | "committed entries" | "effects follow the commit";
+    /// A member that has detected its reversion votes for a candidate that lacks the lost entries.
+    RevertedMemberVotes: "committed entries" | "replicas are equal";
+    /// A restart ends the restrictions of a reverted member.
+    ReversionForgotten: "committed entries" | "replicas are equal";
     /// Heartbeats time out after 40 ms, so a round trip of 45 ms leaves the cluster without a leader.
     ShortHeartbeatDeadline: "the quorum recovers";
     /// The leader raises the feature level without probing its peers.
@@ -170,6 +174,8 @@ bugs! {
     UnreachableDataReplaced: "no empty volume" | "data is destroyed only";
     /// A service does not take up the volumes that are newer than the backup.
     FoundVolumesIgnored: "no empty volume";
+    /// Restored masters wait only briefly for the agents that their backup lacks.
+    RestoreNeedsNoConfirmation: "no empty volume";
     /// A stateful instance is removed when its task ends.
     StoppedInstanceRemoved: "data is destroyed only" | "no empty volume";
     /// Killing an instance destroys its volumes.
@@ -191,6 +197,8 @@ bugs! {
     SlotDropped: "no slot runs twice";
     /// A version does not record the digest of its image.
     DigestIgnored: "a version runs one image";
+    /// Adopted instances serve whatever images they run.
+    AdoptedImageIgnored: "a version runs one image";
     /// A rollback resolves the tag of its image again.
     RollbackResolvesTag: "a version runs one image";
     /// A changed secret does not make the instances outdated.
@@ -205,13 +213,28 @@ bugs! {
     RoundsMixed: "rounds never mix";
     /// Failures and skips are not queued for webhooks.
     NotificationNotQueued: "every notification is delivered";
+    /// A condition stays open after its problem is over.
+    ConditionNeverEnds: "conditions end";
+    /// A condition ends as soon as its problem is absent.
+    ConditionNotDamped: "conditions are damped";
     /// Waiting work evicts tasks regardless of their priority.
     HigherPriorityEvicted: "only lower priorities" | "evictions do not loop";
+    // the controllers of certificates and webhooks
+    /// The leader has an ACME order validated that it has not committed.
+    OrderValidatedBeforeCommit: "only a committed order";
+    /// The leader places orders with an ACME account that it has not committed.
+    AccountUsedBeforeCommit: "only a committed account";
+    /// The leader requests a validation without waiting for the proxies.
+    ChallengeNotAwaited: "the proxies have a challenge";
+    /// A notification leaves its queue when its delivery starts.
+    DeliveryConfirmedEarly: "every notification is delivered";
     // the built-in scheduler: the queue
     /// No capacity is held for work that does not fit.
     CapacityNotHeld: "no satisfiable work starves";
     /// Any task with a time limit may use held capacity.
     BackfillIgnoresLimit: "backfill delays nothing";
+    /// A hold does not bind the roles with larger shares.
+    LargerRoleUnbound: "backfill delays nothing";
     /// The tasks of a gang are launched one by one, as they fit.
     GangLaunchedInPart: "no gang runs in part" | "an index has one attempt";
     /// A gang takes agents out of turn although a quota guarantee withholds a part of what it needs.
@@ -220,6 +243,11 @@ bugs! {
     GangOutlivesFailure: "no gang runs in part";
     /// A task slot gets its first indexes without a commit.
     SlotAssignedUncommitted: "an index starts after its commit";
+    // backups and pushed images
+    /// Snapshots are deleted before their expiry is committed.
+    SnapshotDeletedUncommitted: "a listed backup is in the repository";
+    /// Blobs are deleted before the collection of their image is committed.
+    BlobDeletedUncommitted: "a committed image keeps its blobs";
 }
 
 impl std::str::FromStr for Bug {

@@ -31,9 +31,10 @@ fn shape(bug: Bug) -> Shape {
     match bug {
         Bug::TurnsForgotten => Shape { tasks: 3, ..shape },
         // These show only at the end of a run.
-        Bug::UnreserveForgotten | Bug::OperationAcknowledgementLost | Bug::KillsNotOwed => {
-            Shape { agents: 1, tasks: 1, ..shape }
-        }
+        Bug::ConditionNeverEnds
+        | Bug::UnreserveForgotten
+        | Bug::OperationAcknowledgementLost
+        | Bug::KillsNotOwed => Shape { agents: 1, tasks: 1, ..shape },
         Bug::EndLost | Bug::LaunchesNotOwed | Bug::ShutdownsNotOwed | Bug::UpdatesForgotten => {
             Shape { agents: 1, schedulers: 1, tasks: 12, ..shape }
         }
@@ -53,6 +54,15 @@ fn quorum_faults(bug: Bug, pick: u8) -> Option<Vec<(u64, Action)>> {
         }
         Bug::FullDiskConfirmed => vec![(2_000, full(0)), (0, full(1)), (0, full(2)), (200, crash)],
         Bug::LeaderResumesTerm | Bug::ReplicaSkipsEvents => vec![(2_000, crash)],
+        // Only the leader keeps the entries that master 1 loses, and the other two restart without it.
+        Bug::RevertedMemberVotes | Bug::ReversionForgotten => vec![
+            (1_500, Action::HandOver { pick: 0 }),
+            (500, Action::RevertDisk { pick: 1, after_ms: 1_000 }),
+            (0, Action::CrashMaster { pick: 2, down_ms: 4_500 }),
+            (4_000, Action::CrashMaster { pick: 0, down_ms: 3_000 }),
+            (0, Action::CrashMaster { pick: 1, down_ms: 100 }),
+            (4_000, Action::Reconcile { pick }),
+        ],
         Bug::ShortHeartbeatDeadline => vec![(3_000, Action::Latency { round_trip_ms: 45 })],
         Bug::LevelRaisedEarly => vec![
             (0, Action::HoldFeatureLevel { pick: 2, level: 1, for_ms: 9_000 }),
@@ -106,6 +116,7 @@ fn client_faults(bug: Bug, pick: u8) -> Vec<(u64, Action)> {
             ]);
             faults
         }
+        Bug::ConditionNeverEnds | Bug::ConditionNotDamped => vec![crash_agent(2_500)],
         Bug::LeavingDiscardsUpdates => vec![(3_000, Action::RetireAgent { pick })],
         Bug::ShutdownsNotOwed => vec![crash_agent(900), (300, Action::Teardown { pick })],
         Bug::LaunchesNotOwed => vec![

@@ -1,7 +1,7 @@
 //! The plan in which each planted bug of the built-in scheduler is searched for.
 
 use super::Bug;
-use crate::client::job_owner::QUEUE_PICKS;
+use crate::client::job_owner::{QUEUE_PICKS, RIVAL_PICK};
 use crate::plan::{
     Action, Definition, JobChange, Kind, Plan, Release, ServiceChange, Shape, Step, Subject,
 };
@@ -37,6 +37,7 @@ pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
         Bug::HigherPriorityEvicted,
         Bug::CapacityNotHeld,
         Bug::BackfillIgnoresLimit,
+        Bug::LargerRoleUnbound,
         Bug::GangLaunchedInPart,
     ];
     let agents = if crowded.contains(&bug) { 1 } else { SHAPE.agents };
@@ -81,6 +82,13 @@ fn service_steps(bug: Bug) -> Option<Steps> {
             wait(12_000),
         ],
         Bug::DigestIgnored => vec![deploy(pulled), change(ServiceChange::Scale { instances: 3 })],
+        // The instances start while their tag moves, and the masters are lost before they have stopped any.
+        Bug::AdoptedImageIgnored => vec![
+            deploy(Definition { instances: 0, ..pulled }),
+            (1_000, Action::Restore { after_ms: 1_000 }),
+            (965, deploy(Definition { instances: 6, ..pulled }).1),
+            wait(SETTLE_MS),
+        ],
         Bug::RollbackResolvesTag => vec![
             deploy(pulled),
             deploy(Definition { release: Release::Unhealthy, minimum_percent: 0, ..pulled }),
@@ -89,6 +97,11 @@ fn service_steps(bug: Bug) -> Option<Steps> {
         Bug::SecretKeepsInstances => {
             let set = (SETTLE_MS, Action::Administer { subject: Subject::SharedSecret });
             vec![set, deploy(Definition { has_secret: true, ..good }), set]
+        }
+        Bug::OrderValidatedBeforeCommit
+        | Bug::AccountUsedBeforeCommit
+        | Bug::ChallengeNotAwaited => {
+            vec![(2_000, Action::Administer { subject: Subject::Certificates }); 4]
         }
         Bug::RouteShared => vec![(500, Action::Administer { subject: Subject::Routes }); 20],
         Bug::KillNotSent | Bug::UpdateNotAcknowledged => vec![deploy(good), deploy(good)],
@@ -122,6 +135,15 @@ fn data_steps(bug: Bug) -> Option<Steps> {
             wait(SETTLE_MS),
             deploy(stateful),
         ],
+        // A host gets a new agent id and a volume after the backup, and is down during the restore.
+        Bug::RestoreNeedsNoConfirmation => vec![
+            (SETTLE_MS, Action::RetireAgent { pick: 0 }),
+            (500, Action::Restore { after_ms: 9_000 }),
+            deploy(stateful),
+            (SETTLE_MS, Action::CrashAgent { pick: 0, down_ms: 25_000 }),
+            deploy(stateful),
+            wait(20_000),
+        ],
         Bug::ReplicaDataLeftBehind => {
             let up =
                 (SETTLE_MS, Action::ChangeProject { change: crate::plan::ProjectChange::UpCache });
@@ -134,6 +156,13 @@ fn data_steps(bug: Bug) -> Option<Steps> {
                 wait(30_000),
             ]);
             steps
+        }
+        Bug::SnapshotDeletedUncommitted => {
+            let change = crate::plan::BackupChange::Enable { location: 0 };
+            vec![(SETTLE_MS, Action::ChangeBackups { change }), wait(40_000), wait(40_000)]
+        }
+        Bug::BlobDeletedUncommitted => {
+            vec![(1_000, Action::Administer { subject: Subject::Images }); 20]
         }
         Bug::ExclusiveVolumeSurges => vec![deploy(external), deploy(external)],
         _ => return None,
@@ -156,7 +185,7 @@ fn job_steps(bug: Bug) -> Option<Steps> {
             vec![run(SETTLE_MS, ARRAY), run(600, ARRAY), run(600, ARRAY), wait(1_000)]
         }
         Bug::RoundsMixed => vec![run(SETTLE_MS, PIPELINE), run(2_000, PIPELINE), wait(2_000)],
-        Bug::NotificationNotQueued => vec![
+        Bug::NotificationNotQueued | Bug::DeliveryConfirmedEarly => vec![
             run(SETTLE_MS, PUNCTUAL),
             (1_000, Action::CrashMasters { down_ms: 8_000 }),
             wait(12_000),
@@ -165,6 +194,7 @@ fn job_steps(bug: Bug) -> Option<Steps> {
         Bug::HigherPriorityEvicted => [run(SETTLE_MS, ARRAY), run(1_000, URGENT)].repeat(2),
         Bug::CapacityNotHeld => vec![run(SETTLE_MS, ARRAY), run(500, LARGE), wait(20_000)],
         Bug::BackfillIgnoresLimit => vec![run(SETTLE_MS, LIMITED), run(500, LARGE), wait(10_000)],
+        Bug::LargerRoleUnbound => vec![run(SETTLE_MS, ARRAY), run(500, RIVAL_PICK), wait(10_000)],
         Bug::GangLaunchedInPart => vec![run(SETTLE_MS, ARRAY), run(500, GANG), wait(10_000)],
         Bug::GangTakesUnusableOffers => vec![
             (

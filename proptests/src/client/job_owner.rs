@@ -17,6 +17,8 @@ use crate::sim_event::UserRequest;
 const PREEMPTIBLE: [&str; 2] = ["jobs", "eng"];
 /// The first of the picks that select a large job, a gang, and arrays with a long and a short time limit.
 pub const QUEUE_PICKS: u8 = 140;
+/// The pick of a large job in a role of its own, whose holds bind the other jobs only by their share.
+pub const RIVAL_PICK: u8 = 252;
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
 /// The job whose indexes are short enough for task slots.
@@ -70,8 +72,8 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
             it.cause == scheduler_core::model::RunCause::Manual
         };
         // Services and reservations can leave no agent for the large ones.
-        let may_fit =
-            !["large", GANG].contains(&&*job.name) || is_satisfiable(scheduler, cluster, &job.spec);
+        let may_fit = !["large", "rival", GANG].contains(&&*job.name)
+            || is_satisfiable(scheduler, cluster, &job.spec);
         job.next.is_some_and(|it| it.after_ms(LATE_MS) < cluster.cluster.now)
             || has_agents && job.active.values().any(is_manual) && may_fit
     });
@@ -91,6 +93,7 @@ fn definition(pick: u8, now: u64) -> Value {
         3 => json!({"name": "array", "cpus": 1, "mesolith": {"count": 20}}),
         4 => json!({"name": "urgent", "cpus": 1, "mesolith": {"count": 3, "priority": 5}}),
         5 => json!({"name": "picky", "retries": 8, "mesolith": {"count": 2}}),
+        6 if pick == RIVAL_PICK => json!({"name": "rival", "cpus": 2.5, "mesolith": {"count": 2}}),
         6 => json!({"name": "large", "cpus": 2.5, "mesolith": {"count": 2}}),
         7 => json!({"name": GANG, "cpus": 1, "mesolith": {"count": 3, "gang": true}}),
         8 => {
@@ -107,10 +110,11 @@ fn definition(pick: u8, now: u64) -> Value {
 pub(super) fn complete(mut job: Value, now: u64) -> Value {
     let workload = job["name"].as_str().unwrap_or_default().to_owned();
     let release = if workload == "picky" { Release::FailsOn(0) } else { Release::Good };
+    let role = if workload == "rival" { "reports" } else { PREEMPTIBLE[0] };
     let command = Program { workload, written_at: now, release, request: None }.to_string();
     (job["command"], job["mem"], job["disk"]) = (command.into(), 16.into(), 0.into());
     let extensions = &mut job["mesolith"];
     (extensions["role"], extensions["retryDelaySeconds"], extensions["unreachableSeconds"]) =
-        (PREEMPTIBLE[0].into(), (RETRY_DELAY_MS / 1000).into(), 20.into());
+        (role.into(), (RETRY_DELAY_MS / 1000).into(), 20.into());
     job
 }

@@ -51,7 +51,11 @@ impl Project {
             ProjectChange::UpCache => {
                 env.oracle.workloads.scaled(CACHE, REPLICAS);
                 let body = json!({"services": [cache(env.now)]});
-                typed(CACHE, "PUT", path, env).body(body)
+                let mut up = typed(CACHE, "PUT", path, env).body(body);
+                // The headers of an older CLI, which states no origin.
+                let accept = ("accept", scheduler_api::types::PROBLEM_JSON.into());
+                up.request.headers = vec![("content-type", "application/json".into()), accept];
+                up
             }
             ProjectChange::ControlCache(pick) => {
                 let action = CONTROLS[usize::from(pick) % CONTROLS.len()];

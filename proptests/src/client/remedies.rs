@@ -31,6 +31,17 @@ pub fn release_held_instances(hosts: &[Agent], quorum: &Quorum, env: &mut Enviro
     }
 }
 
+/// Confirms a restore once the masters list every host as connected.
+pub fn confirm_restore(hosts: &[Agent], quorum: &Quorum, env: &mut Environment) {
+    let is_listed = |host: &Agent| {
+        host.session().is_some()
+            && env.oracle.state().agents.values().any(|agent| agent.session() == host.session())
+    };
+    if env.oracle.services.state().is_restore_unconfirmed && hosts.iter().all(is_listed) {
+        UserRequest::new("/", "POST", "/mesolith/confirm-restore".into(), env).send(quorum, env);
+    }
+}
+
 /// Destroys the volumes that a restore has left without an instance, and that the removal of their service has kept.
 pub fn wipe_retained(quorum: &Quorum, env: &mut Environment) {
     let scheduler = env.oracle.services.state().clone();

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use agent_channel::{Dialect, FromLeader, ToLeader};
 use master::leader::Release;
+use master::testing::leader::Ticket;
 use master::testing::wire;
 use protocol::agents::{self, from_agent, to_agent};
 use statemachine::{
@@ -82,7 +84,23 @@ impl Frontend {
     }
 
     /// Submits an agent's message, or returns its validation error.
-    pub(super) fn receive(
+    pub(super) fn receive(&mut self, session: Session, message: ToLeader) -> Result<(), String> {
+        if let ToLeader::Base(message) = message {
+            return self.receive_base(session, message);
+        }
+        let dialect = dialect(session);
+        let Ok(ToLeader::Notice(notice)) =
+            dialect.decode_to_leader(dialect.encode_to_leader(message).into())
+        else {
+            return Err("malformed notice".into());
+        };
+        if let Some(agent) = self.agents.get(&session) {
+            self.services.leader.notify(self.term, *agent, session, notice);
+        }
+        Ok(())
+    }
+
+    fn receive_base(
         &mut self,
         session: Session,
         message: from_agent::Message,
@@ -134,16 +152,24 @@ impl Frontend {
         }
     }
 
-    pub(super) fn outputs(&mut self, release: Release<u64>) -> Vec<Output> {
+    pub(super) fn outputs(&mut self, release: Release<Ticket>) -> Vec<Output> {
         let mut outputs = Vec::new();
         for decided in release.decided {
-            if let Some(request) = decided.ticket.and_then(|ticket| self.pending.remove(&ticket)) {
+            let ticket = match decided.ticket {
+                Some(Ticket::Reply(number)) => Some(number),
+                Some(Ticket::Order(session, order)) => {
+                    outputs.extend(order_output(session, *order));
+                    continue;
+                }
+                None => None,
+            };
+            if let Some(request) = ticket.and_then(|ticket| self.pending.remove(&ticket)) {
                 outputs.extend(self.reply(&release.state, &request, decided.outcome));
                 if self.ended.contains(&request.session) {
                     self.ended(request.session);
                 }
             }
-            if decided.ticket.is_some_and(|ticket| self.forwarded.remove(&ticket)) {
+            if ticket.is_some_and(|ticket| self.forwarded.remove(&ticket)) {
                 continue;
             }
             outputs.extend(
@@ -197,6 +223,18 @@ impl Frontend {
         };
         Some(Output::Close(session, Some(last)))
     }
+}
+
+/// Returns the encoding of a session's orders and notices. Half of the sessions have that of older releases.
+fn dialect(session: Session) -> Dialect {
+    if session.0.is_multiple_of(2) { Dialect::Typed } else { Dialect::Legacy }
+}
+
+fn order_output(session: Session, order: task_orders::Order) -> Option<Output> {
+    let dialect = dialect(session);
+    let received = dialect.decode_from_leader(dialect.encode_order(order).into());
+    let Ok(FromLeader::Order(order)) = received else { return None };
+    Some(Output::ToStream(session, ToClient::Order(Box::new(order))))
 }
 
 fn command(agent: AgentId, session: Session, message: from_agent::Message) -> Option<Command> {

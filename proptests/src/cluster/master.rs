@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use agent_channel::ToLeader;
 use journal::{Member, runtime};
-use protocol::agents::from_agent;
 use scheduler_core::services::Command;
 use statemachine::cluster::FeatureLevel;
 use statemachine::{Session, Time};
@@ -185,12 +185,7 @@ impl Master {
     }
 
     /// Handles an agent's message.
-    pub fn receive(
-        &mut self,
-        session: Session,
-        message: from_agent::Message,
-        env: &mut Environment,
-    ) {
+    pub fn receive(&mut self, session: Session, message: ToLeader, env: &mut Environment) {
         if let Some(frontend) = self.accept(session, env)
             && let Err(error) = frontend.receive(session, message)
         {
@@ -256,7 +251,13 @@ impl Master {
     pub(super) fn handle(&mut self, report: Report, env: &mut Environment) {
         let id = self.id;
         match report {
-            Report::Opened(services) => self.services = Some(*services),
+            Report::Opened(services) => {
+                let (storage, leader) = (env.storage.clone(), services.leader.clone());
+                env.executor.spawn_in(id, async move { storage.attach(&leader) });
+                let (platform, leader) = (env.platform.clone(), services.leader.clone());
+                env.executor.spawn_in(id, async move { platform.attach(&leader) });
+                self.services = Some(*services);
+            }
             Report::OpenFailed(error) => {
                 let has_fault = {
                     let disk = lock(&self.process.disk.0);
@@ -349,6 +350,7 @@ fn check_entry(
     env: &mut Environment,
 ) {
     let known = env.oracle.committed();
+    env.platform.report(&mut env.oracle);
     env.oracle.applied(previous, entry, state);
     if entry.index.is_multiple_of(COMPARE_EVERY) {
         env.oracle.record(env.oracle.services.agrees(entry.index, services));
@@ -359,6 +361,7 @@ fn check_entry(
         env.trace.detail(&entry.payload);
         check_time(state.cluster.now, env);
         env.oracle.observe(env.now);
+        env.platform.committed(env.oracle.services.state());
     }
 }
 

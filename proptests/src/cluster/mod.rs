@@ -1,5 +1,6 @@
 //! Simulated masters: the real journal, replica and leader loop on a simulated disk and network.
 
+mod conditions;
 mod constants;
 mod disk;
 mod frontend;
@@ -7,6 +8,7 @@ mod master;
 mod process;
 mod quorum;
 mod replica;
+mod reversion;
 mod transport;
 
 pub(crate) use constants::is_node;

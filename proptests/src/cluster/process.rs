@@ -29,7 +29,7 @@ pub(super) enum Report {
         services: Box<scheduler_core::State>,
     },
     Restored(Arc<CommittedState>, Box<scheduler_core::State>),
-    Released(Box<Release<u64>>),
+    Released(Box<Release<master::testing::leader::Ticket>>),
     LeadershipLost,
     /// A scheduler's call has passed the read barrier.
     Confirmed(Box<Request>),
@@ -100,6 +100,7 @@ impl Process {
             Arc::new(link),
             deliver,
         );
+        leader.control(super::conditions::QuorumReports(leader.clone()));
         reporter.send(Report::Opened(Box::new(Services {
             journal: journal.clone(),
             reader,

@@ -1,7 +1,6 @@
 //! All masters and their data directories: formation, membership changes, corruption, backup and restore.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, mpsc};
 
@@ -13,6 +12,7 @@ use tempfile::TempDir;
 
 use super::disk::SimulatedDisk;
 use super::process::{Process, Report, Reporter, change_membership};
+use super::reversion::{Reversion, copy_directory};
 use super::transport::{Link, PeerNetwork};
 use super::{CLUSTER, Change, EPOCH_MS, Master, Node};
 use crate::environment::Environment;
@@ -40,7 +40,8 @@ pub struct Quorum {
     backup: Option<(PathBuf, u64)>,
     /// Whether history is pruned at once, so that a lagging member needs a snapshot.
     prunes: bool,
-    network: Arc<Mutex<PeerNetwork>>,
+    pub(super) reversion: Option<Reversion>,
+    pub(super) network: Arc<Mutex<PeerNetwork>>,
     sender: mpsc::Sender<(Node, Report)>,
     reports: mpsc::Receiver<(Node, Report)>,
     root: TempDir,
@@ -56,6 +57,7 @@ impl Quorum {
             change: None,
             attempt: None,
             backup: None,
+            reversion: None,
             prunes: env.rng.chance(400),
             network: Arc::default(),
             sender,
@@ -215,6 +217,7 @@ impl Quorum {
     pub fn is_redundant(&self) -> bool {
         self.voters.len() >= 3
             && self.change.is_none()
+            && !self.reversion.is_some_and(Reversion::has_lost_data)
             && !self.masters.iter().any(|it| it.is_corrupt)
     }
 
@@ -240,10 +243,7 @@ impl Quorum {
             return;
         };
         let dir = self.next_dir().with_extension("backup");
-        fs::create_dir(&dir).expect("a new directory");
-        for file in files(&leader.process.config.dir, "") {
-            fs::copy(&file, dir.join(file.file_name().unwrap_or_default())).expect("a copy");
-        }
+        copy_directory(&leader.process.config.dir, &dir);
         self.backup = Some((dir, leader.applied() as u64));
     }
 

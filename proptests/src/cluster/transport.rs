@@ -27,6 +27,8 @@ pub(super) struct PeerNetwork {
     pub(super) cuts: Cuts,
     pub(super) round_trip_ms: u64,
     pub(super) is_healed: bool,
+    /// A master whose reversion is not detected yet. It exchanges entries and snapshots, but no votes.
+    pub(super) undetected: Option<Node>,
     listeners: BTreeMap<Node, (Identity, UnboundedSender<Call>)>,
 }
 
@@ -90,7 +92,10 @@ impl Link {
 
     fn call(&self, method: Method, frames: Frames) -> Frames {
         let ((outgoing, requests), (responses, incoming)) = (unbounded(), unbounded());
-        if let Some((_, listener)) = lock(&self.network).listeners.get(&self.remote) {
+        let undetected = lock(&self.network).undetected.filter(|_| matches!(method, Method::Ask));
+        if undetected.is_none_or(|id| id != self.local && id != self.remote)
+            && let Some((_, listener)) = lock(&self.network).listeners.get(&self.remote)
+        {
             let _ =
                 listener.unbounded_send(Call { method, client: self.local, requests, responses });
         }

@@ -1,9 +1,11 @@
-//! Computes from tasks, executors and offers which roles a hold may bind: those that have had a larger share.
+//! Computes from tasks, executors and offers which roles a hold may bind, because they have had a larger share, and
+//! which it must bind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler_core::model::Workload;
+use scheduler_core::model::{Amounts, CapacityHold, Workload};
 use statemachine::resources::{Name, Resources};
+use statemachine::task::Task;
 use statemachine::{AgentId, Role, State, Time};
 
 /// The top-level roles that have been larger since each hold began.
@@ -44,6 +46,43 @@ impl LargerRoles {
     }
 }
 
+/// Returns whether a hold must bind another top-level role throughout an entry: that role has no quota guarantee, and its
+/// tasks give it a larger share than the holder's role. The held tasks count too, unless the holder `is_overdue` or its
+/// role has nothing.
+pub(super) fn must_bind(
+    hold: &CapacityHold,
+    is_overdue: bool,
+    role: &Role,
+    clusters: [&State; 2],
+) -> bool {
+    let [before, after] = clusters;
+    let runs =
+        |state: &State, task: &Task| state.tasks.get(&task.key).is_some_and(|same| same.holds());
+    let lasting = before
+        .tasks
+        .values()
+        .filter(|task| task.role == *role && task.holds() && runs(after, task));
+    let least: Vec<&Resources> = lasting.map(|task| &task.resources).collect();
+    let launched = after.tasks.values().filter(|task| !runs(before, task));
+    let tasks =
+        before.tasks.values().chain(launched).filter(|task| task.role == hold.role && task.holds());
+    let started =
+        after.executors.values().filter(|executor| !before.executors.contains_key(&executor.key));
+    let executors =
+        before.executors.values().chain(started).filter(|executor| executor.role == hold.role);
+    let most: Vec<&Resources> = tasks
+        .map(|task| &task.resources)
+        .chain(executors.map(|executor| &executor.resources))
+        .collect();
+    let held_tasks = if is_overdue || most.is_empty() { 0 } else { hold.tasks };
+    let Amounts { cpus, mem, disk, gpus } = hold.amounts;
+    let held = [cpus, mem, disk, gpus].map(|amount| amount.0 * i64::from(held_tasks));
+    clusters.iter().all(|cluster| {
+        cluster.quotas.get(role).is_none_or(|quota| quota.guarantees.is_empty())
+            && share(cluster, role, &least) > share_with(cluster, &hold.role, &most, held)
+    })
+}
+
 /// Returns the first component of a role.
 pub(super) fn top(role: &str) -> &str {
     role.split('/').next().unwrap_or_default()
@@ -63,12 +102,19 @@ fn allocations(state: &State) -> BTreeMap<&str, Vec<&Resources>> {
 }
 
 fn share(state: &State, role: &str, allocated: &[&Resources]) -> f64 {
+    share_with(state, role, allocated, [0; 4])
+}
+
+/// Returns the share with `more` CPUs, memory, disk space and GPUs, in thousandths.
+fn share_with(state: &State, role: &str, allocated: &[&Resources], more: [i64; 4]) -> f64 {
     let agents = || state.agents.values().filter(|agent| agent.unreachable_since.is_none());
-    let fractions = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].map(|name| {
-        let total: i64 = agents().map(|agent| agent.total.scalar(&name).0).sum();
-        let used: i64 = allocated.iter().map(|resources| resources.scalar(&name).0).sum();
-        if total > 0 { used as f64 / total as f64 } else { 0.0 }
-    });
+    let fractions = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].into_iter().zip(more).map(
+        |(name, more)| {
+            let total: i64 = agents().map(|agent| agent.total.scalar(&name).0).sum();
+            let used: i64 = allocated.iter().map(|resources| resources.scalar(&name).0).sum();
+            if total > 0 { (used + more) as f64 / total as f64 } else { 0.0 }
+        },
+    );
     let weight = state.weights.get(&Role::from(role)).copied().unwrap_or(1000);
-    fractions.into_iter().fold(0.0, f64::max) / weight as f64
+    fractions.fold(0.0, f64::max) / weight as f64
 }

@@ -4,6 +4,7 @@
 pub mod accounted;
 mod agreement;
 mod check;
+pub mod conditions;
 mod conserved;
 mod deadlines;
 mod evictions;
@@ -56,6 +57,8 @@ pub struct Oracle {
     pub accounted: accounted::Accounted,
     /// Started containers.
     pub launches: launches::Launches,
+    /// The events of conditions.
+    pub damping: conditions::Damping,
     /// Closed streams.
     pub streams: streams::Streams,
     /// Updates and their acknowledgements.
@@ -122,7 +125,7 @@ impl Oracle {
             let after = self.check(entry, *index as usize);
             self.agreement.extend(entry, after);
         }
-        self.workloads.data.restored(self.services.state(), self.agreement.state());
+        self.workloads.data.restored(self.services.state());
         self.events = events;
     }
 
@@ -247,6 +250,8 @@ impl Oracle {
         }
         for event in decoded.scheduler.iter().flat_map(|record| &record.events) {
             self.newest.push(event.name());
+            let damped = self.damping.event(event);
+            self.record(damped);
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
             self.record(finding.and(workloads::secrets::set(self.services.state(), event)));
         }

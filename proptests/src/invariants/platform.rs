@@ -9,6 +9,7 @@ use scheduler_core::State;
 use scheduler_core::model::Spec;
 
 use super::{Violation, require};
+use crate::rng::Rng;
 
 /// The effect of a command that no later command reverses.
 #[derive(Clone, Debug)]
@@ -37,7 +38,13 @@ pub enum Fact {
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged(Vec<(usize, Fact)>);
 
-/// Returns the plaintext of a value that the simulated administrator has sealed.
+/// Imitates encryption: the bytes are the plaintext, and a unique tag.
+pub(crate) fn seal(key: Option<u64>, plaintext: u64, rng: &mut Rng) -> Sealed {
+    let words = [plaintext, rng.next_u64(), rng.next_u64()];
+    Sealed { key: key.unwrap_or_default(), bytes: words.map(u64::to_le_bytes).concat().into() }
+}
+
+/// Returns the plaintext of a value that the simulation has sealed.
 pub fn plaintext(sealed: &Sealed) -> u64 {
     sealed.bytes.first_chunk().copied().map_or(0, u64::from_le_bytes)
 }

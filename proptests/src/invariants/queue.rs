@@ -13,12 +13,15 @@ use statemachine::cluster::FeatureLevel;
 use statemachine::resources::{Name, Resources, amount_of};
 use statemachine::{AgentId, TaskState, Time};
 
+use super::larger_roles::must_bind;
 use super::{Violation, require};
 
 /// Each other job takes a turn, and a hold can move, but waiting work is not overtaken this often on every agent.
 const OVERTAKINGS_MAX: usize = 10;
 /// How long a hold may await the tasks of other frameworks, which these checks assume to stay.
 const PATIENCE_MS: u64 = 30_000;
+/// The documented wait of work that would take its role past a larger one.
+const OVERSHOOT_DELAY_MS: u64 = 10_000;
 const BACKFILL: &str = "backfill delays nothing";
 const GANG: &str = "no gang runs in part";
 
@@ -31,6 +34,8 @@ pub(super) struct Queue {
     overtaken: BTreeMap<JobName, BTreeMap<AgentId, usize>>,
     /// The workloads whose hold has ended in this entry. A later hold does not bind them.
     released: BTreeSet<Workload>,
+    /// The time of the latest event about each workload.
+    changed_at: BTreeMap<Workload, Time>,
 }
 
 impl Queue {
@@ -42,6 +47,7 @@ impl Queue {
         at: Time,
         event: &Event,
     ) -> Result<(), Violation> {
+        self.changed_at.extend(event.workload().map(|workload| (workload, at)));
         match event {
             Event::CapacityReleased { workload } => self.released.extend([workload.clone()]),
             Event::CapacityHeld { workload, hold } => {
@@ -56,7 +62,7 @@ impl Queue {
                 let Some(spec) = state.spec_of_run(job, *run) else { return Ok(()) };
                 self.overtaken.remove(job);
                 if !self.released.contains(&Workload::Job(job.clone())) {
-                    backfilled((state, clusters), at, (job, spec), attempt)?;
+                    backfilled((state, clusters), at, (job, spec), attempt, &self.changed_at)?;
                 }
                 return self.overtook((state, clusters), at, (job, spec), attempt.agent);
             }
@@ -200,21 +206,31 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
     clusters[1].agents.keys().filter_map(both).filter(|(_, it)| *it > 0).collect()
 }
 
-/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. A hold names the
-/// other roles that it binds, and `--shares` checks that choice.
+/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. It computes from the
+/// tasks whether the hold binds another role, and ignores the hold's own list.
 fn backfilled(
     (state, clusters): (&State, Clusters<'_>),
     at: Time,
     (name, spec): (&JobName, &JobSpec),
     attempt: &Attempt,
+    changed_at: &BTreeMap<Workload, Time>,
 ) -> Result<(), Violation> {
     let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
     for (holder, hold) in &state.holds {
         let Some(tasks) = hold.agents.get(&agent.id) else { continue };
         let role = &spec.task.needs.role;
+        let waits_since =
+            changed_at.get(holder).map_or(hold.since, |changed| hold.since.max(*changed));
+        let is_overdue = at.since_ms(waits_since) >= OVERSHOOT_DELAY_MS;
+        // Of two holders, only the later one yields.
+        let holds_earlier = state
+            .holds
+            .get(&Workload::Job(name.clone()))
+            .is_some_and(|own| own.since <= hold.since);
         let is_unbound = *role != hold.role
             && !hold.urgency.is_replacement
-            && hold.bound.as_ref().is_some_and(|it| !it.contains(role));
+            && !hold.is_restart
+            && (holds_earlier || !must_bind(hold, is_overdue, role, clusters));
         if *holder == Workload::Job(name.clone())
             || is_unbound
             || spec.task.priority > hold.urgency.priority

@@ -79,6 +79,11 @@ pub enum Action {
         /// What they are about.
         subject: Subject,
     },
+    /// An operator uses backups, or their repository has a fault.
+    ChangeBackups {
+        /// The request or the fault.
+        change: super::BackupChange,
+    },
     /// A user changes a job of the built-in scheduler.
     ChangeJob {
         /// Selects the job, and with it the kind of definition.
@@ -158,6 +163,13 @@ pub enum Action {
         pick: u8,
         /// The time until it restarts.
         down_ms: u64,
+    },
+    /// A master's disk is copied. Later its process dies, and it boots from the copy.
+    RevertDisk {
+        /// Selects the master.
+        pick: u8,
+        /// The age of the copy at the boot.
+        after_ms: u64,
     },
     /// A master loses power in the middle of its next commit, and restarts.
     TearWrite {
@@ -416,6 +428,7 @@ impl Action {
             | Self::SetQuota { for_ms, .. }
             | Self::Suppress { for_ms, .. }
             | Self::HoldFeatureLevel { for_ms, .. }
+            | Self::RevertDisk { after_ms: for_ms, .. }
             | Self::Restore { after_ms: for_ms } => for_ms,
             Self::SetClock { ahead_ms, .. } => ahead_ms,
             Self::MaintainMachine { notice_ms, for_ms, .. } => notice_ms.max(for_ms),
@@ -424,6 +437,7 @@ impl Action {
             | Self::ChangeJob { .. }
             | Self::ChangeProject { .. }
             | Self::Administer { .. }
+            | Self::ChangeBackups { .. }
             | Self::SetFlag { .. }
             | Self::CrashExecutor { .. }
             | Self::BreakStream { .. }

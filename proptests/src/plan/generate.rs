@@ -37,8 +37,26 @@ impl Plan {
             let action = Action::StepClock { pick, offset_s, for_ms: duration_ms(&mut rng) };
             steps.insert(at, Step { after_ms: 0, action });
         }
+        if rng.chance(400) {
+            let at = rng.between(1, steps.len() as u64) as usize;
+            steps.splice(at..at, reversion(&mut rng));
+        }
         Self { seed, shape, steps }
     }
+}
+
+/// Draws a reversion. In half of them another master misses the lost entries, and the leader dies during the rebuild.
+fn reversion(rng: &mut Rng) -> Vec<Step> {
+    let (pick, after_ms) = (rng.below(255) as u8, duration_ms(rng));
+    let mut steps =
+        vec![Step { after_ms: rng.below(3_000), action: Action::RevertDisk { pick, after_ms } }];
+    if rng.chance(500) {
+        let down_ms = after_ms + rng.below(3_000);
+        steps.push(Step { after_ms: 0, action: Action::CrashMaster { pick: pick + 1, down_ms } });
+        let action = Action::CrashLeader { down_ms: duration_ms(rng) };
+        steps.push(Step { after_ms: after_ms + rng.below(3_000), action });
+    }
+    steps
 }
 
 fn step(rng: &mut Rng) -> Step {

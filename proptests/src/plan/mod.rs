@@ -1,6 +1,7 @@
 //! The plan of one run: a seed, the cluster's size and a list of actions.
 
 mod action;
+mod backups;
 mod definition;
 mod file;
 mod generate;
@@ -11,6 +12,7 @@ mod services;
 use serde::{Deserialize, Serialize};
 
 pub use action::{Action, Flag, JobChange, ProjectChange, ServiceChange};
+pub use backups::BackupChange;
 pub use definition::{Definition, Kind, Release, Revision};
 pub use file::{PlanError, STEPS_MAX};
 pub use platform::Subject;

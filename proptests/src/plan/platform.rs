@@ -24,11 +24,13 @@ pub enum Subject {
     Routes,
     /// Pushed images, their collection, and the services that run them.
     Images,
+    /// ACME, its server, and the certificates of routed hosts.
+    Certificates,
 }
 
 impl Subject {
     /// All subjects.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Nodes,
         Self::People,
         Self::Namespaces,
@@ -37,6 +39,7 @@ impl Subject {
         Self::Network,
         Self::Routes,
         Self::Images,
+        Self::Certificates,
     ];
 }
 

@@ -51,6 +51,7 @@ impl Plan {
         self.add_images(&mut rng);
         self.add_platform(&mut rng);
         self.add_project();
+        self.add_backups();
         self
     }
 

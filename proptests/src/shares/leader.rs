@@ -63,6 +63,8 @@ impl Host for Cluster {
         vec![event]
     }
 
+    fn order(&mut self, _: AgentId, _: task_orders::Order) {}
+
     fn request_allocation(&mut self) {}
 
     fn is_full(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Restores the masters from a backup that lacks moves and restores. The hosts must keep their volumes and their data.
 
 use platform_state::backups::Phase;
+use scheduler_core::services::Command;
 use scheduler_core::volumes::driver::Driver;
 use statemachine::agent::MarkGone;
 
@@ -36,6 +37,7 @@ pub(super) fn restore(site: &mut Site, backup: &Backup) -> Result<(), Violation>
     {
         site.harness.call(MarkGone { agent: agent.id });
     }
+    site.harness.request(&Command::ConfirmRestore).expect("a confirmation is always accepted");
     (0..TICKS).try_for_each(|_| site.tick())?;
     site.check_settled()
 }

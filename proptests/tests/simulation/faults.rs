@@ -37,3 +37,16 @@ fn the_feature_level_rises_after_the_last_upgrade() {
         &["master 2 dies", "FeatureLevelRaised"],
     );
 }
+
+#[test]
+fn a_reverted_master_is_rebuilt_once_the_third_master_is_back() {
+    check(
+        &[
+            (1_500, Action::HandOver { pick: 0 }),
+            (500, Action::RevertDisk { pick: 1, after_ms: 1_000 }),
+            (0, Action::CrashMaster { pick: 2, down_ms: 4_500 }),
+            (5_000, Action::Reconcile { pick: 0 }),
+        ],
+        &["is reverted", "has detected its reversion", "master 2 starts", "master 1 is rebuilt"],
+    );
+}

@@ -1,5 +1,6 @@
 //! Simulated clusters: generated seeds, regressions, determinism, and planted bugs that must be detected.
 
+mod backups;
 mod clocks;
 mod determinism;
 mod faults;

@@ -19,6 +19,11 @@ fn journal_bugs_are_detected() {
 }
 
 #[test]
+fn bugs_in_the_rebuild_of_a_reverted_master_are_detected() {
+    check(&[Bug::RevertedMemberVotes, Bug::ReversionForgotten]);
+}
+
+#[test]
 fn state_machine_bugs_are_detected() {
     check(&[Bug::OffersRepeated, Bug::OperationAppliedTwice, Bug::StateGoesBack]);
 }
@@ -26,6 +31,16 @@ fn state_machine_bugs_are_detected() {
 #[test]
 fn master_and_agent_bugs_are_detected() {
     check(&[Bug::SendBeforeCommit, Bug::LevelRaisedEarly, Bug::VolumeLostAfterRestore]);
+}
+
+#[test]
+fn certificate_and_webhook_bugs_are_detected() {
+    check(&[Bug::OrderValidatedBeforeCommit, Bug::DeliveryConfirmedEarly]);
+}
+
+#[test]
+fn bugs_of_restores_and_holds_are_detected() {
+    check(&[Bug::RestoreNeedsNoConfirmation, Bug::AdoptedImageIgnored, Bug::LargerRoleUnbound]);
 }
 
 #[test]

@@ -72,6 +72,30 @@ fn the_administrator_changes_every_subject_across_a_failover_and_a_restore() {
 }
 
 #[test]
+fn certificates_are_ordered_and_renewed_across_failovers() {
+    let change =
+        Step { after_ms: 1_500, action: Action::Administer { subject: Subject::Certificates } };
+    let crash = Step { after_ms: 300, action: Action::CrashLeader { down_ms: 1_000 } };
+    let mut missing = vec![
+        "AcmeAccountRegistered",
+        "CertificateOrdered",
+        "CertificateOrderFailed",
+        "CertificateRenewalScheduled",
+    ];
+    for seed in 0..10 {
+        let steps = [change, change, change, change, crash].repeat(4);
+        let outcome =
+            run(&Plan { seed, shape: Shape { agents: 1, tasks: 0, ..SHAPE }, steps }, None, true);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        missing.retain(|event| !outcome.trace.iter().any(|line| line.contains(event)));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no run has {missing:?}");
+}
+
+#[test]
 fn a_dead_host_leaves_discovery_while_the_journal_is_ahead_or_lacks_its_service() {
     let change = ServiceChange::Deploy(Definition::of(Kind::Unique, 3));
     let deploy = (4_000, Action::ChangeService { pick: 0, change });

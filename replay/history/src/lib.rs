@@ -13,12 +13,10 @@ pub mod explanation;
 mod extent;
 mod fact_builder;
 pub mod facts;
-pub mod filter;
 mod follow;
 pub mod hex;
 pub mod item;
 pub mod journal;
-pub mod line;
 pub mod log;
 pub mod messages;
 pub mod moment;
@@ -37,7 +35,6 @@ pub mod slots;
 pub mod snapshot;
 pub mod states;
 pub mod subjects;
-pub mod suggest;
 mod task_state;
 pub mod tenancy;
 #[cfg(any(test, feature = "testing"))]
@@ -46,6 +43,7 @@ pub mod timeline;
 pub mod topics;
 pub mod workloads;
 
+pub use event_log::{filter, line, suggest};
 pub use explanation::{AskError, OfferQuery, explain};
 pub use extent::Extent;
 pub use facts::{Fact, Facts};

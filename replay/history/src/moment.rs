@@ -2,13 +2,11 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+pub use event_log::moment_text as text;
 use protocol::time_text;
 use statemachine::Time;
-
-/// The last time that can be formatted: the end of the year 9999.
-const LAST_MS: u64 = 253_402_300_799_999;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -83,12 +81,6 @@ impl fmt::Display for Moment {
             Self::Now => f.write_str("the newest entry"),
         }
     }
-}
-
-/// Formats a time as RFC 3339 in UTC, such as `2026-11-20T14:02:03.004Z`.
-pub fn text(time: Time) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS));
-    humantime::format_rfc3339_millis(time).to_string()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Picks out of an entry the few events that people ask about: failures, clients' changes and access.
 
 use platform_state::{Event as Platform, audit, backups, namespaces};
-use scheduler_core::model::{Outcome, StopCause, Verdict, Workload};
+use scheduler_core::model::{EndCause, Outcome, StopCause, Verdict, Workload};
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState};
 use task_usage::names::workload_of;
@@ -202,7 +202,7 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
         // Any other kill was requested, and that request is a note of its own.
         Scheduled::AttemptEnded { end, .. }
             if matches!(end.verdict, Verdict::Failed | Verdict::Retry(_))
-                && (end.state != TaskState::Killed || end.message.contains("time limit")) =>
+                && (end.state != TaskState::Killed || end.cause() == EndCause::TimeLimit) =>
         {
             Category::Failure
         }
@@ -227,7 +227,7 @@ pub(crate) fn object_of(event: &Scheduled) -> Object {
         | Scheduled::GroupDeleted { group: path, .. } => Object::Workload(path.to_string()),
         Scheduled::Platform(it) => {
             let named = it.facts().into_iter().find_map(|(fact, value)| match fact {
-                "service" | "job" => Some(value),
+                "service" | "job" | "project" => Some(value),
                 "namespace" => Some(format!("/{value}")),
                 "path" if matches!(it, Platform::Backups(_)) => Some(value),
                 "name" if matches!(it, Platform::Secrets(_)) => {

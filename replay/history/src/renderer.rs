@@ -60,7 +60,7 @@ impl LineRenderer {
                 principal: record.principal.as_ref().map(|it| it.0.clone()),
                 origin: record.origin.clone(),
                 facts: services::facts_in(record, event, &self.0),
-                ..Line::at(place, event.name())
+                ..line_at(place, event.name())
             })
         })
     }
@@ -92,7 +92,7 @@ impl LineRenderer {
                         principal: record.principal.as_ref().map(|it| it.0.clone()),
                         origin: record.origin.clone(),
                         facts: facts::of(event, &self.0),
-                        ..Line::at(place, event.name())
+                        ..line_at(place, event.name())
                     };
                     lines.extend(Some(line).filter(|line| filter.takes(line)));
                 }
@@ -103,20 +103,18 @@ impl LineRenderer {
     }
 }
 
-impl Line {
-    /// Creates a line with only a position and an event name.
-    pub(crate) fn at(place: Place, event: &'static str) -> Self {
-        Self {
-            index: place.index,
-            term: place.term,
-            committed: place.committed,
-            time: None,
-            cause: None,
-            principal: None,
-            origin: None,
-            event: event.into(),
-            facts: Facts::default(),
-        }
+/// Creates a line with only a position and an event name.
+pub(crate) fn line_at(place: Place, event: &'static str) -> Line {
+    Line {
+        index: place.index,
+        term: place.term,
+        committed: place.committed,
+        time: None,
+        cause: None,
+        principal: None,
+        origin: None,
+        event: event.into(),
+        facts: Facts::default(),
     }
 }
 

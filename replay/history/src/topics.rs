@@ -4,6 +4,7 @@
 //! indexing rules would instead have made every lookup of a task scan all earlier segments.
 
 use ::journal::Subject;
+pub use event_log::workloads::path_of;
 use scheduler_core::Record;
 use scheduler_core::model::Uuid;
 use statemachine::cluster::FeatureLevel;
@@ -38,15 +39,6 @@ impl From<Topic<'_>> for Subject {
             Topic::Instance(id) => Self::new("instance", id.to_string().as_bytes()),
             Topic::Upgrade => Self::new("upgrade", b""),
         }
-    }
-}
-
-/// Returns a service's id, or a job's name in that form: `/shop/report` for `shop.report`.
-pub fn path_of(workload: &str) -> String {
-    if workload.starts_with('/') {
-        workload.to_owned()
-    } else {
-        format!("/{}", workload.replace('.', "/"))
     }
 }
 

@@ -62,6 +62,7 @@ fn failed(minute: u64, id: &str, version: u64, message: &str) -> Step {
         state: TaskState::Failed,
         reason: None,
         message,
+        cause: None,
         at,
     };
     entry(minute, &Event::FailureRecorded { service: path(id), failure: Arc::new(failure) })

@@ -51,6 +51,9 @@ fn authorize_platform(
     command: &platform_state::Command,
 ) -> Result<(), Error> {
     use platform_state::webhooks::Command as Webhooks;
+    if let platform_state::Command::Projects(command) = command {
+        return authorize_project(context, command.project());
+    }
     if let platform_state::Command::Webhooks(
         Webhooks::SetWebhook { webhook, .. }
         | Webhooks::RemoveWebhook { webhook }
@@ -65,6 +68,19 @@ fn authorize_platform(
         return Err(for_administrators(context, cause));
     }
     permissions::check_administrator(context.permissions).map_err(Error::Forbidden)
+}
+
+/// Checks that the principal may change the records of a project, which is like defining a job without a role or a user.
+fn authorize_project(context: Context<'_>, group: &str) -> Result<(), Error> {
+    let rights = context.permissions;
+    if rights.is_operator_of(prefix_of(group)) {
+        return Ok(());
+    }
+    let namespace = context.state.platform.namespaces.namespace_of(group);
+    let role =
+        namespace.map_or_else(|| context.options.default_role.to_string(), ToString::to_string);
+    rights.check(Action::RegisterFrameworks, Some(&role)).map_err(Error::Forbidden)?;
+    rights.check(Action::RunTasks, Some(context.default_user())).map_err(Error::Forbidden)
 }
 
 /// Authorizes what a command names, because an error of its decision can describe those objects.

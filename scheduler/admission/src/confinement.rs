@@ -114,6 +114,7 @@ fn check_container(
         post_start: _,
         pre_stop: _,
         expands_hostname: _,
+        prints_digest: _,
         kill_grace_period: _,
         tty: _,
     } = container;

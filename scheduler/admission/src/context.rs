@@ -130,6 +130,13 @@ impl<'a> Context<'a> {
             || self.may_view(&job.spec.task)
     }
 
+    /// Returns whether the principal may view the records of a project, which is like viewing a job without a user.
+    pub fn may_view_project(&self, group: &str) -> bool {
+        let allows = |action| self.permissions.may(action, Some(self.default_user()));
+        self.permissions.is_member_of(prefix_of(group))
+            || allows(Action::ViewFrameworks) && allows(Action::ViewTasks)
+    }
+
     fn is_member_at(&self, id: &Path) -> bool {
         self.permissions.is_member_of(prefix_of(id.as_str()))
     }
@@ -250,6 +257,12 @@ impl<'a> Context<'a> {
         }
         let remedy = "finish upgrading the masters";
         Err(Error::Conflict(format!("{feature} requires feature level 6; {remedy}")))
+    }
+
+    /// Rejects a feature that masters of release 0.4.0 lack, until all masters are upgraded.
+    pub fn require_level_7(&self, feature: &str) -> Result<(), Error> {
+        let cause = || format!("{feature} requires feature level 7; finish upgrading the masters");
+        if self.view.has_level_7() { Ok(()) } else { Err(Error::Conflict(cause())) }
     }
 
     /// Returns whether the principal may view the tasks of every user.

@@ -42,4 +42,4 @@ pub use docker_options::signal;
 pub use error::{Error, FieldError, Report};
 pub use http::{Attachment, Request, Response};
 pub use intent::{Body, Command, Intent};
-pub use reader::{HeldPorts, Reader, Source, default_capacities};
+pub use reader::{HeldPorts, Reader, Source, StatedOrigin, default_capacities};

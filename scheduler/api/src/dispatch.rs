@@ -1,9 +1,9 @@
 //! Passes a request to the routes of its API.
 
-use scheduler_admission::{Context, Error, Intent, Reader, Request, Response};
+use scheduler_admission::{Context, Error, Intent, Reader, Request, Response, StatedOrigin};
 
 use crate::handlers::{self, Handler};
-use crate::released;
+use crate::{record_jobs, released};
 
 /// An API of the built-in scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,10 +42,24 @@ impl Api {
             Self::Marathon => marathon::api::translate(reader, request),
             Self::Chronos => chronos::api::translate(reader, request),
             Self::Workloads => match handlers::find(reader.context, &request.method, request)? {
-                (Handler::Change(translate), parameter) => translate(reader, request, &parameter),
+                (Handler::Change(translate), parameter) => {
+                    reader.origin = stated_origin(request)?;
+                    record_jobs::deletion(reader.context, request)
+                        .map_or_else(|| translate(reader, request, &parameter), Ok)
+                }
                 (Handler::Read(_), _) => Err(Error::MethodNotAllowed),
             },
         }
+    }
+}
+
+/// Reads the parameter `origin`. It is no key of a definition, because older masters and CLIs reject unknown keys.
+fn stated_origin(request: &Request) -> Result<StatedOrigin, Error> {
+    match request.parameters("origin").last() {
+        Some("compose") => Ok(StatedOrigin::Compose),
+        Some(_) => Err(Error::BadRequest("Invalid parameter 'origin': expected 'compose'".into())),
+        None if released::is_compose_up(request) => Ok(StatedOrigin::Unknown),
+        None => Ok(StatedOrigin::Nothing),
     }
 }
 
@@ -56,7 +70,8 @@ pub fn read(context: Context<'_>, api: Api, request: Request) -> Response {
         (Api::Chronos, request) => chronos::api::read(context, &request),
         (Api::Workloads, request) => {
             let response = handlers::find(context, "GET", &request).and_then(|found| match found {
-                (Handler::Read(read), parameter) => read(context, &request, &parameter),
+                (Handler::Read(read), parameter) => record_jobs::read(context, &request)
+                    .map_or_else(|| read(context, &request, &parameter), Ok),
                 (Handler::Change(_), _) => Err(Error::MethodNotAllowed),
             });
             response.map_or_else(Response::from, |response| released::adapt(&request, response))

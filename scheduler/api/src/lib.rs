@@ -5,7 +5,8 @@
 //!
 //! - `views`: renders the [`types`] from the state.
 //! - `handlers`: serve the routes that the crate `routes` declares.
-//! - `released`: adapts definitions to the CLI of release 0.3.0.
+//! - `released`: adapts definitions to the CLIs of releases 0.3.0 and 0.4.0.
+//! - `record_jobs`: shows the records of projects to the latter.
 //! - `dispatch`: selects the API of a request.
 //! - `change`: prepares a change outside the leader loop, and decides it inside.
 
@@ -14,6 +15,7 @@
 mod change;
 mod dispatch;
 mod handlers;
+mod record_jobs;
 mod released;
 #[cfg(test)]
 mod tests;

@@ -1,16 +1,17 @@
-//! Serves the CLI of release 0.3.0, which cannot parse a definition with later keys.
+//! Serves the CLIs of releases 0.3.0 and 0.4.0, which cannot parse a definition with later keys.
 //!
-//! That CLI reads definitions without those keys, and cannot replace a definition that depends on them.
+//! They read definitions without those keys, and that of 0.3.0 cannot replace a definition that depends on them.
 
 use std::collections::BTreeSet;
 
+use routes::types::PROBLEM_JSON;
 use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::{Command, Error, Request, Response};
 use scheduler_core::model::{Path, Scale, Spec};
 use scheduler_core::{State, services};
 use serde_json::{Value, json};
 
-/// The keys that the objects of a definition had in that release, by the key that the object or its list is under.
+/// The keys that the objects of a definition had in release 0.3.0, by the key that the object or its list is under.
 const KEYS: &[(&str, &str)] = &[
     (
         "spec",
@@ -52,11 +53,20 @@ const DISPENSABLE: [&str; 4] = ["keepsContainers", "stopped", "stopTimeout", "re
 /// The later keys that matter only when their volume is created, or to the merges of later CLIs.
 const OF_CREATION: [&str; 3] = ["origin", "host", "checkout"];
 
-/// Returns whether a request has the headers of that CLI. Other clients send `User-Agent` or `Accept`.
-fn is_released_cli(request: &Request) -> bool {
+/// Returns whether a request has the headers of either CLI. Later ones, like nearly all clients, send `User-Agent`.
+pub(crate) fn is_older_cli(request: &Request) -> bool {
     request.header("content-type") == "application/json"
         && request.header("user-agent").is_empty()
-        && request.header("accept").is_empty()
+        && matches!(request.header("accept"), "" | PROBLEM_JSON)
+}
+
+fn is_cli_of_0_3(request: &Request) -> bool {
+    is_older_cli(request) && request.header("accept").is_empty()
+}
+
+/// Returns whether either CLI deploys a Compose file. No other command of theirs defines a group.
+pub(crate) fn is_compose_up(request: &Request) -> bool {
+    is_older_cli(request) && request.segments().first() == Some(&"groups")
 }
 
 /// Removes the later keys below the key `name`, and adds each to `removed` with the key of its object.
@@ -89,12 +99,17 @@ fn prune(name: &str, value: &mut Value, removed: &mut BTreeSet<(String, String)>
 pub(crate) fn adapt(request: &Request, mut response: Response) -> Response {
     let has_definition = matches!(request.segments()[..], ["services" | "jobs" | "runs", _, ..]);
     if has_definition
-        && is_released_cli(request)
+        && is_older_cli(request)
         && let Ok(Value::Object(mut body)) = serde_json::from_slice(&response.body)
     {
         for (key, value) in body.iter_mut().filter(|(key, _)| *key == "spec" || *key == "template")
         {
-            prune(key, value, &mut BTreeSet::new());
+            let container = if key == "spec" { "/template/containers/0" } else { "/containers/0" };
+            if is_cli_of_0_3(request) {
+                prune(key, value, &mut BTreeSet::new());
+            } else if let Some(Value::Object(fields)) = value.pointer_mut(container) {
+                fields.remove("printsDigest");
+            }
         }
         response.body = Value::Object(body).to_string().into_bytes();
     }
@@ -107,14 +122,14 @@ fn later_keys(id: &Path, spec: &Spec) -> BTreeSet<(String, String)> {
     removed
 }
 
-/// Rejects a definition from that CLI which would drop a setting that the CLI cannot see.
+/// Rejects a definition from the CLI of 0.3.0 which would drop a setting that the CLI cannot see.
 pub(crate) fn check_replacement(
     state: &State,
     request: &Request,
     command: &Command,
 ) -> Result<(), Error> {
     let Command::Services(services::Command::Change(change)) = command else { return Ok(()) };
-    if !is_released_cli(request) || change.undoes.is_some() {
+    if !is_cli_of_0_3(request) || change.undoes.is_some() {
         return Ok(());
     }
     for new in change.services.iter().filter(|definition| definition.restores.is_none()) {

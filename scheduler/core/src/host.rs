@@ -84,6 +84,9 @@ pub trait Host {
     /// Rescinds offers of other frameworks in this entry. The scheduler observes the returned events itself.
     fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event>;
 
+    /// Sends an order after this entry's commit, in order with the effects of the calls. A disconnected agent misses it.
+    fn order(&mut self, agent: AgentId, order: task_orders::Order);
+
     /// Requests an allocation of all agents before the allocation interval ends.
     fn request_allocation(&mut self);
 
@@ -139,6 +142,9 @@ pub trait Wire: Debug + Sync {
 
     /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
     fn image_digest(&self, status: &Status) -> Option<Arc<str>>;
+
+    /// Returns the image of a service's task, if its revision and its digest are known.
+    fn running_image(&self, task: &Task) -> Option<crate::model::RunningImage>;
 
     /// Returns what an update reports about the replica of its task.
     fn replica_status(&self, status: &Status) -> Option<task_preparation::replica::ReplicaStatus>;

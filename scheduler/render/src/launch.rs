@@ -7,6 +7,7 @@ use scheduler_core::model::Images;
 use scheduler_core::template::{Command, Container, Pod, Template};
 use scheduler_core::volumes::replica_launch;
 use scheduler_core::{JobLaunch, Launch};
+use statemachine::cluster::FeatureLevel;
 use statemachine::resources::Resources;
 use statemachine::{AgentId, State};
 
@@ -66,6 +67,9 @@ pub fn instance(
         message.network_of = template.network.joined().map(|_| owner.to_owned());
         message.checks = check_plan::plan(&shared, container, host);
         message.is_gated = instance.is_gated;
+        let has_revision =
+            container.image.is_some() && cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
+        message.revision = has_revision.then_some(launch.version.changed_at.0);
         message.replica = instance.replica.map(|replica| {
             Box::new(replica_launch(
                 cluster,

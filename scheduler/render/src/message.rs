@@ -66,6 +66,7 @@ pub(crate) fn of(
             .filter(|name| yields && is_default(name))
             .cloned()
             .collect(),
+        prints_digest: container.prints_digest,
         post_start: container.post_start.iter().map(hook).collect(),
         pre_stop: container.pre_stop.iter().map(hook).collect(),
         secret_variables: secret_variables.collect(),

@@ -2,10 +2,11 @@
 
 use prost::Message;
 use protocol::v1;
-use scheduler_core::model::Spec;
+use scheduler_core::model::{RunningImage, Spec};
+use statemachine::Time;
 use statemachine::task::Task;
 use task_checks::Report;
-use task_launch::TaskReport;
+use task_launch::{LaunchMessage, TaskReport};
 
 /// Decodes the latest status that a task's agent sent.
 pub fn agent_status(task: &Task) -> v1::TaskStatus {
@@ -40,11 +41,26 @@ pub fn image_digest(status: &statemachine::Status) -> Option<std::sync::Arc<str>
     TaskReport::of(&status).image_digest.map(Into::into)
 }
 
+/// Returns the image of a service's task. Its digest is in the launch, `info`, or else in an update.
+pub fn running_image(task: &Task, info: &v1::TaskInfo) -> Option<RunningImage> {
+    let revision = Time(LaunchMessage::of(info, None).ok()?.revision?);
+    let container = info.container.as_ref()?;
+    let name = match &container.docker {
+        Some(docker) => &docker.image,
+        None => &container.mesos.as_ref()?.image.as_ref()?.docker.as_ref()?.name,
+    };
+    let digest = match name.rsplit_once('@') {
+        Some((_, digest)) => digest.into(),
+        None => task.statuses.iter().rev().find_map(|status| image_digest(status))?,
+    };
+    Some(RunningImage { revision, digest })
+}
+
 /// Describes the uploaded edits that a task's volumes have not received.
-pub fn skipped_edits(task: &Task) -> Option<String> {
+pub fn skipped_edits(task: &Task) -> Option<task_launch::SkippedEdits> {
     let mut statuses =
         task.statuses.iter().filter_map(|it| v1::TaskStatus::decode(&*it.payload).ok());
-    statuses.find_map(|status| TaskReport::of(&status).skipped_edits)
+    statuses.find_map(|status| TaskReport::of(&status).into_skipped_edits())
 }
 
 /// Returns the position of the index that a task slot's terminal update is about.

@@ -44,6 +44,7 @@ pub(crate) fn render(
         post_start: _,
         pre_stop: _,
         expands_hostname: _,
+        prints_digest: _,
         kill_grace_period,
         tty,
         linux,

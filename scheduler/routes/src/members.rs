@@ -18,6 +18,7 @@ const UNTYPED: &[(&str, &str)] = &[
         "/ui/api/workloads/** /ui/api/files/* /ui/api/containers /ui/api/ingress /ui/api/network /ui/api/backups",
     ),
     ("GET", "/ui/api/status /ui/api/quorum /ui/api/takeover /ui/api/summary /ui/api/timeline"),
+    ("GET", "/ui/api/conditions"),
     ("GET", "/ui/api/frameworks /ui/api/offers /ui/api/tasks /ui/api/task /ui/api/agents"),
     ("GET", "/ui/api/unhealthy-agents /ui/api/reservations /ui/api/roles /ui/api/usage"),
     (

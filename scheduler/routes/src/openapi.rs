@@ -106,6 +106,9 @@ fn parameters(route: &Route) -> Vec<Value> {
             "latest" => ("boolean", "Uses the job's latest definition instead of the run's."),
             "recreate" => ("string", "The id of a service that gets new containers; repeatable."),
             "renew" => ("string", "Like `recreate`, with new anonymous volumes."),
+            "origin" => {
+                ("string", "`compose` if the definitions were translated from a Compose file.")
+            }
             "noRecreate" => ("boolean", "Only scales and starts the services that exist."),
             "destroyVolumes" => ("boolean", "Destroys the volumes of deleted services."),
             "id" | "secret" | "role" | "image" => ("string", "It may contain slashes."),

@@ -35,7 +35,7 @@ pub enum Notation {
 }
 
 impl<'a> Definition<'a> {
-    /// Returns it with the keys of Compose if it has that shape, and otherwise as a Marathon or Chronos document.
+    /// Returns it with the keys of Compose if it comes from a Compose file, and otherwise as a Marathon or Chronos document.
     pub fn document(self) -> Value {
         match self {
             _ if self.is_compose() => compose::rename(self.fields()),
@@ -84,7 +84,7 @@ impl<'a> Definition<'a> {
     }
 
     fn is_compose(self) -> bool {
-        !self.has_document() && self.spec().template.has_compose_shape()
+        !self.has_document() && self.spec().is_compose()
     }
 
     fn fields(self) -> Value {

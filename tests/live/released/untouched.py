@@ -1,4 +1,4 @@
-"""A project with anonymous volumes that only the CLI of release 0.3.0 ever deploys."""
+"""A project with anonymous volumes that only a released CLI ever deploys."""
 
 import json
 import subprocess

@@ -182,14 +182,17 @@ def check_pulls(project: Project, name: str) -> None:
     push(project.directory, name, "second")
     assert release() == first
     project.run("pull", error="pulled")
+    assert json.loads(project.run("list", "--json", noun="job")) == []
     assert project.shell("echo -n $RELEASE") == "first" and release()[0] == "second"
     assert release(pull_policy="always") == release(pull_policy="always")
     push(project.directory, name, "third")
     assert release(pull_policy="always")[0] == "third"
     (project.directory / "compose.yaml").write_text(json.dumps({"services": {"db": {"image": f"{name}-absent"}}}))
     project.run("pull", status=1, error="cannot pull")
+    assert list(json.loads(project.hosts.request("GET", "/api/workloads/projects/team/my--shop")[1])["images"]) == [name]
     project.run("down", "--rmi", "all")
     assert json.loads(project.run("list", "--json", noun="job")) == []
+    assert json.loads(project.hosts.request("GET", "/api/workloads/projects/team/my--shop")[1])["images"] == {}
 
 
 def require_tools() -> None:

@@ -16,8 +16,7 @@ from cluster import Cluster, free_ports
 from daemons import cli, require, wait
 from tenants.site import site_of, template
 
-from scenarios.upgrade_managed import RELEASED
-
+RELEASED = os.environ.get("MESOLITH_0_3")
 INCOMPLETE = 125
 IDLE = "exec sleep 1000"
 # Closes the connection for the path /broken.

@@ -44,9 +44,9 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert {name: float(samples[name]) for name in expected} == expected
         assert float(samples['journal_commit_duration_seconds_bucket{le="+Inf"}']) > 0
         missing = set(re.findall(r"mesolith_(\w+)", ALERTS.read_text())) - {name.split("{")[0] for name in samples}
-        # This series exists only while an agent is unhealthy. The agent-health scenario checks it.
+        # These series exist only during a problem. The scenarios agent-health and problems check them.
         # Those of the ingress exist only with a route. The ingress-local scenario checks them.
-        assert {it for it in missing if not it.startswith("ingress_")} == {"master_agent_unhealthy"}, missing
+        assert {it for it in missing if not it.startswith("ingress_")} == {"master_agent_unhealthy", "conditions_active"}, missing
         check_alerts(Path(cluster.directory))
 
 

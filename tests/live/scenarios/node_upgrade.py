@@ -1,6 +1,6 @@
 """`mesolith node upgrade` rolls an executable through hosts with OpenSSH and a stand-in for systemd, under load.
 
-The hosts start with the binary of release 0.3.0 if MESOLITH_0_3 names it. The upgrade is first rolled back from one master.
+The hosts start with the binary that MESOLITH_0_4 or MESOLITH_0_3 names, if any. The upgrade is first rolled back from one master.
 """
 
 import filecmp
@@ -90,7 +90,7 @@ def run(mesolith: str, _: Random) -> None:
     require(nft="nftables", sshd="openssh-server", ssh="openssh-client")
     with Hosts(mesolith, 4) as hosts:
         first, *others = hosts
-        older = os.environ.get("MESOLITH_0_3")
+        older = released = os.environ.get("MESOLITH_0_4") or os.environ.get("MESOLITH_0_3")
         if not older:
             older = shutil.copy(mesolith, hosts.directory / "older")
             with open(older, "ab") as file:
@@ -113,7 +113,7 @@ def run(mesolith: str, _: Random) -> None:
             assert [old != new for old, new in zip(before, upgraded, strict=True)] == [True, True, True, False]
             hosts.cli(*upgrade, timeout=600)
             assert [daemons(host) for host in hosts][:3] == upgraded[:3] and daemons(others[-1]) != before[-1]
-            check_rejected(hosts, upgrade, os.environ.get("MESOLITH_0_3") or outdated, "does not support the cluster's feature level")
+            check_rejected(hosts, upgrade, released or outdated, "does not support the cluster's feature level")
             load.check("the upgrade")
         assert all(filecmp.cmp(it, mesolith, shallow=False) for it in executables)
         assert tasks(hosts) == running

@@ -1,6 +1,6 @@
-"""The master responds as release 0.3.0 (commit 4a2ffc08) did: the same statuses, content types, keys, types and errors.
+"""The master responds as releases 0.3.0 (4a2ffc08) and 0.4.0 (e660da7a) did: the same statuses, content types, keys, types and errors.
 
-Each line of the fixture has a request, its callers and their response. To record another release, run
+Each line of a fixture has a request, its callers and their response. To record another release, run
 `python -m scenarios.released_api BINARY FILE` in tests/live at that release's commit.
 """
 
@@ -22,11 +22,11 @@ from web import clients
 
 from .routes import populate
 
-FIXTURE = Path(__file__).parent.parent / "fixtures/api-0.3.0.jsonl"
+FIXTURES = [Path(__file__).parent.parent / f"fixtures/api-{release}.jsonl" for release in ("0.4.0", "0.3.0")]
 HEADERS = ("Content-Type", "WWW-Authenticate")
 # For all reads together. Some show what the agent reports periodically.
 READ_RETRIES = 30
-# That release denied these requests. Members can now read the history of their own namespaces.
+# Release 0.3.0 denied these requests. Members can now read the history of their own namespaces.
 OPENED = {("GET /ui/api/resolve?$ids", "member"): 200, ("GET /ui/api/resolve?$ids", "outsider"): 200}
 OPENED |= {("GET /ui/api/why?$ids", "member"): 200, ("GET /ui/api/why?$ids", "outsider"): 404}
 
@@ -53,17 +53,22 @@ def populated(mesolith: str) -> Iterator[Callable[[str, str], dict]]:
 
 
 def run(mesolith: str, _: Random) -> None:
-    breaks, retries = [], READ_RETRIES
+    for fixture in FIXTURES:
+        check(mesolith, fixture)
+
+
+def check(mesolith: str, fixture: Path) -> None:
+    breaks, retries, opened = [], READ_RETRIES, OPENED if fixture.stem == "api-0.3.0" else {}
     with populated(mesolith) as send:
-        for line in map(json.loads, FIXTURE.read_text().splitlines()):
+        for line in map(json.loads, fixture.read_text().splitlines()):
             request = line["request"]
             for caller in line["callers"]:
-                expected = {"status": OPENED[request, caller]} if (request, caller) in OPENED else line["response"]
+                expected = {"status": opened[request, caller]} if (request, caller) in opened else line["response"]
                 while (found := list(differences(send(caller, request), expected))) and request.startswith("GET") and retries:
                     retries -= 1
                     time.sleep(1)
                 breaks += [f"{request} as {caller}: {difference}" for difference in found]
-    assert not breaks, "\n".join(breaks)
+    assert not breaks, "\n".join([fixture.name, *breaks])
 
 
 def record(mesolith: str, file: str) -> None:

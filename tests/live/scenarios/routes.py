@@ -175,7 +175,7 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
 
 def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
     """Calls every gRPC method with an empty message, and yields those that serve a member or, for the quorum, an agent."""
-    methods = ["agents.Feed/Watch", "agents.Secrets/Fetch"]
+    methods = ["agents.channel.Channel/Session", "agents.channel.Channel/Feed", "agents.Feed/Watch", "agents.Secrets/Fetch"]
     for file in PROTOS.glob("*.proto"):
         for service, block in re.findall(r"^service (\w+) \{(.*?)^\}", file.read_text(), re.DOTALL | re.MULTILINE):
             methods += [f"{file.stem}.{service}/{it}" for it in re.findall(r"rpc (\w+)", block)]
@@ -184,6 +184,8 @@ def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
         for caller in (site.anonymous, site.bob, *([agent] if method.startswith("quorum") else [])):
             # A session is rejected only after its hello.
             message = b"\x0a\x00" if method.endswith("/Session") else b""
+            if method.endswith("Channel/Session"):
+                message = b"\x0a\x02" + message
             with caller.open("POST", f"/mesolith.{method}", len(message).to_bytes(5, "big") + message) as response:
                 text = f"{response.getheaders()} {response.read()}"
                 # The codes are PERMISSION_DENIED and UNAUTHENTICATED.

@@ -1,6 +1,7 @@
-"""Starts a managed host on the work directory that release 0.3.0 (commit 4a2ffc08) left in a power failure.
+"""Starts a managed host on the work directories that releases 0.3.0 (4a2ffc08) and 0.4.0 (e660da7a) left in a power failure.
+The later one also has logs, usage samples and a backup repository, from which the cluster is then restored.
 
-The fixture was recorded with a clock in the past, so its certificates have always expired, apart from the CAs. Its keys protect
+Each fixture was recorded with a clock in the past, so its certificates have always expired, apart from the CAs. Its keys protect
 nothing else. To record another release, run `faketime 2025-01-01 python -m scenarios.stored_host BINARY ARCHIVE` in tests/live.
 """
 
@@ -14,10 +15,11 @@ from random import Random
 
 from daemons import cli, require, wait
 from managed import Host, Hosts
+from released import history
 from released.application import STATES, Application
 from released.shapes import differences
 
-FIXTURE = Path(__file__).parent.parent / "fixtures/host-0.3.0.tar.gz"
+FIXTURES = [Path(__file__).parent.parent / f"fixtures/host-{release}.tar.gz" for release in ("0.4.0", "0.3.0")]
 # The fixture holds no program. The containers get this machine's busybox through a volume.
 BUSYBOX = "agent/volumes/docker/team_tools/_data/busybox"
 OVERRIDE = {
@@ -54,10 +56,15 @@ def summary(hosts: Hosts) -> dict:
 
 
 def run(mesolith: str, _: Random) -> None:
-    require(busybox="busybox-static", nft="nftables")
+    require(busybox="busybox-static", nft="nftables", restic="restic", rsync="rsync")
+    for fixture in FIXTURES:
+        check(mesolith, fixture)
+
+
+def check(mesolith: str, fixture: Path) -> None:
     with Hosts(mesolith, 1) as hosts:
         [host], application = hosts, Application(hosts)
-        cli("tar", "-xpf", FIXTURE, "--numeric-owner", "-C", hosts.directory)
+        cli("tar", "-xpf", fixture, "--numeric-owner", "-C", hosts.directory)
         expected = json.loads((hosts.directory / "expected.json").read_text())
         relocate(host, "WORK_DIR", str(host.work_dir))
         install_busybox(host)
@@ -65,6 +72,8 @@ def run(mesolith: str, _: Random) -> None:
         assert json.loads(host.run(*verify).stdout)["snapshots_compared"] > 1
         key = host.certificate[1].read_text()
         host.verb, application.release = "init", expected["release"]
+        if recorded := expected.get("history"):
+            history.prepare(host)
         host.start()
         application.log_in()
         application.check_instances()
@@ -72,6 +81,8 @@ def run(mesolith: str, _: Random) -> None:
         wait("the image's copy", lambda: json.loads(hosts.cli("image", "list", "--json"))[0]["hosts"])
         lost = list(differences(summary(hosts), expected["summary"]))
         assert not lost and host.certificate[1].read_text() == key, lost
+        if recorded:
+            history.check(hosts, recorded)
         # No token lasts for more than five years.
         is_valid = datetime.now(UTC) < datetime.fromisoformat(expected["token"]["expires"])
         assert hosts.request("GET", "/api/auth/whoami", token=expected["token"]["token"])[0] == (200 if is_valid else 401)
@@ -82,6 +93,8 @@ def run(mesolith: str, _: Random) -> None:
         application.update()
         host.stop()
         host.run(*verify)
+    if recorded:
+        history.check_repository(mesolith, fixture, recorded)
 
 
 def record(mesolith: str, archive: str) -> None:
@@ -89,6 +102,7 @@ def record(mesolith: str, archive: str) -> None:
         [host], application = hosts, Application(hosts)
         # With a boot id of its own, the host has rebooted on this machine too.
         host.assign_boot_id()
+        history.mount_repository(host)
         host.init(*FLAGS)
         install_busybox(host)
         application.directory.mkdir()
@@ -97,14 +111,14 @@ def record(mesolith: str, archive: str) -> None:
         application.update()
         application.check_reachable(host)
         token = json.loads(hosts.cli("token", "create", "ann", "--ttl=1825days", "--json"))
-        expected = {"release": application.release, "token": token, "summary": summary(hosts)}
+        expected = {"release": application.release, "token": token, "history": history.record(hosts), "summary": summary(hosts)}
         (hosts.directory / "expected.json").write_text(json.dumps(expected))
         host.stop(signal.SIGKILL)
         hosts.kill_all()
         (host.work_dir / BUSYBOX).unlink()
         relocate(host, str(host.work_dir), "WORK_DIR")
         options = ["--numeric-owner", "--mtime=now", f"--exclude={host.name}/run"]
-        cli("tar", "-czSf", archive, *options, "-C", hosts.directory, host.name, "shop", "expected.json")
+        cli("tar", "-czSf", archive, *options, "-C", hosts.directory, host.name, "shop", "repository", "expected.json")
 
 
 if __name__ == "__main__":

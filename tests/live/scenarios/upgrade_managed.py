@@ -1,5 +1,10 @@
-"""Rolling upgrades of a managed cluster with a Compose application, from the binary of release 0.3.0 that MESOLITH_0_3 names."""
+"""Rolling upgrades of a managed cluster with a Compose application, from the binaries that MESOLITH_0_3 and MESOLITH_0_4 name.
 
+From release 0.4.0, the cluster also has a certificate from Pebble, and every daemon is replaced during a backup.
+"""
+
+import contextlib
+import itertools
 import json
 import os
 from random import Random
@@ -9,16 +14,20 @@ from cluster import common_index
 from daemons import require, wait
 from managed import Host, Hosts
 from released.application import Application, processes
+from released.operations import Operations, check_backup_create, wrap_restic
 from released.untouched import Untouched
 
-RELEASED = os.environ.get("MESOLITH_0_3")
-RELEASED_LEVEL = 5
+# The variables that name released binaries, with their feature levels.
+LEVELS = {"MESOLITH_0_4": 6, "MESOLITH_0_3": 5}
+BACKUPS_LEVEL = 6
 
 
 class Upgrade:
     """Three masters and two agents, each on a host of its own."""
 
-    def __init__(self, hosts: Hosts, mesolith: str) -> None:
+    def __init__(self, hosts: Hosts, mesolith: str, level: int) -> None:
+        self.released, self.level = hosts.mesolith, level
+        wrap_restic(hosts)
         self.hosts, self.masters, self.agents = hosts, hosts.all[:3], hosts.all[3:]
         for_agents, for_masters = self.masters[0].init("--no-agent")
         for host in self.masters[1:]:
@@ -29,6 +38,8 @@ class Upgrade:
         self.application.deploy()
         self.application.check_instances()
         self.untouched, self.has_old_agents = Untouched(self.application), True
+        self.operations = Operations(self.application, self.agents) if level >= BACKUPS_LEVEL else None
+        self.during_backup = self.operations.backup_in_progress if self.operations else contextlib.nullcontext
         self.processes = processes()
         # From now on, a host starts with the new binary.
         hosts.mesolith = mesolith
@@ -56,9 +67,12 @@ class Upgrade:
         wait("the agents", lambda: sum(bool(node["agent"]) for node in self.hosts.nodes().values()) == len(self.agents))
         application.wait_healthy()
         assert processes() == self.processes
+        check_backup_create(self.hosts, self.released, wait("the quorum", self.quorum)["feature_level"] > self.level)
+        if self.operations:
+            self.operations.check()
         # This launches a definition that the release has stored.
         application.replace({"plain"}, "restart", "plain")
-        for application.client in (self.hosts.mesolith, RELEASED):
+        for application.client in (self.hosts.mesolith, self.released):
             application.check_unchanged_up()
             application.check_second_writers()
             application.update()
@@ -71,8 +85,9 @@ class Upgrade:
 
     def upgrade_masters(self) -> None:
         first, second, third = self.masters
-        self.restart(third)
-        self.lead(third)
+        with self.during_backup():
+            self.restart(third)
+            self.lead(third)
         self.check("a new leader with released followers")
         self.application.client = self.hosts.mesolith
         self.application.update()
@@ -81,37 +96,42 @@ class Upgrade:
         self.application.replace({"worker"}, "restart", "worker")
         self.application.check_instances()
         self.processes["worker"] = processes()["worker"]
-        assert wait("the quorum", self.quorum)["feature_level"] == RELEASED_LEVEL
-        self.restart(second, first)
-        wait("the feature level to rise", lambda: self.quorum().get("feature_level", 0) > RELEASED_LEVEL)
+        assert wait("the quorum", self.quorum)["feature_level"] == self.level
+        with self.during_backup():
+            self.restart(second, first)
+            wait("the feature level to rise", lambda: self.quorum().get("feature_level", 0) > self.level)
         self.check("the masters are upgraded")
-        if self.has_old_agents:
+        if self.has_old_agents and self.level < BACKUPS_LEVEL:
             self.untouched.check_guards()
 
     def upgrade_agents(self) -> None:
-        self.restart(*self.agents)
+        with self.during_backup():
+            self.restart(*self.agents)
         self.has_old_agents = False
         self.check("the agents are upgraded")
 
     def finish(self) -> None:
         # The new agents stop containers that the released ones have launched.
         self.application.client = self.hosts.mesolith
-        self.untouched.check_kept(RELEASED)
+        self.untouched.check_kept(self.released)
         self.application.replace({"store", "web"}, "restart", "store", "web")
         self.application.check_instances()
+        if self.operations:
+            self.operations.finish()
         for host in self.masters:
             host.stop()
             host.run(self.hosts.mesolith, "replay", "verify", host.work_dir / "master")
 
 
 def run(mesolith: str, _: Random) -> None:
-    if not RELEASED:
-        raise SkipTest("needs MESOLITH_0_3, the path of the binary of release 0.3.0")
-    require(busybox="busybox-static", nft="nftables")
+    variables = [name for name in LEVELS if os.environ.get(name)]
+    if not variables:
+        raise SkipTest("needs MESOLITH_0_3 or MESOLITH_0_4, the path of the binary of that release")
+    require(busybox="busybox-static", nft="nftables", restic="restic", rsync="rsync", pebble="pebble", openssl="openssl")
     steps = [Upgrade.upgrade_masters, Upgrade.upgrade_agents]
-    for order in (steps, steps[::-1]):
-        with Hosts(RELEASED, 5) as hosts:
-            upgrade = Upgrade(hosts, mesolith)
+    for variable, order in itertools.product(variables, (steps, steps[::-1])):
+        with Hosts(os.environ[variable], 5) as hosts:
+            upgrade = Upgrade(hosts, mesolith, LEVELS[variable])
             for step in order:
                 step(upgrade)
             upgrade.finish()

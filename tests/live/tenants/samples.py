@@ -31,6 +31,8 @@ operator DELETE /groups/zebra
 operator PUT    /groups/zebra {"remove": ["web"]}
 operator POST   /groups/zebra/rollback
 operator POST   /groups/zebra/control {"services": ["web"], "action": "restart"}
+member   GET    /projects/zebra
+operator POST   /projects/zebra {"images": {"plain": null}}
 operator POST   /compose {"name": "zebra", "file": "services: {new: {image: plain}}"}
 operator PUT    /marathon/apps [$app]
 operator PUT    /marathon/apps/zebra/app $app
@@ -66,6 +68,7 @@ member   GET    /webhooks
 operator PUT    /webhooks/zebra.ops {"url": "http://127.0.0.1:5099/"}
 operator POST   /webhooks/zebra.ops/test
 operator DELETE /webhooks/zebra.ops
+admin    POST   /confirm-restore
 admin    POST   /webhook-hosts {"allow": ["hooks.test"]}
 member   GET    /queue
 member   GET    /preemption
@@ -302,6 +305,8 @@ operator PUT    /api/images/names/zebra/web:1 {"id": "sha256:$digest", "layers":
 operator PUT    /api/images/blobs/zebra/sha256:$digest file
 operator DELETE /api/images/names/zebra/web:1
 admin    PUT    /api/images/names/web:1 {"id": "sha256:$digest", "layers": []}
+member   GET    /api/conditions?all=true
+member   GET    /ui/api/conditions
 member   GET    /api/usage
 member   GET    /ui/api/usage
 member   GET    /api/ingress

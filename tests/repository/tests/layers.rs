@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent/core", "outlet state history decide"),
     (
         "agent/shim",
-        "allocator huge_pages tools cgroups container executable memory_directory runtime_directory channel \
+        "allocator huge_pages cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited counters meter recording values switchboard slot exec_in_container fork_server supervisor entry",
     ),
     ("common/samples", "api frame table segments store"),
@@ -33,13 +33,14 @@ const LAYERS: &[(&str, &str)] = &[
          reader intent membership access secrets images data",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
-    ("scheduler/api", "views handlers released dispatch change"),
-    ("platform/backup", "program restic orders api"),
+    ("scheduler/api", "views handlers released record_jobs dispatch change"),
+    ("platform/backup", "program pipe restic orders api"),
     ("scheduler/compose", "node yaml syntax model load translate"),
+    ("platform/channel", "proto reports message convert dialect rpc feed"),
     ("platform/identity", "token session api oidc contexts"),
     (
         "platform/images",
-        "compression blob archive api store peer server node catalog coordinator pack builder",
+        "compression blob archive api store peer server node catalog coordinator spool pack builder registry_auth",
     ),
     (
         "platform/ingress",

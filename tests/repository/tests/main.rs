@@ -3,9 +3,11 @@
 mod builds;
 mod conformance;
 mod cycles;
+mod folders;
 mod imports;
 mod layers;
 mod links;
+mod mechanisms;
 mod purity;
 mod tidy;
 mod tree;

@@ -50,6 +50,8 @@ fn the_core_has_no_io_clock_or_randomness() {
 fn the_scheduler_has_no_io_clock_or_randomness() {
     check("scheduler-core", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
     check("scheduler-core", &crates_except(&["statemachine"]));
+    check("controllers", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
+    check("controllers", &crates_except(&["statemachine"]));
     check("docker-options", &["libc", "nix", "tokio", "protocol"]);
     check("scheduler-api", &crates_except(&["statemachine", "protocol"]));
 }
@@ -110,6 +112,27 @@ fn client_libraries_depend_only_on_the_protocol() {
     check("zookeeper", &crates_except(&["protocol"]));
     check("libmesos", &crates_except(&["protocol"]));
     check("dns", &crates_except(&["protocol"]));
+}
+
+/// The release workflow builds it for macOS.
+#[test]
+fn the_client_needs_no_daemon_journal_or_linux() {
+    check("cli-client", &crates_except(&["statemachine", "protocol"]));
+    check(
+        "cli-client",
+        &[
+            "caps",
+            "cgroups-rs",
+            "seccompiler",
+            "syscalls",
+            "modules",
+            "thread-heap",
+            "instant-acme",
+        ],
+    );
+    let mut found = dependencies("cli-client");
+    found.retain(|name| name.starts_with("agent-") || name.starts_with("netlink-"));
+    assert!(found.is_empty(), "cli-client depends on {found:?}");
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         environment.retain(|(name, _)| name != "PWD");
         environment.push(("MESOS_CONTAINER_NAME".to_owned(), format!("mesos-{}", container.id)));
     }
-    let (program, mut arguments) = match &overridden {
+    let (program, arguments) = match &overridden {
         Some(runtime) if !container.command.shell() => {
             docker_command_line(&container.command, runtime)?
         }
@@ -48,9 +48,9 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         }
         _ => command_line(&container.command, runtime)?,
     };
-    if program == agent_shim::tools::DIGEST {
-        arguments.extend(container.image.as_ref().and_then(|it| it.manifest_digest.clone()));
-    }
+    let digest = || {
+        container.image.as_ref().and_then(|image| image.manifest_digest.clone()).unwrap_or_default()
+    };
     // Images expect pipes: `> /dev/stdout` would truncate a file.
     let pipes = Streams { has_no_input: !options.is_interactive, ..Streams::OUTPUT };
     let spec = Spec {
@@ -74,6 +74,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         image_check: runtime.and_then(|it| it.healthcheck.clone()),
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),
+        output: container.message.prints_digest.then(digest),
         is_job: container.message.is_job,
         streams: terminal(container.info.as_ref())
             .map(|size| Streams { terminal: Some(size), ..Streams::default() })

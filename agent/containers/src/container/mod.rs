@@ -240,7 +240,9 @@ impl From<ContainerLaunch> for Container {
 impl From<LaunchError> for LaunchFailure {
     fn from(error: LaunchError) -> Self {
         match error {
-            LaunchError::Cancelled => Self::Cancelled,
+            LaunchError::Cancelled | LaunchError::Launcher(LauncherError::Cancelled) => {
+                Self::Cancelled
+            }
             LaunchError::SandboxExists => Self::SandboxExists,
             LaunchError::LayerFull(_) => Self::LayerFull(error.to_string()),
             error => Self::Failed(error_chain(&error)),

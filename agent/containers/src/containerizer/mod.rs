@@ -82,7 +82,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     /// Returns the digest that the tag of a started container's image resolved to, if it came from a registry.
     fn image_digest(&self, container_id: &str) -> Option<String>;
     /// Describes the uploaded edits that a started container's volumes have not received.
-    fn skipped_edits(&self, container_id: &str) -> Option<String>;
+    fn skipped_edits(&self, container_id: &str) -> Option<task_launch::SkippedEdits>;
     /// Returns the containers that outlast their tasks.
     fn replicas(&self) -> std::sync::Arc<crate::replicas::Replicas>;
     /// Returns the container's current resource usage.

@@ -20,6 +20,7 @@ use nix::sys::stat::{Mode, fstat, mkdirat};
 use protocol::access::user_of;
 use protocol::v1;
 use protocol::v1::linux_info::IpcMode;
+use task_tools::Builtin;
 
 use crate::container::base_spec::{command_line, terminal};
 use crate::container::secrets;
@@ -64,7 +65,8 @@ pub(crate) fn specify(
         (inside, start) = (inside.join(name), None);
         environment::set_sandbox(&mut environment, &inside);
     }
-    let (program, arguments) = command_line(&nested_launch.command, None)?;
+    let (mut program, mut arguments) = command_line(&nested_launch.command, None)?;
+    let builtin = Builtin::take(&mut program, &mut arguments).map_err(IsolateError::Refused)?;
     let spec = Spec {
         program: Some(program),
         arguments,
@@ -74,6 +76,8 @@ pub(crate) fn specify(
         sandbox_inside: Some(inside),
         working_directory: start,
         joined_parent: Some(first),
+        builtin,
+        output: None,
         ends_with: None,
         streams: (!has_no_input || spec.rotations.are_any()).then_some(streams),
         awaits_owner: false,

@@ -104,7 +104,10 @@ impl Hadoop {
     ) -> Result<fs::File, ContentError> {
         sandbox::create_with_output_files(scratch, reader, reader).map_err(ContentError::Write)?;
         let file = scratch.join("fetched");
-        let launched = self.launcher.launch(id, self.spec(scratch, uri, &file, reader), None).await;
+        let launched = self
+            .launcher
+            .launch(id, self.spec(scratch, uri, &file, reader), None, CancellationToken::new())
+            .await;
         launched.map_err(|error| {
             let why = format!("cannot be started (check --hadoop-home): {}", error_chain(&error));
             ContentError::Client(why)

@@ -1,12 +1,13 @@
 //! Reads an image's files before its container starts.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 
 use agent_shim::container::image_root::ImageRoot;
-use agent_sys::file::{Durability, proc_fd_path};
+use agent_sys::file::proc_fd_path;
 use agent_sys::root::Root;
+use durable_file::Durability;
 use nix::fcntl::OFlag;
 use tokio_util::sync::CancellationToken;
 
@@ -51,10 +52,9 @@ impl Images {
         fs::create_dir_all(&draft)?;
         self.copy_directory(image, path, &draft)?;
         // Files that a power failure has truncated would count as a container's data.
-        if durability == Durability::Durable && fs::read_dir(&draft)?.next().is_some() {
-            rustix::fs::syncfs(File::open(&draft)?)?;
-        }
-        fs::rename(draft, volume).map(|()| true)
+        let is_empty = fs::read_dir(&draft)?.next().is_none();
+        let durability = if is_empty { Durability::Volatile } else { durability };
+        durable_file::publish_tree(&draft, volume, durability).map(|()| true)
     }
 
     /// Copies the image's directory at `path`, with its owner and mode, into `volume`. Returns whether the image has it.

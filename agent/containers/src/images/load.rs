@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use agent_config::image_reference::Reference;
 use agent_model::error_text::error_chain;
 use agent_sys::disk_space::SpaceCheckedWriter;
+use durable_file::Durability;
 use uuid::Uuid;
 
 use super::{IMAGES, ImageError, PARTIAL, StagingDirectory, failed, layer, local, registry};
@@ -37,7 +38,7 @@ fn store(work_dir: &Path, archive: impl Read) -> Result<Vec<String>, ImageError>
         let file = File::create_new(&draft)?;
         let mut writer = io::BufWriter::with_capacity(1 << 20, SpaceCheckedWriter(&file));
         io::copy(&mut layer::decompress(archive)?, &mut writer)?;
-        writer.flush().and_then(|()| file.sync_all())
+        writer.flush()
     };
     copy().map_err(failed("copy the archive to", &images))?;
     let names = local::tags(&draft).map_err(|error| {
@@ -60,7 +61,7 @@ fn store(work_dir: &Path, archive: impl Read) -> Result<Vec<String>, ImageError>
         // A rename leaves its source if both names are links to one file.
         let _ = fs::remove_file(&link);
         fs::hard_link(&draft, &link)
-            .and_then(|()| fs::rename(&link, &path))
+            .and_then(|()| durable_file::publish(&link, &path, Durability::Durable))
             .map_err(failed("write", &path))?;
         forget(&images, &reference);
     }

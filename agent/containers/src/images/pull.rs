@@ -9,6 +9,7 @@ use agent_config::image_reference::Reference;
 use agent_config::images::DockerConfig;
 use agent_config::registry_auth::Logins;
 use agent_model::error_text::error_chain;
+use durable_file::Writer;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
@@ -113,8 +114,7 @@ impl Images {
         let (partial, text) = (self.partial(), serde_json::to_vec(image)?);
         let draft = partial.directory.join("name");
         fs::create_dir_all(&partial.directory)
-            .and_then(|()| fs::write(&draft, text))
-            .and_then(|()| fs::rename(&draft, &name_file))
+            .and_then(|()| Writer::volatile().draft(&draft).replace(&name_file, &text))
             .map_err(failed("write", &name_file))
     }
 

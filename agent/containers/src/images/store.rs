@@ -1,12 +1,12 @@
 //! Extracts a pulled image into the layer store.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
 
 use agent_sys::remove::remove;
+use durable_file::{Durability, Writer};
 use images::archive::Blob;
-use nix::unistd::syncfs;
 use tokio_util::sync::CancellationToken;
 
 use super::config::{self, Config};
@@ -84,9 +84,9 @@ impl Images {
             runtime: fetched.runtime.clone(),
             manifest_digest: fetched.manifest_digest.clone(),
         };
-        let draft = partial.join("name");
-        fs::write(&draft, serde_json::to_vec(&image)?)
-            .and_then(|()| fs::rename(&draft, name_file))
+        Writer::volatile()
+            .draft(&partial.join("name"))
+            .replace(name_file, &serde_json::to_vec(&image)?)
             .map_err(failed("write", name_file))?;
         let _ = remove(partial);
         Ok(image)
@@ -106,10 +106,7 @@ impl Images {
         if !self.has(&name)
             && implied::create_correction(&layers, &draft).map_err(failed("create", &draft))?
         {
-            let renamed = File::open(&draft)
-                .and_then(|it| Ok(syncfs(&it)?))
-                .and_then(|()| fs::rename(&draft, &stored));
-            renamed
+            durable_file::publish_tree(&draft, &stored, Durability::Consistent)
                 .or_else(|error| if self.has(&name) { Ok(()) } else { Err(error) })
                 .map_err(failed("keep", &stored))?;
         }
@@ -157,8 +154,7 @@ impl Images {
             flat::join(&drafts, &destination).map_err(failed("make", &destination))?;
         }
         // A stored layer must be complete even after a power loss.
-        let synced = File::open(partial).and_then(|partial| Ok(syncfs(&partial)?));
-        synced.map_err(failed("write", partial))
+        durable_file::sync_filesystem(partial).map_err(failed("write", partial))
     }
 
     fn has(&self, layer: &str) -> bool {

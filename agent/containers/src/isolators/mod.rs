@@ -2,7 +2,7 @@
 
 mod cgroups;
 mod descriptors;
-mod disk;
+pub(crate) mod disk;
 pub mod disk_gate;
 pub(crate) mod docker;
 mod external;
@@ -30,7 +30,7 @@ use agent_shim::container::spec::Spec;
 use futures::future::BoxFuture;
 use protocol::v1;
 
-pub(crate) use self::disk::du::unlinked::unlinked_bytes;
+pub use self::disk::scanner::Freshness;
 pub use self::linux::seccomp::{default_seccomp_profile_error, seccomp_profile_errors};
 pub use self::network::cluster_dns::Resolver;
 pub use self::network::helper::network_helper_main;

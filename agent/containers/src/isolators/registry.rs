@@ -22,6 +22,7 @@ use super::cgroups::mem::Memory;
 use super::cgroups::membership::CgroupMembership;
 use super::cgroups::pids::Pids;
 use super::disk::du::Disk;
+use super::disk::scanner::DiskScanner;
 use super::disk::xfs::Xfs;
 use super::disk_gate::DiskGate;
 use super::docker::runtime::DockerRuntime;
@@ -154,6 +155,7 @@ struct BuildContext<'a> {
     volumes: Arc<VolumeDirectories>,
     full_volumes: FullVolumes,
     disk_gate: Arc<DiskGate>,
+    disk_scanner: Arc<DiskScanner>,
     /// The optional isolators of earlier rows that are enabled.
     enabled: Vec<IsolatorKind>,
 }
@@ -181,6 +183,7 @@ pub struct Isolation {
     pub network: Arc<Member>,
     pub(crate) full_volumes: FullVolumes,
     pub(crate) disk_gate: Arc<DiskGate>,
+    pub(crate) disk_scanner: Arc<DiskScanner>,
     /// Present if containers can have mount namespaces.
     pub(crate) docker: Option<DockerSupport>,
     /// Why containers cannot have mount namespaces, although the flags imply them.
@@ -231,6 +234,7 @@ impl Isolation {
             uses_linux_launcher: uses_linux_launcher(config, cgroups)?,
             full_volumes: FullVolumes::default(),
             disk_gate: Arc::default(),
+            disk_scanner: Arc::default(),
             limit,
             volumes,
             enabled: Vec::new(),
@@ -251,7 +255,7 @@ impl Isolation {
                     };
                     let built = match requires.filter(|it| !is_met(it)) {
                         Some(missing) => Err(format!("requires the isolator {missing}")),
-                        None => build_optional(kind, config, cgroups, (&hidden, &network)),
+                        None => build_optional(kind, &context, cgroups, (&hidden, &network)),
                     };
                     match built {
                         Ok(isolator) => {
@@ -288,6 +292,7 @@ impl Isolation {
             network,
             full_volumes: context.full_volumes,
             disk_gate: context.disk_gate,
+            disk_scanner: context.disk_scanner,
             docker,
             mounts_error,
             allows_slots,
@@ -370,11 +375,12 @@ fn inherited_limits(
 
 fn build_optional(
     kind: IsolatorKind,
-    config: &Flags,
+    context: &BuildContext<'_>,
     cgroups: &Result<Arc<Cgroups>, String>,
     (hidden, network): (&AgentDirectories, &Arc<Member>),
 ) -> Result<Box<dyn Isolator>, String> {
     kernel_support::check(kind)?;
+    let config = context.config;
     let flags = &config.isolation;
     let cgroups = cgroups.clone();
     Ok(match kind {
@@ -397,6 +403,7 @@ fn build_optional(
                 flags.container_disk_watch_interval,
                 flags.enforce_container_disk_quota,
             )
+            .with_scanner(context.disk_scanner.clone())
             .ignoring_docker(config.options.docker_ignore_disk_quota),
         ),
         IsolatorKind::Xfs => Box::new(Xfs::new(config)?),

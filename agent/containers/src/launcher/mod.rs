@@ -15,17 +15,20 @@ use agent_model::launch::Process;
 use agent_shim::container::spec::{ShimCommand, Spec};
 use agent_shim::runtime_directory::RuntimeDirectory;
 use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
 
 /// Starts and tracks a container's processes.
 pub trait Launcher: fmt::Debug + Send + Sync {
     /// Returns the container's runtime directory.
     fn directory(&self, container_id: &str) -> RuntimeDirectory;
     /// Starts the container and returns its init process. A session lasts while the peer of `owner` is open.
+    /// `cancelled` ends a launch that is still queued.
     fn launch(
         &self,
         container_id: &str,
         spec: Spec,
         owner: Option<OwnedFd>,
+        cancelled: CancellationToken,
     ) -> BoxFuture<'static, Result<Process, LauncherError>>;
     /// Waits for a container that a previous agent process was starting.
     fn wait_for_start(
@@ -47,6 +50,8 @@ pub trait Launcher: fmt::Debug + Send + Sync {
 /// Why a launcher could not start a container.
 #[derive(Debug, thiserror::Error)]
 pub enum LauncherError {
+    #[error("the container was killed while its launch was queued")]
+    Cancelled,
     #[error("cannot start the container's shim")]
     Shim(#[source] std::io::Error),
     /// The failure that the shim reported.

@@ -24,8 +24,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 use tokio::io::Interest;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::pool::{Channel, ShimPool};
 use super::recycler::Recycler;
@@ -73,6 +74,18 @@ impl ShimLauncher {
     }
 }
 
+/// Waits in the queue of launches. A container that is killed meanwhile must not start: its replacement may already run.
+async fn wait_for_permit(
+    launches: Arc<Semaphore>,
+    cancelled: &CancellationToken,
+) -> Result<Option<OwnedSemaphorePermit>, LauncherError> {
+    tokio::select! {
+        biased;
+        () = cancelled.cancelled() => Err(LauncherError::Cancelled),
+        permit = launches.acquire_owned() => Ok(permit.ok()),
+    }
+}
+
 impl Launcher for ShimLauncher {
     fn directory(&self, container_id: &str) -> RuntimeDirectory {
         RuntimeDirectory(self.runtime_dir.join(container_id))
@@ -83,6 +96,7 @@ impl Launcher for ShimLauncher {
         container_id: &str,
         spec: Spec,
         owner: Option<OwnedFd>,
+        cancelled: CancellationToken,
     ) -> BoxFuture<'static, Result<Process, LauncherError>> {
         let directory = self.directory(container_id);
         let spec = Spec { agent: self.agent.clone(), ..spec };
@@ -93,7 +107,7 @@ impl Launcher for ShimLauncher {
             // A parent container can see and stall the shim of a nested one, so those take no permit.
             let mut permit = match &spec {
                 Spec { joined_parent: None, ends_with: None, .. } => {
-                    launches.acquire_owned().await.ok()
+                    wait_for_permit(launches, &cancelled).await?
                 }
                 _ => None,
             };
@@ -354,6 +368,19 @@ fn send(directory: &RuntimeDirectory, order: &ShimCommand) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_kill_cancels_a_queued_launch_even_if_a_permit_is_free_by_then() {
+        for freed in [0, 1] {
+            let (launches, cancelled) = (Arc::new(Semaphore::new(0)), CancellationToken::new());
+            let mut queued = wait_for_permit(Arc::clone(&launches), &cancelled).boxed();
+            assert!((&mut queued).now_or_never().is_none());
+            cancelled.cancel();
+            launches.add_permits(freed);
+            assert!(matches!(queued.now_or_never(), Some(Err(LauncherError::Cancelled))));
+            assert_eq!(launches.available_permits(), freed);
+        }
+    }
 
     /// Checks the outcome of a launch that this process, acting as the shim, started for a previous agent.
     async fn check(then: impl FnOnce(&RuntimeDirectory), expected: Result<Process, &str>) {

@@ -22,8 +22,9 @@ use agent_model::layout::REPLICAS;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::image_root;
 use agent_sys::directory_watch::DirectoryWatch;
-use agent_sys::file::{Durability, optional};
+use agent_sys::file::optional;
 use agent_sys::remove::remove;
+use durable_file::{Durability, Writer};
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, is_anonymous};
 
 use self::record::{Record, directory_name};
@@ -189,7 +190,7 @@ impl Replicas {
         let name = directory_name(path);
         let directory = self.create_volumes_directory(&record)?.join(&name);
         record.note_mount_points(file_system.targets(), path);
-        let is_new = self.images.create_volume(image, path, &directory, Durability::Durable)?;
+        let is_new = self.images.create_volume(image, path, &directory, Durability::Consistent)?;
         let baseline = if is_new {
             record.checksum(&directory)?
         } else {
@@ -338,12 +339,8 @@ impl Replicas {
     fn persist(&self, record: &Record) -> io::Result<()> {
         let directory = self.directory.join(&record.launch.status.id);
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        let draft = directory.join("draft");
-        fs::write(&draft, serde_json::to_vec(record)?)?;
-        if record.origin.is_some() {
-            // Without this record, the data in the layer would be deleted.
-            fs::File::open(&draft)?.sync_all()?;
-        }
-        fs::rename(draft, directory.join(RECORD))
+        // Without the record of an origin, the data in the layer would be deleted.
+        let writer = if record.origin.is_some() { Writer::durable() } else { Writer::volatile() };
+        writer.replace(&directory.join(RECORD), &serde_json::to_vec(record)?)
     }
 }

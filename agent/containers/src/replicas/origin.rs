@@ -1,7 +1,6 @@
 //! Copies the anonymous volumes that an adoption could not rename, once their container has terminated.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -10,6 +9,7 @@ use agent_shim::container::image_root::{self, Backend, ImageRoot};
 use agent_sys::file::proc_fd_path;
 use agent_sys::remove::remove;
 use agent_sys::root::Root;
+use durable_file::Durability;
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
@@ -49,8 +49,7 @@ fn copy(source: &Path, target: &Path) -> io::Result<()> {
     let draft = target.with_file_name(".draft");
     remove(&draft)?;
     let copied = flat::copy(source, &draft, &CancellationToken::new())
-        .and_then(|()| Ok(rustix::fs::syncfs(File::open(&draft)?)?))
-        .and_then(|()| fs::rename(&draft, target));
+        .and_then(|()| durable_file::publish_tree(&draft, target, Durability::Consistent));
     copied.and(remove(&draft))
 }
 
@@ -99,7 +98,7 @@ impl Origin {
                 root.inspect(copy_from).map_err(io::Error::other)??;
             }
         }
-        File::open(parent)?.sync_all()
+        durable_file::sync_directory(parent)
     }
 }
 

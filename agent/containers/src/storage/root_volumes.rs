@@ -8,19 +8,15 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use agent_model::volume::{DiskSource, Volume};
-use agent_sys::file::{Durability, write_file};
 use agent_sys::mount_id::mount_of;
 use agent_sys::remove::clear;
+use durable_file::Writer;
 
 const FILE: &str = "meta/root-volumes";
 
 /// Replaces the list of root volumes atomically.
 pub fn record(work_dir: &Path, volumes: &[Volume]) -> io::Result<()> {
-    let path = work_dir.join(FILE);
-    let draft = path.with_extension("new");
-    write_file(&draft, &serde_json::to_vec(volumes)?, Durability::Durable)?;
-    fs::rename(draft, path)?;
-    File::open(work_dir.join("meta"))?.sync_all()
+    Writer::durable().replace(&work_dir.join(FILE), &serde_json::to_vec(volumes)?)
 }
 
 /// Opens the root of a MOUNT disk. Fails if nothing is mounted there.

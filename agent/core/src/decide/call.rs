@@ -92,13 +92,6 @@ impl Transition<'_> {
     /// Forwards a framework message, or drops it if the executor is not subscribed.
     pub(super) fn framework_message(&mut self, message: FrameworkMessage) {
         let FrameworkMessage { framework_id, executor_id, data } = message;
-        if executor_id == task_slots::EXECUTOR {
-            return self.assign_slots(&framework_id, &data);
-        } else if executor_id == task_slots::Removal::EXECUTOR {
-            return self.remove_job(&framework_id, &data);
-        } else if framework_id == task_preparation::EXECUTOR {
-            return self.prepare(&data);
-        }
         let key = ExecutorKey { framework_id, executor_id };
         let Some(stream) = self.live.executors.get(&key).and_then(|live| live.stream.clone())
         else {

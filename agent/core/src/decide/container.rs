@@ -202,7 +202,7 @@ impl Transition<'_> {
         container_id: &str,
         process: Process,
         networks: Vec<v1::NetworkInfo>,
-        (image_digest, skipped_edits): (Option<String>, Option<String>),
+        (image_digest, skipped_edits): (Option<String>, Option<task_launch::SkippedEdits>),
     ) {
         let Some(executor) = self.current(key, container_id) else { return };
         let is_shut_down = executor.is_shut_down;

@@ -11,12 +11,12 @@ use agent_model::keys::ExecutorKey;
 use agent_model::launch::{ContainerLaunch, NestedLaunch};
 use agent_model::volume::VolumeGenerations;
 use futures::channel::oneshot;
-use protocol::agents::{FromAgent, from_agent, to_agent};
+use protocol::agents::{from_agent, to_agent};
 use protocol::v1::{self, executor};
 
 use super::live::Stream;
 use super::{ContainerResponse, ExecutorResponse, client_container};
-use crate::outlet::Outlet;
+use crate::outlet::{Outbound, Outlet};
 
 /// The reason for which an agent exits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,8 +34,10 @@ pub enum StopReason {
 pub enum Effect {
     /// Send to the leader. Dropped while disconnected.
     Send(Box<from_agent::Message>),
+    /// Send to the built-in scheduler. Dropped while disconnected, or while the stream is congested.
+    Notify(Box<task_orders::Notice>),
     /// Use this stream to the leader from now on.
-    Attach(Arc<dyn Outlet<FromAgent>>),
+    Attach(Arc<dyn Outlet<Outbound>>),
     /// Drop the stream to the leader.
     Detach,
     Greet(oneshot::Sender<Box<protocol::agents::Hello>>, Box<protocol::agents::Hello>),

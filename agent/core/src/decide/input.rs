@@ -7,11 +7,11 @@ use agent_model::exit::Exit;
 use agent_model::keys::ExecutorKey;
 use agent_model::launch::{LaunchFailure, Process, VolumeOutcome};
 use futures::channel::oneshot;
-use protocol::agents::{FromAgent, to_agent};
+use protocol::agents::to_agent;
 use protocol::v1;
 
 use super::{ContainerCall, ExecutorCall, ExecutorResponse, Timer, client_container};
-use crate::outlet::Outlet;
+use crate::outlet::{Outbound, Outlet};
 
 /// An input of the state machine.
 #[derive(Debug)]
@@ -27,13 +27,15 @@ pub enum Input {
     /// The leader has admitted the agent. Pending messages go to `outbound`.
     Welcomed {
         welcome: protocol::agents::Welcome,
-        outbound: Arc<dyn Outlet<FromAgent>>,
+        outbound: Arc<dyn Outlet<Outbound>>,
         reply: oneshot::Sender<bool>,
     },
     /// The stream to the leader has closed.
     Disconnected,
     /// A message from the leader.
     Directive(Box<to_agent::Message>),
+    /// An order of the built-in scheduler.
+    Order(Box<task_orders::Order>),
     /// A container's init process has started.
     Started {
         executor: ExecutorKey,
@@ -44,7 +46,7 @@ pub enum Input {
         /// The digest that the tag of its image resolved to.
         image_digest: Option<String>,
         /// Describes the uploaded edits that its volumes have not received.
-        skipped_edits: Option<String>,
+        skipped_edits: Option<task_launch::SkippedEdits>,
     },
     /// A container has become a replica, or has data. The flag is whether it still runs.
     Replica(ExecutorKey, String, task_launch::ReplicaStatus, bool),

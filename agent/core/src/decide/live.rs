@@ -101,7 +101,7 @@ pub struct LiveContainer {
     /// The digest that the tag of its image resolved to. It is not known after a restart.
     pub image_digest: Option<String>,
     /// The uploaded edits that its volumes have not received. They are not known after a restart either.
-    pub skipped_edits: Option<String>,
+    pub skipped_edits: Option<task_launch::SkippedEdits>,
     /// Its replica, if that has changed since the launch.
     pub replica: Option<task_launch::ReplicaStatus>,
     /// Grace period of a kill that arrived before the start.

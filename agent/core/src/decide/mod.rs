@@ -50,6 +50,7 @@ use std::time::{Duration, Instant};
 use agent_model::tokens::Tokens;
 use protocol::access::Acls;
 use protocol::agents::{from_agent, to_agent};
+use task_orders::{Notice, Order};
 use uuid::Uuid;
 
 pub use self::call::{ExecutorCall, ExecutorRequest, ExecutorResponse};
@@ -145,6 +146,7 @@ impl<'a> Transition<'a> {
             Input::Welcomed { welcome, outbound, reply } => self.welcome(welcome, outbound, reply),
             Input::Disconnected => self.disconnect(),
             Input::Directive(message) => self.direct(*message),
+            Input::Order(order) => self.execute_order(*order),
             Input::Started {
                 executor,
                 container_id,
@@ -185,7 +187,9 @@ impl<'a> Transition<'a> {
             }
             Input::Prepared { preparation, error } => self.prepared(preparation, error),
             Input::Replica(key, id, status, runs) => self.replica_changed(&key, &id, status, runs),
-            Input::Unclaimed(framework, data) => self.report_unclaimed(framework, &data),
+            Input::Unclaimed(framework, data) => {
+                self.notify(Notice::DataUnclaimed { framework, data })
+            }
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
@@ -219,6 +223,17 @@ impl<'a> Transition<'a> {
         }
     }
 
+    fn execute_order(&mut self, order: Order) {
+        match order {
+            Order::AssignSlots { framework, assignments } => {
+                self.assign_slots(&framework, assignments)
+            }
+            Order::RemoveJob { framework, removal } => self.remove_job(&framework, removal),
+            Order::Prepare { launch } => self.prepare(&launch),
+            Order::Replica(order) => self.change_replicas(order),
+        }
+    }
+
     /// Applies an event to the state. It is checkpointed before the effects of this transition run.
     fn record(&mut self, event: Event) {
         self.update_totals(&event);
@@ -239,6 +254,10 @@ impl<'a> Transition<'a> {
 
     fn send(&mut self, message: from_agent::Message) {
         self.effect(Effect::Send(Box::new(message)));
+    }
+
+    fn notify(&mut self, notice: Notice) {
+        self.effect(Effect::Notify(Box::new(notice)));
     }
 
     fn confirm(&mut self, index: u64) {

@@ -138,7 +138,12 @@ impl Transition<'_> {
             let Some(known) = self.state.tasks.get(task) else { return };
             let limit =
                 known.info.as_ref().and_then(|it| it.health_check.as_ref()?.consecutive_failures);
-            let is_shown = known.statuses.last().is_some_and(|it| it.message().starts_with(FAILED));
+            let is_shown = known.statuses.last().is_some_and(|last| {
+                matches!(
+                    last.reason(),
+                    Reason::TaskCheckStatusUpdated | Reason::TaskHealthCheckStatusUpdated
+                ) && last.message.is_some()
+            });
             if (!*is_converted || limit == Some(u32::MAX))
                 && early_failures.insert(index, details.description, is_shown)
             {

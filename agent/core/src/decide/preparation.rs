@@ -5,9 +5,9 @@ use agent_model::error_text::shorten;
 use agent_model::keys::TaskKey;
 use agent_model::launch::ContainerLaunch;
 use prost::Message;
-use protocol::agents::{ExecutorMessage, Launch, LaunchGroup, from_agent};
-use task_preparation::replica::Order;
-use task_preparation::{EXECUTOR, Verdict};
+use protocol::agents::{Launch, LaunchGroup};
+use task_orders::Notice;
+use task_preparation::Verdict;
 
 use super::live::LiveState;
 use super::{Effect, Transition};
@@ -26,11 +26,8 @@ pub struct Preparation {
 }
 
 impl Transition<'_> {
-    /// Executes an order or starts a preparation, unless it is running.
+    /// Starts a preparation, unless it is running.
     pub(super) fn prepare(&mut self, request: &[u8]) {
-        if let Some(order) = Order::decode(request) {
-            return self.execute_order(order);
-        }
         let launch = LaunchGroup::decode(request).unwrap_or_default();
         let (Some(framework), Some(first)) = (&launch.framework, launch.tasks.first()) else {
             return;
@@ -74,9 +71,8 @@ impl Transition<'_> {
     pub(super) fn prepared(&mut self, preparation: Preparation, error: Option<String>) {
         self.live.preparations.remove(&preparation);
         let Preparation { task: TaskKey { framework_id, task_id: task }, version } = preparation;
-        let data = Verdict { task, version, error: error.map(shorten) }.encode().into();
-        let message = ExecutorMessage { framework_id, executor_id: EXECUTOR.to_owned(), data };
-        self.send(from_agent::Message::ExecutorMessage(message));
+        let verdict = Verdict { task, version, error: error.map(shorten) };
+        self.notify(Notice::Prepared { framework: framework_id, verdict });
     }
 }
 
@@ -84,14 +80,13 @@ impl Transition<'_> {
 mod tests {
     use std::time::Instant;
 
-    use protocol::agents::FrameworkMessage;
     use protocol::v1;
 
     use super::*;
     use crate::decide::tests::settings;
 
     /// Returns the effects of a request that arrives twice, for a task that limits a resource.
-    fn effects(sender: &str, limited: &str, executor: Option<v1::ExecutorInfo>) -> Vec<Effect> {
+    fn effects(limited: &str, executor: Option<v1::ExecutorInfo>) -> Vec<Effect> {
         let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
         let mut transition = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
         let limits = [(limited.to_owned(), v1::value::Scalar { value: 1.0 })].into();
@@ -99,33 +94,28 @@ mod tests {
         let framework = Some(v1::FrameworkInfo { id: Some("f".into()), ..Default::default() });
         let launch = LaunchGroup { index: 7, framework, executor, tasks, starts_executor: true };
         for _ in 0..2 {
-            transition.framework_message(FrameworkMessage {
-                framework_id: sender.into(),
-                executor_id: EXECUTOR.into(),
-                data: launch.encode_to_vec().into(),
-            });
+            transition.prepare(&launch.encode_to_vec());
         }
         assert!(transition.events.is_empty() && transition.state.tasks.is_empty());
         transition.effects
     }
 
     #[test]
-    fn tasks_and_groups_are_prepared_once_and_only_for_the_master() {
+    fn tasks_and_groups_are_prepared_once() {
         let r#type = Some(v1::executor_info::Type::Default.into());
         let default = v1::ExecutorInfo { executor_id: "e".into(), r#type, ..Default::default() };
         for executor in [None, Some(default)] {
-            let effects = effects(EXECUTOR, "mem", executor);
+            let effects = effects("mem", executor);
             assert!(matches!(&effects[..], [Effect::Prepare(_, all)] if all.len() == 1));
         }
-        assert!(effects("f", "mem", None).is_empty());
     }
 
     #[test]
     fn the_rejection_of_a_launch_is_the_verdict() {
-        let Effect::Send(sent) = effects(EXECUTOR, "cpus", None).remove(0) else { panic!() };
-        let from_agent::Message::ExecutorMessage(message) = *sent else { panic!() };
-        let Verdict { task, version, error } = Verdict::decode(&message.data).expect("a verdict");
-        assert_eq!((&*message.framework_id, &*task, version), ("f", "t", 7));
+        let Effect::Notify(sent) = effects("cpus", None).remove(0) else { panic!() };
+        let Notice::Prepared { framework, verdict } = *sent else { panic!() };
+        let Verdict { task, version, error } = verdict;
+        assert_eq!((&*framework, &*task, version), ("f", "t", 7));
         assert!(error.is_some_and(|error| error.contains("cgroups/cpu")));
     }
 }

@@ -2,16 +2,14 @@
 //! containerizer holds their state, so nothing is checkpointed.
 
 use agent_model::keys::ExecutorKey;
-use protocol::agents::{ExecutorMessage, from_agent};
 use protocol::v1::TaskState;
-use task_preparation::EXECUTOR;
-use task_preparation::replica::{Order, ReplicaStatus, Unclaimed};
+use task_preparation::replica::{Order, ReplicaStatus};
 
 use super::status::StatusReport;
 use super::{Effect, Transition};
 
 impl Transition<'_> {
-    pub(super) fn execute_order(&mut self, order: Order) {
+    pub(super) fn change_replicas(&mut self, order: Order) {
         let effect = match order {
             Order::Retain { framework, ids } => Some(Effect::RetainReplicas { framework, ids }),
             Order::Adopt { framework, task, replica } => self
@@ -24,12 +22,6 @@ impl Transition<'_> {
         if let Some(effect) = effect {
             self.effect(effect);
         }
-    }
-
-    pub(super) fn report_unclaimed(&mut self, framework_id: String, data: &Unclaimed) {
-        let (executor_id, data) = (EXECUTOR.to_owned(), data.encode().into());
-        let message = ExecutorMessage { framework_id, executor_id, data };
-        self.send(from_agent::Message::ExecutorMessage(message));
     }
 
     /// Returns the executor and the container of a command task whose program has started.

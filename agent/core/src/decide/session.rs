@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use futures::channel::oneshot;
-use protocol::agents::{Draining, ExecutorReport, FromAgent, Hello, TaskReport, Welcome};
+use protocol::agents::{Draining, ExecutorReport, Hello, TaskReport, Welcome};
 use protocol::v1::agent_info::capability::Type as Capability;
 use protocol::{rpc, v1};
 
 use super::inventory::inventory;
 use super::live::UPDATE_RETRY_FIRST;
 use super::{Effect, Transition};
-use crate::outlet::Outlet;
+use crate::outlet::{Outbound, Outlet};
 use crate::state::Identity;
 use crate::state::event::Event;
 
@@ -110,7 +110,7 @@ impl Transition<'_> {
     pub(super) fn welcome(
         &mut self,
         welcome: Welcome,
-        outbound: Arc<dyn Outlet<FromAgent>>,
+        outbound: Arc<dyn Outlet<Outbound>>,
         reply: oneshot::Sender<bool>,
     ) {
         let known = self.state.identity.as_ref().filter(|known| !known.cluster_id.is_empty());

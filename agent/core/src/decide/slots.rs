@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use agent_model::keys::ExecutorKey;
-use protocol::agents::{ExecutorMessage, from_agent};
-use task_slots::{Assignment, EXECUTOR, Progress, Removal, Report, Usage};
+use task_orders::Notice;
+use task_slots::{Assignment, Progress, Removal, Report, Usage};
 
 use super::{Effect, Transition};
 
@@ -24,16 +24,13 @@ impl Transition<'_> {
         for (ExecutorKey { framework_id, executor_id: task }, progress, earlier) in slots {
             reports.entry(framework_id).or_default().push(Report { task, progress, earlier });
         }
-        for (framework_id, reports) in reports {
-            let (executor_id, data) = (EXECUTOR.to_owned(), task_slots::encode(&reports).into());
-            let message = ExecutorMessage { framework_id, executor_id, data };
-            self.send(from_agent::Message::ExecutorMessage(message));
+        for (framework, reports) in reports {
+            self.notify(Notice::SlotsProgressed { framework, reports });
         }
     }
 
     /// Deletes the sandboxes of a framework's removed job, unless one of its tasks still runs.
-    pub(super) fn remove_job(&mut self, framework_id: &str, data: &[u8]) {
-        let Some(removal) = task_slots::decode::<Removal>(data).pop() else { return };
+    pub(super) fn remove_job(&mut self, framework_id: &str, removal: Removal) {
         let is_running = self.state.executors.iter().any(|(key, executor)| {
             !executor.has_ended
                 && key.framework_id == framework_id
@@ -47,8 +44,8 @@ impl Transition<'_> {
     }
 
     /// Passes a framework's assignments to its own slots.
-    pub(super) fn assign_slots(&mut self, framework_id: &str, data: &[u8]) {
-        for assignment in task_slots::decode::<Assignment>(data) {
+    pub(super) fn assign_slots(&mut self, framework_id: &str, assignments: Vec<Assignment>) {
+        for assignment in assignments {
             let executor_id = assignment.task.clone();
             let key = ExecutorKey { framework_id: framework_id.to_owned(), executor_id };
             let executor = self.state.executors.get(&key);

@@ -95,8 +95,15 @@ impl Transition<'_> {
                 status.check_status.clone_from(&live.checked.check_status);
                 let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
                 report.checks = planned.and_then(|planned| planned.to_report());
-                report.image_digest.clone_from(&live.image_digest);
-                report.skipped_edits.clone_from(&live.skipped_edits);
+                // After a restart, only the previous update has the digest. Restored masters receive only the latest.
+                let previous =
+                    || TaskReport::of(self.state.tasks.get(task)?.statuses.last()?).image_digest;
+                report.image_digest = live.image_digest.clone().or_else(previous);
+                (report.skipped_edits, report.has_stale_files) = live
+                    .skipped_edits
+                    .clone()
+                    .map(|edits| (edits.summary, edits.has_stale_files))
+                    .unzip();
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {
                 // The task terminated while the agent was down.

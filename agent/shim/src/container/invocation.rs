@@ -1,6 +1,8 @@
-//! The arguments of a program's `execve`.
+//! The arguments of a program's `execve`, and its error.
 
 use std::ffi::CString;
+
+use nix::errno::Errno;
 
 use super::spec::Spec;
 
@@ -17,6 +19,28 @@ pub(super) struct Invocation<'a> {
     pub(super) candidates: Vec<CString>,
     pub(super) arguments: Vec<CString>,
     pub(super) environment: Vec<CString>,
+}
+
+/// Why a program was not executed.
+pub(super) struct ExecFailure {
+    pub(super) message: String,
+    /// Whether the program or its working directory does not exist.
+    pub(super) is_missing: bool,
+}
+
+impl ExecFailure {
+    pub(super) fn of(operation: &str, error: Errno) -> Self {
+        Self {
+            message: format!("{operation}: {}", error.desc()),
+            is_missing: error == Errno::ENOENT,
+        }
+    }
+}
+
+impl From<String> for ExecFailure {
+    fn from(message: String) -> Self {
+        Self { message, is_missing: false }
+    }
 }
 
 impl<'a> Invocation<'a> {

@@ -11,13 +11,11 @@ use nix::fcntl::{AtFlags, OFlag, openat, renameat};
 use nix::sys::stat::{Mode, fstatat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use serde::{Deserialize, Serialize};
+use task_logs::sandbox::{DROP_MARKER, truncation_marker};
 use task_logs::write::Recorder;
 
 use super::log_driver::Forwarder;
 use super::program::context;
-
-/// The empty file which shows that output could not be written.
-pub const DROP_MARKER: &str = ".output-dropped";
 
 /// The maximum size of a log file, and the number of rotated files to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,11 +36,6 @@ impl Rotations {
     pub fn are_any(&self) -> bool {
         self.stdout.or(self.stderr).is_some()
     }
-}
-
-/// Returns the name of the empty file which shows that rotation has deleted a part of the stream `name`.
-pub fn truncation_marker(name: &str) -> String {
-    format!(".{name}-truncated")
 }
 
 /// An output file in a sandbox. No symlink is followed, because the task controls the sandbox.

@@ -27,12 +27,11 @@ use nix::time::ClockId;
 use nix::unistd::{Gid, Pid, Uid, execve, fchdir, pipe2, setgid, setgroups, setsid, setuid, write};
 
 use super::filesystem::FileSystem;
-use super::invocation::{Invocation, text};
+use super::invocation::{ExecFailure, Invocation, text};
 use super::spec::Spec;
 use super::streams::ChildStreams;
 use super::{init, join, namespaces};
 use crate::cgroups::leaf;
-use crate::tools;
 
 /// Timeout for the `exec`, which other processes of the same user can delay.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -158,7 +157,12 @@ pub(super) fn become_program(
     // After the user switch, which clears it. A killed shim must not leave its container running.
     set_pdeathsig(Signal::SIGKILL)
         .map_err(context("cannot set the program's parent-death signal"))?;
-    execute(spec, invocation)
+    if let Some(output) = &spec.output {
+        // The shim reads the pipe only later, so the output must fit into it.
+        let fitting = &output.as_bytes()[..output.len().min(libc::PIPE_BUF)];
+        exit_now(write(rustix::stdio::stdout(), fitting).map_or(1, |_| 0));
+    }
+    execute(spec, invocation).map_err(|failure| failure.message)
 }
 
 pub(crate) fn enter_directory(spec: &Spec) -> Result<(), String> {
@@ -252,7 +256,7 @@ pub(crate) fn context<E: Display>(what: &str) -> impl FnOnce(E) -> String {
 }
 
 pub(crate) fn apply(limit: Limit) -> Result<(), String> {
-    kernel::set_resource_limit(limit.resource, limit.soft, limit.hard).map_err(|error| {
+    limit.apply().map_err(|error| {
         let Limit { soft, hard, .. } = limit;
         format!(
             "cannot set resource limit {} (soft {soft}, hard {hard}): {error}",
@@ -296,22 +300,15 @@ pub(super) fn exit_now(status: i32) -> ! {
 const SHELL: &CStr = c"/bin/sh";
 
 /// Installs the seccomp filters and executes the program.
-pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infallible, String> {
+pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infallible, ExecFailure> {
     let Invocation { name, candidates, arguments, environment } = invocation;
     let home = home(spec).map(|home| text(&["HOME=", &home])).transpose()?;
     let with_home = home.map(|home| [&environment[..], &[home]].concat());
     let environment = with_home.as_ref().unwrap_or(environment);
     apply_late_filters(spec)?;
-    if *name == tools::DIGEST {
-        let digest = spec.arguments.get(1).map_or("", String::as_str);
-        exit_now(
-            write(rustix::stdio::stdout(), &digest.as_bytes()[..digest.len().min(libc::PIPE_BUF)])
-                .map_or(1, |_| 0),
-        );
-    }
     let (mut last, mut denied) = (None, None);
     let describe = |(file, error): (&Path, nix::Error)| {
-        format!("cannot run '{}': {}", file.display(), error.desc())
+        ExecFailure::of(&format!("cannot run '{}'", file.display()), error)
     };
     // Searches like execvp(3), which Mesos calls.
     for path in candidates {
@@ -322,7 +319,7 @@ pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infall
             nix::Error::EACCES if candidate.exists() => denied = last.map(describe),
             nix::Error::ENOENT if candidate.is_file() => {
                 let cause = missing_interpreter(candidate);
-                denied = Some(format!("cannot run '{}': {cause}", candidate.display()));
+                denied = Some(format!("cannot run '{}': {cause}", candidate.display()).into());
             }
             nix::Error::ENOENT | nix::Error::ENOTDIR | nix::Error::EACCES => {}
             nix::Error::ENOEXEC if is_text(candidate) => {
@@ -335,7 +332,7 @@ pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infall
         }
     }
     let failure = denied.or_else(|| last.map(describe));
-    Err(failure.unwrap_or_else(|| format!("cannot run '{name}': no such program in PATH")))
+    Err(failure.unwrap_or_else(|| format!("cannot run '{name}': no such program in PATH").into()))
 }
 
 /// Returns whether a file could be a script. For a binary of another architecture, the shell's error would be

@@ -34,6 +34,12 @@ pub struct Spec {
     pub program: Option<String>,
     /// The complete argv, which is never empty.
     pub arguments: Vec<String>,
+    /// What the container prints before it exits with 0, instead of running its program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
+    /// What a container that joins its parent does before, or instead of, running its program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub builtin: Option<crate::tools::Builtin>,
     /// The complete environment. Nothing is inherited.
     pub environment: Vec<(String, String)>,
     /// Whether `environment` has secrets, and is therefore stored in memory instead of with the other fields.

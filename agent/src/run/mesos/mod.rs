@@ -3,7 +3,7 @@
 mod liveness;
 mod records;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use agent_core::state::wire::Wire;
 use agent_core::state::{Identity, State};
 use agent_model::layout::CHECKPOINT;
 use agent_model::volume::{DiskSource, Volume};
-use agent_sys::file::{Durability, write_file};
+use durable_file::Writer;
 use prost::Message;
 use protocol::v1::{AgentInfo, Resource};
 
@@ -121,8 +121,7 @@ impl MesosAgent {
         let in_root = volumes.filter(|it| matches!(it.disk, DiskSource::Whole(_)));
         root_volumes::record(&self.work_dir, &in_root.collect::<Vec<_>>())?;
         forget(&self.work_dir)?;
-        write_file(&self.work_dir.join(IMPORTED), &self.fingerprint(), Durability::Durable)?;
-        File::open(self.work_dir.join("meta"))?.sync_all()
+        Writer::durable().replace(&self.work_dir.join(IMPORTED), &self.fingerprint())
     }
 }
 

@@ -10,9 +10,9 @@ use agent_containers::containerizer::Containerizer;
 use agent_model::exit::LimitedResource;
 use nix::sys::statvfs::statvfs;
 use task_slots::{Assignment, Next};
-use task_usage::{Budgets, DISK_TOPIC, Report, Usage, heaviest, is_job_task, prefix_of_task};
+use task_usage::{Budgets, Report, Usage, heaviest, is_job_task, prefix_of_task};
 
-use super::disk_scan::{DiskUser, Kind, Sandboxes, Scanner, name_of};
+use super::disk_scan::{DiskUser, Inventory, Kind, Sandboxes, name_of};
 use super::results;
 use super::workloads::{Workload, Workloads};
 use crate::runtime::logs;
@@ -63,7 +63,7 @@ fn is_new(directory: &Path) -> bool {
 
 pub(super) struct DiskMonitor {
     workloads: Workloads,
-    scanner: Scanner,
+    inventory: Inventory,
     reserve_mb: u64,
     /// The megabytes of each [`DiskUser::data`] before the host's shortage.
     baselines: BTreeMap<PathBuf, u64>,
@@ -95,10 +95,10 @@ struct Relief<'a> {
 
 impl DiskMonitor {
     pub(super) fn new(config: &Flags, workloads: Workloads) -> Self {
-        let (scanner, reserve_mb) = (Scanner::new(config), reserve_bytes(config) >> 20);
+        let (inventory, reserve_mb) = (Inventory::new(config), reserve_bytes(config) >> 20);
         Self {
             workloads,
-            scanner,
+            inventory,
             reserve_mb,
             baselines: BTreeMap::new(),
             periods: BTreeMap::new(),
@@ -107,7 +107,7 @@ impl DiskMonitor {
     }
 
     fn free_mb(&self) -> u64 {
-        space(&self.scanner.work_dir).map_or(u64::MAX, |(_, free)| free >> 20)
+        space(&self.inventory.work_dir).map_or(u64::MAX, |(_, free)| free >> 20)
     }
 
     /// Checks once, and returns the pause until the next check.
@@ -119,9 +119,9 @@ impl DiskMonitor {
         if spare_mb > 0 && budgets.disk.is_empty() {
             self.workloads.containerizer.disk_gate().set_full_results(BTreeMap::new());
             (self.last, self.baselines) = (None, BTreeMap::new());
-            self.scanner.host_paths.clear();
+            self.inventory.host_paths.clear();
             self.workloads.containerizer.set_full_volumes(BTreeMap::new());
-            self.workloads.feed.report(DISK_TOPIC, &Report::new());
+            self.workloads.feed.report(|all| &mut all.disk, &Report::new());
             return pause;
         }
         let is_due = self.last.as_ref().is_none_or(|last| {
@@ -133,13 +133,13 @@ impl DiskMonitor {
         });
         if is_due {
             let began = Instant::now();
-            let users = self.scanner.scan(&mut self.workloads, &budgets, spare_mb == 0);
+            let users = self.inventory.scan(&mut self.workloads, &budgets, spare_mb == 0);
             let (duration, ended_at, mut relief) =
                 (began.elapsed(), Instant::now(), Relief::default());
             self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
             self.relieve_host(&users, free_mb, &mut relief);
             self.stop_largest_results(&users, &mut relief);
-            self.scanner.note_deleted(&relief.deleted);
+            self.inventory.note_deleted(&relief.deleted);
             self.workloads.containerizer.set_full_volumes(relief.full_volumes);
             for (owner, cause) in &relief.full_results {
                 if self.last.as_ref().and_then(|last| last.full_results.get(owner)) != Some(cause) {
@@ -204,12 +204,12 @@ impl DiskMonitor {
             let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add);
             let used = used.saturating_sub(freed) >> 20;
             let mut usage = Usage::new(used, remaining.into_iter().map(weight));
-            usage.layers = self.scanner.layers.remove(namespace).unwrap_or_default();
+            usage.layers = self.inventory.layers.remove(namespace).unwrap_or_default();
             if usage != Usage::default() {
                 report.insert(namespace.clone(), usage);
             }
         }
-        self.workloads.feed.report(DISK_TOPIC, &report);
+        self.workloads.feed.report(|all| &mut all.disk, &report);
     }
 
     /// Relieves a shortage that lasted from before the scan, when `free_mb` were free, until now.

@@ -1,4 +1,4 @@
-//! Measures who uses the work directory's disk: workloads, volumes, and the sandboxes of terminated containers.
+//! Attributes the work directory's disk to its users: workloads, volumes, and the sandboxes of terminated containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use agent_config::Flags;
 use agent_containers::containerizer::Containerizer;
+use agent_containers::isolators::Freshness;
 use agent_containers::replicas::ReplicaFiles;
 use agent_containers::storage::volume_paths::VolumePath;
 use agent_model::allocation::scalar;
@@ -14,7 +15,7 @@ use agent_model::container_id;
 use agent_model::layout::WORKLOAD_LOGS;
 use agent_model::sandbox_layout::{self, LATEST};
 use agent_model::volume::{ROLES, Volume};
-use agent_sys::{du, mountinfo};
+use agent_sys::mountinfo;
 use protocol::v1;
 use task_logs::layout::{Log, namespace_of};
 use task_logs::retention;
@@ -64,7 +65,7 @@ impl DiskUser {
     }
 }
 
-pub(super) struct Scanner {
+pub(super) struct Inventory {
     pub(super) work_dir: PathBuf,
     docker_volumes: PathBuf,
     /// The sandboxes of terminated containers do not change, and are measured once. Each has its bytes, and whether it
@@ -78,7 +79,7 @@ pub(super) struct Scanner {
     pub(super) host_paths: BTreeSet<PathBuf>,
 }
 
-impl Scanner {
+impl Inventory {
     pub(super) fn new(config: &Flags) -> Self {
         let docker_volumes = config.work_dir.join(&config.docker.docker_volume_dir);
         Self {
@@ -136,7 +137,7 @@ impl Scanner {
         for ReplicaFiles { layer, role, .. } in replicas {
             if is_wanted(Some(&role)) {
                 users.push(DiskUser {
-                    bytes: measure(&layer),
+                    bytes: measure(workloads, vec![layer.clone()], &[]),
                     data: Some(layer.clone()),
                     kind: Kind::Layer(layer),
                     namespace: Some(role),
@@ -152,11 +153,11 @@ impl Scanner {
             }
             finished.extend(own.into_iter().map(|path| (path, false)));
         }
-        users.extend(self.group_terminated(finished, budgets, is_wanted));
+        users.extend(self.group_terminated(workloads, finished, budgets, is_wanted));
         for (path, namespace, reserved_mb) in self.volumes(workloads) {
             if is_wanted(namespace.as_deref()) {
                 users.push(DiskUser {
-                    bytes: measure(&path),
+                    bytes: measure(workloads, vec![path.clone()], &[]),
                     data: Some(path.clone()),
                     kind: Kind::Volume(path),
                     namespace,
@@ -165,7 +166,7 @@ impl Scanner {
             }
         }
         users.extend(self.measure_logs(budgets, is_wanted));
-        let host_paths = self.measure_host_paths(&users, is_complete);
+        let host_paths = self.measure_host_paths(workloads, &users, is_complete);
         users.extend(host_paths);
         users
     }
@@ -194,7 +195,12 @@ impl Scanner {
     }
 
     /// Measures the host paths on this disk that services and jobs can write to, if the host `is_short` of space.
-    fn measure_host_paths(&mut self, users: &[DiskUser], is_short: bool) -> Vec<DiskUser> {
+    fn measure_host_paths(
+        &mut self,
+        workloads: &Workloads,
+        users: &[DiskUser],
+        is_short: bool,
+    ) -> Vec<DiskUser> {
         if !is_short {
             self.host_paths.clear();
             return Vec::new();
@@ -225,7 +231,7 @@ impl Scanner {
                 && !inner.iter().any(|other| other != path && other.starts_with(path))
         });
         let users = measurable.map(|path| DiskUser {
-            bytes: measure(path),
+            bytes: measure(workloads, vec![path.clone()], &[]),
             data: Some(path.clone()),
             kind: Kind::HostPath(path.clone()),
             namespace: None,
@@ -237,6 +243,7 @@ impl Scanner {
     /// Measures sandboxes that no longer change, each with whether its task was evicted, and groups them into users.
     fn group_terminated(
         &mut self,
+        workloads: &Workloads,
         sandboxes: Vec<(PathBuf, bool)>,
         budgets: &Budgets,
         is_wanted: impl Fn(Option<&str>) -> bool,
@@ -247,7 +254,12 @@ impl Scanner {
             let (framework, task) = (name_of(&path, 4), name_of(&path, 2));
             let namespace = prefix_of_task(task).filter(|_| framework == budgets.framework);
             if is_wanted(namespace) {
-                let measured = || (measure(&path), was_evicted || is_tombstone(&path));
+                let measured = || {
+                    (
+                        measure(workloads, vec![path.clone()], &[]),
+                        was_evicted || is_tombstone(&path),
+                    )
+                };
                 let (bytes, is_void) = known.get(&path).copied().unwrap_or_else(measured);
                 let owner = budgets.owner_of_results(framework, task).filter(|_| !is_void);
                 let key = (namespace.map(str::to_owned), owner.map(str::to_owned));
@@ -301,13 +313,12 @@ fn running(
     mut directories: Vec<PathBuf>,
     replica: Option<ReplicaFiles>,
 ) -> DiskUser {
-    let (mut mounts, mut unlinked_bytes) = (Vec::new(), 0);
+    let mut mounts = Vec::new();
     for footprint in
         workload.containers.iter().filter_map(|id| workloads.containerizer.footprint(id))
     {
         directories.extend(footprint.layers);
         mounts.extend(footprint.mounts);
-        unlinked_bytes += footprint.unlinked_bytes;
         if let Some(namespace) = &workload.namespace {
             layers.entry(namespace.clone()).or_default().extend(footprint.pulled);
         }
@@ -318,17 +329,14 @@ fn running(
         directories.push(replica.layer);
         mounts.push(replica.volumes);
     }
-    directories.sort();
-    directories.dedup_by(|inner, outer| inner.starts_with(outer));
-    let bytes =
-        directories.iter().map(|path| measure(path)).fold(unlinked_bytes, u64::saturating_add);
+    let bytes = measure(workloads, directories, &workload.containers);
     let (namespace, reserved_mb) = (workload.namespace.clone(), workload.reserved("disk"));
     DiskUser { kind: Kind::Running(workload, mounts), namespace, bytes, reserved_mb, data }
 }
 
-fn measure(directory: &Path) -> u64 {
-    du::measure(directory)
-        .map_or(0, |it| if it.is_complete { it.bytes } else { UNMEASURABLE_BYTES })
+fn measure(workloads: &Workloads, directories: Vec<PathBuf>, containers: &[String]) -> u64 {
+    let usage = workloads.containerizer.disk_usage(directories, containers, Freshness::Current);
+    if usage.is_complete { usage.bytes } else { UNMEASURABLE_BYTES }
 }
 
 /// Returns the component of a path that is `up` levels above the last.

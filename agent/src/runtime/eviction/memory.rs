@@ -8,7 +8,7 @@ use agent_config::Flags;
 use agent_model::exit::LimitedResource;
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_sys::kernel_files;
-use task_usage::{Budgets, MEMORY_TOPIC, Report, Usage, heaviest};
+use task_usage::{Budgets, Report, Usage, heaviest};
 
 use super::workloads::{Workload, Workloads};
 
@@ -98,7 +98,7 @@ impl MemoryMonitor {
         if has_quotas {
             return pause.min(QUOTA_INTERVAL);
         }
-        self.workloads.feed.report(MEMORY_TOPIC, &Report::new());
+        self.workloads.feed.report(|all| &mut all.memory, &Report::new());
         pause
     }
 
@@ -185,7 +185,7 @@ impl MemoryMonitor {
                 report.insert(namespace.clone(), Usage::new(used, users.iter().map(|user| user.0)));
             }
         }
-        self.workloads.feed.report(MEMORY_TOPIC, &report);
+        self.workloads.feed.report(|all| &mut all.memory, &report);
         evicted
     }
 }

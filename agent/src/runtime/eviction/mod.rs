@@ -11,10 +11,10 @@ mod workloads;
 
 use std::sync::{Arc, mpsc};
 
+use agent_channel::Feed;
 use agent_config::Flags;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_shim::cgroups::Cgroups;
-use network::feed::Feed;
 
 use self::disk::DiskMonitor;
 pub(crate) use self::disk::reserve_bytes as disk_reserve_bytes;

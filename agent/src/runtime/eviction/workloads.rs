@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_channel::Feed;
 use agent_containers::containerizer::Containerizer;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_core::state::State;
 use agent_model::allocation::scalar;
 use agent_model::container_id;
 use agent_model::exit::{Limitation, LimitedResource};
-use network::feed::Feed;
 use protocol::v1;
 use task_usage::{Budgets, KEY, prefix_of_task};
 

@@ -6,9 +6,9 @@ mod transport;
 
 use std::time::{Duration, SystemTime};
 
+use agent_channel::Feed;
 use agent_config::Flags;
 use agent_containers::isolators::LogStore;
-use network::feed::Feed;
 use task_logs::layout::Log;
 use task_logs::retention;
 use tokio_util::task::AbortOnDropHandle;

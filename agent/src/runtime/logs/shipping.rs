@@ -4,7 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use network::feed::{Feed, View};
+use agent_channel::Feed;
+use durable_file::Writer;
+use network::feed::View;
 use task_logs::api::{Query, Receiver, SHIPPING_KEY, Stream};
 use task_logs::read::{Excerpt, Positions, Request};
 use tokio::task::spawn_blocking;
@@ -90,8 +92,7 @@ impl Shipper<'_> {
             request.positions = positions;
             let content = serde_json::to_vec(&(request.query.since, &request.positions))?;
             let path = root.join(POSITIONS_FILE);
-            tokio::fs::write(path.with_extension("draft"), content).await?;
-            tokio::fs::rename(path.with_extension("draft"), path).await?;
+            spawn_blocking(move || Writer::volatile().replace(&path, &content)).await??;
         }
         Ok(excerpts.iter().any(|excerpt| excerpt.paused_at.is_some()))
     }
@@ -148,7 +149,7 @@ impl Shipper<'_> {
             if !problem.is_empty() {
                 tracing::warn!("log shipping: {problem}");
             }
-            self.feed.report(SHIPPING_KEY, &problem);
+            self.feed.report(|all| &mut all.log_shipping, &problem);
             self.problem = Some(problem);
         }
     }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_containers::isolators::Freshness;
 use agent_containers::storage::volume_paths::VolumePath;
 use agent_core::state::State;
 use agent_model::sandbox_layout;
 use agent_model::volume::Volume;
-use agent_sys::du;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::recorder::Recorder;
@@ -53,7 +53,10 @@ impl DiskSampler {
         let scans = self.plan(&data.read().state);
         for Scan { id, containers, directories } in scans {
             let began = cpu_time();
-            let Some(bytes) = self.scan(&containers, directories) else { continue };
+            // A walk from the start of a container would stand for its whole first interval.
+            let is_first = self.known.get(&id).is_none_or(|(_, bytes)| bytes.is_none());
+            let freshness = if is_first { Freshness::Current } else { Freshness::Recent };
+            let Some(bytes) = self.scan(&containers, directories, freshness) else { continue };
             let spacing = SCAN_SPACING * self.known.len() as u32;
             let interval =
                 (cpu_time().saturating_sub(began) * spacing).clamp(INTERVAL_MIN, INTERVAL_MAX);
@@ -85,17 +88,19 @@ impl DiskSampler {
     }
 
     /// Returns `None` if a container has not started yet.
-    fn scan(&self, containers: &[String], mut directories: Vec<PathBuf>) -> Option<u64> {
-        let (work_dir, mut unlinked_bytes) = (&self.recorder.work_dir, 0);
+    fn scan(
+        &self,
+        containers: &[String],
+        mut directories: Vec<PathBuf>,
+        freshness: Freshness,
+    ) -> Option<u64> {
+        let (work_dir, containerizer) =
+            (&self.recorder.work_dir, &self.recorder.meter.containerizer);
         for id in containers {
-            let footprint = self.recorder.meter.containerizer.footprint(id)?;
+            let footprint = containerizer.footprint(id)?;
             let is_own = |path: &PathBuf| path.starts_with(work_dir) && path != work_dir;
             directories.extend(footprint.mounts.into_iter().filter(is_own).chain(footprint.layers));
-            unlinked_bytes += footprint.unlinked_bytes;
         }
-        directories.sort();
-        directories.dedup_by(|inner, outer| inner.starts_with(outer));
-        let sizes = directories.iter().filter_map(|path| du::measure(path).ok());
-        Some(sizes.map(|size| size.bytes).fold(unlinked_bytes, u64::saturating_add))
+        Some(containerizer.disk_usage(directories, containers, freshness).bytes)
     }
 }

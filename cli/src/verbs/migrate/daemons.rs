@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::CommandFactory;
+use cli_client::client::{Address, FlagsError, Leader, MasterSource, listen_address, read_flags};
 use futures::StreamExt;
 use protocol::v1::AgentInfo;
 use protocol::v1::master::response::GetState;
 use protocol::v1::master::response::get_agents::Agent;
 
 use super::preflight::{DIFFERS, FAILS, Finding, UNCHECKED};
-use crate::client::{Address, FlagsError, Leader, MasterSource, listen_address, read_flags};
 use crate::flags::{FlagFinding, RemoteChecker, Verdict};
 use crate::verbs::Arguments;
 
@@ -17,7 +17,18 @@ use crate::verbs::Arguments;
 const REQUESTS_MAX: usize = 64;
 
 /// A daemon's `host:port`, with its flags or the reason why they cannot be read.
-type DaemonFlags = (String, Result<BTreeMap<String, String>, String>);
+type DaemonFlags = (String, Result<BTreeMap<String, String>, ReadError>);
+
+/// Why the flags of a daemon are unknown.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("{0}")]
+    NoAddress(String),
+    #[error("{0}; see --from-credential")]
+    Denied(FlagsError),
+    #[error(transparent)]
+    Request(FlagsError),
+}
 
 /// Returns the addresses of each master in `--from`. ZooKeeper has the leader's hostname and its IP address.
 pub(super) async fn masters(sources: &[MasterSource]) -> anyhow::Result<Vec<Vec<Address>>> {
@@ -78,13 +89,14 @@ impl Daemons {
 
     /// Checks whether an agent accepted no connection.
     pub(super) fn is_down(&self, id: &str) -> bool {
-        matches!(self.agents.get(id), Some((_, Err(cause))) if cause.starts_with("cannot connect"))
+        matches!(self.agents.get(id), Some((_, Err(ReadError::Request(FlagsError::Connect(_))))))
     }
 }
 
 /// Tries a master's addresses until one responds with its flags.
 async fn read_master(addresses: &[Address]) -> DaemonFlags {
-    let mut last: DaemonFlags = (String::new(), Err("the master has no address".to_owned()));
+    let mut last: DaemonFlags =
+        (String::new(), Err(ReadError::NoAddress("the master has no address".to_owned())));
     for address in addresses {
         last = (address.to_string(), read(address).await);
         if last.1.is_ok() {
@@ -97,17 +109,17 @@ async fn read_master(addresses: &[Address]) -> DaemonFlags {
 async fn read_agent(agent: &Agent) -> (String, DaemonFlags) {
     let flags = match listen_address(agent) {
         Ok(address) => read(&address).await,
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(ReadError::NoAddress(error.to_string())),
     };
     (agent.agent_info.id.clone().unwrap_or_default().value, (host(&agent.agent_info), flags))
 }
 
-async fn read(address: &Address) -> Result<BTreeMap<String, String>, String> {
+async fn read(address: &Address) -> Result<BTreeMap<String, String>, ReadError> {
     read_flags(address).await.map_err(|error| match error {
         FlagsError::Status(status) if matches!(status.as_u16(), 401 | 403) => {
-            format!("the response is {status}; see --from-credential")
+            ReadError::Denied(error)
         }
-        other => other.to_string(),
+        other => ReadError::Request(other),
     })
 }
 
@@ -155,7 +167,7 @@ mod tests {
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
     use super::*;
-    use crate::table;
+    use cli_client::table;
 
     /// Starts a daemon that sends the same response to every request for `/flags`.
     async fn serve(status: &'static str, flags: Value) -> Address {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Context;
+use cli_client::client::Leader;
+use cli_client::table::Row;
 use protocol::v1::master::call::Type;
 use serde::{Deserialize, Serialize};
 
 use super::OPERATOR_API;
-use crate::client::Leader;
-use crate::table::Row;
 
 /// A connected agent or framework.
 #[derive(Debug, Deserialize, Serialize)]

@@ -16,14 +16,14 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args};
+use cli_client::client::{Leader, MasterSource, OtherCluster};
+use cli_client::say::say;
+use cli_client::table;
+use cli_client::verbs::{Masters, block_on};
 
 use self::plan::{Plan, Step};
 use self::settings::Settings;
 use self::survey::Survey;
-use super::{Masters, block_on};
-use crate::client::{Leader, MasterSource, OtherCluster};
-use crate::say::say;
-use crate::table;
 
 const EXAMPLES: &str = "\
 Every form can be repeated, and only --switch affects Mesos. Masters with --await-switch then adopt the

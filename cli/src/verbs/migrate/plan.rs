@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use cli_client::client::{Leader, OperatorError};
+use cli_client::table::Row;
+use cli_client::verbs::details;
 use protocol::duration_text;
 use protocol::v1::maintenance::{Schedule, Window};
 use protocol::v1::master::Call;
@@ -15,9 +18,6 @@ use protocol::v1::{MachineId, Unavailability, WeightInfo};
 use serde::Serialize;
 
 use super::settings::{Machine, Settings};
-use crate::client::{Leader, OperatorError};
-use crate::table::Row;
-use crate::verbs::details;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -3,12 +3,11 @@
 use std::char::REPLACEMENT_CHARACTER;
 use std::collections::BTreeSet;
 
+use cli_client::table::Row;
 use protocol::v1::master::response::GetState;
 use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::{ContainerInfo, Resource, image};
 use serde::Serialize;
-
-use crate::table::Row;
 
 /// One problem of an agent, framework, executor, task, flag or module.
 #[derive(Debug, PartialEq, Serialize)]

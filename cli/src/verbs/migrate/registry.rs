@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use cli_client::client::Leader;
 use serde::{Deserialize, Serialize};
 
 use super::plan::{Action, Step};
-use crate::client::Leader;
 
 const PATH: &str = "/registrar(1)/registry";
 

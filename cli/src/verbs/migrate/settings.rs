@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use anyhow::Context;
+use cli_client::client::{Address, Leader};
 use protocol::v1::master::call::Type;
 use protocol::v1::quota::{QuotaConfig, QuotaStatus};
 use protocol::v1::{MachineId, Unavailability};
 
 use super::OPERATOR_API;
-use crate::client::{Address, Leader};
 
 /// A machine id with its hostname in lowercase, as masters compare it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

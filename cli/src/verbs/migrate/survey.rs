@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use cli_client::client::{Leader, MasterSource};
+use cli_client::say::chain;
 use protocol::v1::master::call::Type;
 use protocol::v1::master::response::GetState;
 use serde::Deserialize;
@@ -12,8 +14,6 @@ use super::lockouts::{self, Authentication};
 use super::members::{self, Member};
 use super::preflight::{self, BLOCKS, Finding};
 use super::registry::Registry;
-use crate::client::{Leader, MasterSource};
-use crate::say::chain;
 
 /// A Mesos cluster at one moment.
 pub(super) struct Survey {

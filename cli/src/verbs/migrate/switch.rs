@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use cli_client::client::{Leader, MasterSource, TakeoverStatus};
+use cli_client::say::say;
+use cli_client::table;
 use protocol::v1::master::call::Type;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,9 +16,6 @@ use super::preflight::{BLOCKS, Finding};
 use super::registry::{Import, Registry};
 use super::survey::Survey;
 use super::{Migrate, UNREADABLE, members};
-use crate::client::{Leader, MasterSource, TakeoverStatus};
-use crate::say::say;
-use crate::table;
 
 /// How long the leader may take to change its entry in ZooKeeper.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);

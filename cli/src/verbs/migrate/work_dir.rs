@@ -4,10 +4,10 @@ use std::path::Path;
 
 use agent::MesosAgent;
 use anyhow::{Context, ensure};
+use cli_client::table;
+use cli_client::verbs::holdings;
 
 use super::plan::{Action, Step};
-use crate::table;
-use crate::verbs::holdings;
 
 /// Prints the agent id, reservations and volumes. Fails if an agent could not import them now.
 pub(super) fn preview(work_dir: &Path, json: bool) -> anyhow::Result<()> {

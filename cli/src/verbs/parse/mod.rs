@@ -7,9 +7,12 @@ use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{Args, Command, CommandFactory, FromArgMatches, Subcommand};
+use cli_client::flags::{common, variables};
+use cli_client::say;
+use cli_client::verbs::{connection, job};
 
-use super::{Arguments, Global, HELP_WIDTH, Verb, connection, help, job, replay};
-use crate::{flags, say};
+use super::{Arguments, Global, HELP_WIDTH, Verb, help, replay};
+use crate::flags;
 
 // The part of `Verb` that scripts run once for each submission.
 #[derive(Debug, Subcommand)]
@@ -29,10 +32,10 @@ fn command_for(words: &[OsString]) -> Command {
 /// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let command = command_for(&words);
-    let words = flags::common::move_behind_command(&command, words);
-    let context = flags::common::context(&words);
+    let words = common::move_behind_command(&command, words);
+    let context = common::context(&words);
     let words = replay::supply_dir(words, &command, || Some(connection::default_master(context)));
-    let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
+    let (mut command, words, mut report) = flags::resolve(command, words, &variables());
     let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
         Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
     });

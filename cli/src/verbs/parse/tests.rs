@@ -2,6 +2,10 @@
 
 use std::path::PathBuf;
 
+use clap_complete::Shell;
+use cli_client::standalone;
+use cli_client::verbs::{PlatformVerb, completions};
+
 use super::*;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
@@ -38,7 +42,7 @@ fn common_flags_may_precede_the_command() {
         ("m --context", "m --context"),
     ] {
         let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let moved = flags::common::move_behind_command(&Arguments::command(), words(line));
+        let moved = common::move_behind_command(&Arguments::command(), words(line));
         assert_eq!(moved, words(expected));
     }
 }
@@ -106,7 +110,9 @@ fn values_may_be_in_files() {
 #[test]
 fn commands_keep_their_underscores() {
     let arguments = parse("mesolith execute agent --work_dir");
-    let Verb::Execute(execute) = arguments.expect("a valid command line").verb else {
+    let Verb::Platform(execute @ PlatformVerb::Execute(..)) =
+        arguments.expect("a valid command line").verb
+    else {
         panic!("not execute")
     };
     assert!(format!("{execute:?}").contains("--work_dir"));
@@ -188,7 +194,10 @@ fn job_commands_are_the_same_without_the_other_definitions() {
         assert_eq!(output(format!("mesolith job {rest}")), with_all);
     }
     let parsed = parse("mesolith job list --logging-level trace").expect("valid");
-    assert!(matches!(parsed.verb, Verb::Job(_)) && parsed.global.logging_level.is_some());
+    assert!(
+        matches!(parsed.verb, Verb::Platform(PlatformVerb::Job(_)))
+            && parsed.global.logging_level.is_some()
+    );
 }
 
 #[test]
@@ -207,4 +216,39 @@ fn invalid_master_addresses_are_rejected() {
     assert!(parse("mesolith task list --master zk://a:1,b:1/mesos").is_ok());
     assert!(parse("mesolith task list --master zk://a:1").is_err());
     assert!(parse("mesolith task list --master a:x").is_err());
+}
+
+#[test]
+fn only_visible_flags_are_completed() {
+    for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
+        let mut script = Vec::new();
+        let mut command = completions::visible(&Arguments::command());
+        clap_complete::generate(shell, &mut command, "mesolith", &mut script);
+        let script = String::from_utf8(script).expect("text");
+        assert!(!script.contains("parent-pid"), "{shell}");
+        for flag in ["work-dir", "logging-level", "transfer", "version"] {
+            assert!(script.contains(flag), "{shell} lacks {flag}");
+        }
+    }
+}
+
+#[test]
+fn the_client_only_binary_has_each_command_or_explains_its_absence() {
+    fn compare(whole: &Command, client: &Command, path: &[&str]) {
+        for command in whole.get_subcommands() {
+            let path = [path, &[command.get_name()]].concat();
+            let words: Vec<_> = path.iter().map(OsString::from).collect();
+            let counterpart = client.find_subcommand(command.get_name());
+            assert_eq!(
+                standalone::absent_command(&words).is_some(),
+                counterpart.is_none(),
+                "{path:?}"
+            );
+            if let Some(counterpart) = counterpart {
+                compare(command, counterpart, &path);
+            }
+        }
+    }
+    standalone::command().debug_assert();
+    compare(&Arguments::command(), &standalone::command(), &["mesolith"]);
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
+use cli_client::table;
 
 use super::source::Source;
-use crate::table;
 
 const EXAMPLES: &str = "\
 Compares up to the end of the shortest journal. Exits with 0 if the journals agree, 1 if they diverge.

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, Write};
 
 use anyhow::Context;
 use clap::Args;
+use cli_client::table;
 use history::states::States;
 use history::workloads::{self, ItemChange};
 use replay::{Journal, Moment};
@@ -12,7 +13,6 @@ use serde::Serialize;
 use super::place::Place;
 use super::remote::{Listing, Remote};
 use super::source::Source;
-use crate::table;
 
 const EXAMPLES: &str = "\
 Markers: + added, - removed, ~ changed.

@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use cli_client::resolve::{can_appear, sendable};
+use cli_client::say::{chain, say};
+use cli_client::verbs::block_on;
+use cli_client::verbs::event_filters::{self, EventFilters};
 use history::log::{last_within, search_within};
 use history::states::States;
 use history::workloads::{self, LogDefinitions};
@@ -17,10 +21,6 @@ use super::printer::{Form, Printer};
 use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
 use super::workloads::{WorkloadFilters, Workloads};
-use crate::client::{can_appear, sendable};
-use crate::say::{chain, say};
-use crate::verbs::block_on;
-use crate::verbs::event_filters::{self, EventFilters};
 
 /// Minimum interval between polls.
 const POLL: Duration = Duration::from_millis(200);

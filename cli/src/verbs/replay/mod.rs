@@ -30,8 +30,8 @@ use self::failure::{is_closed_pipe, journal_error};
 use self::remote::Remote;
 pub(super) use self::remote::supply_dir;
 use self::source::Source;
-use crate::exit;
-use crate::say::{chain, say};
+use cli_client::exit;
+use cli_client::say::{chain, say};
 
 const EXAMPLES: &str = "\
 DIR is a master's work directory or a copy of it. Replay never writes, so the master may be running.

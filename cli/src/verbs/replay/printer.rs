@@ -3,9 +3,8 @@
 use std::io::{self, BufWriter, Stdout, Write};
 use std::sync::Arc;
 
+use cli_client::plain;
 use replay::{Fact, Facts, Line};
-
-use crate::plain;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form {

@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use cli_client::client::{ClientSecurity, Leader, MasterSource};
+use cli_client::verbs::block_on;
 use replay::Moment;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::place::Place;
-use crate::client::{ClientSecurity, Leader, MasterSource};
-use crate::verbs::block_on;
 
 /// Items per request.
 pub(super) const PAGE: usize = 10_000;

@@ -1,6 +1,8 @@
 //! `mesolith replay services`: lists the services at a past point.
 
 use clap::Args;
+use cli_client::say::say;
+use cli_client::table::{self, Row};
 use history::states::States;
 use replay::{Journal, Moment};
 use scheduler_core::model::{Scale, Service};
@@ -8,8 +10,6 @@ use serde::Serialize;
 
 use super::place::Place;
 use super::source::Source;
-use crate::say::say;
-use crate::table::{self, Row};
 
 #[derive(Debug, Args)]
 pub(super) struct Services {

@@ -3,6 +3,7 @@
 use std::io::{self, BufWriter, Write};
 
 use clap::Args;
+use cli_client::{plain, table};
 use history::workloads::ItemChange;
 use query::ShownEntry;
 use replay::Journal;
@@ -11,7 +12,6 @@ use super::diff::write_grouped;
 use super::place::Place;
 use super::remote::Remote;
 use super::source::Source;
-use crate::{plain, table};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -4,10 +4,10 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::Args;
+use cli_client::say::{chain, say};
 use replay::{Journal, JournalError};
 
 use super::failure::journal_error;
-use crate::say::{chain, say};
 
 #[derive(Debug, Args)]
 pub(super) struct Source {

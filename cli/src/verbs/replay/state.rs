@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
 
 use clap::Args;
+use cli_client::table;
 use history::resolve::replace_names;
 use history::states::States;
 use history::workloads::{self, ItemKind};
@@ -15,7 +16,6 @@ use super::place::Place;
 use super::remote::Remote;
 use super::source::Source;
 use super::workloads::{WorkloadFilters, Workloads};
-use crate::table;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
+use cli_client::say::say;
 use replay::{Journal, Moment};
 
 use super::source::Source;
-use crate::say::say;
 
 #[derive(Debug, Args)]
 pub(super) struct Timeline {

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use anyhow::Context;
 use clap::Args;
+use cli_client::say::say;
+use cli_client::verbs::block_on;
 use master::config::AllocationFlags;
 use replay::Moment;
 use tokio::net::TcpListener;
 
 use super::source::Source;
-use crate::say::say;
-use crate::verbs::block_on;
 
 #[derive(Debug, Args)]
 pub(super) struct Ui {

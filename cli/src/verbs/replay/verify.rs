@@ -9,7 +9,7 @@ use super::source::Source;
 #[derive(Debug, Args)]
 pub(super) struct Verify {
     #[command(flatten)]
-    json: crate::table::JsonFlag,
+    json: cli_client::table::JsonFlag,
 
     #[command(flatten)]
     pub(super) source: Source,

@@ -1,6 +1,8 @@
 //! `mesolith replay what-if`: simulates a period with different weights, quotas, flags or agents.
 
 use clap::Args;
+use cli_client::say::say;
+use cli_client::table;
 use master::config::{AllocationFlags, AllocatorModuleFlags, Weights, quantities};
 use master::leader::AllocatorSession;
 use modules::Modules;
@@ -8,8 +10,6 @@ use protocol::role;
 use replay::{Amounts, Changes, Forecast, Journal, Moment, Time, what_if, what_if_with_policy};
 
 use super::source::Source;
-use crate::say::say;
-use crate::table;
 
 /// Maximum count of one `--add-agent`.
 const ADDED_MAX: usize = 10_000;

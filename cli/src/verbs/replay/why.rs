@@ -1,15 +1,15 @@
 //! `mesolith replay why`: prints a task's history, or the journal's part of `mesolith why`.
 
 use clap::Args;
+use cli_client::table;
+use cli_client::verbs::block_on;
+use cli_client::verbs::why::Period;
 use history::states::States;
 use query::incidents::{Question, Report, incidents};
 use replay::{Journal, Moment, TaskHistory, Time, WhyError};
 
 use super::remote::{Remote, moment};
 use super::source::Source;
-use crate::table;
-use crate::verbs::block_on;
-use crate::verbs::why::Period;
 
 const ONLY_TASKS: &str = "--framework and --at apply only to a task; for incidents, use --until";
 const EXAMPLES: &str = "\
@@ -96,7 +96,8 @@ impl Why {
         let incidents = || block_on(self.period.fetch(&remote.leader(), self.task.as_deref()));
         let report = match self.task().map(of_task) {
             Some(Err(error))
-                if self.may_be_other() && error.to_string().starts_with("unknown task") =>
+                if self.may_be_other()
+                    && cli_client::client::ServiceError::is_not_found(&error) =>
             {
                 incidents().map_err(|_| error)?
             }

@@ -1,6 +1,7 @@
 //! `mesolith replay why-not`: explains missing offers at a past point.
 
 use clap::Args;
+use cli_client::verbs::framework_explain;
 use master::config::{AllocationFlags, quantities};
 use protocol::explanation::{AgentExplanation, Explanation};
 use replay::{Amounts, Journal, Moment, WhyNot, why_not};
@@ -8,7 +9,6 @@ use serde::Deserialize;
 
 use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
-use crate::verbs::framework_explain;
 
 const EXAMPLES: &str = "\
 Runs the allocator on the state at that point. Master flags are not journaled: pass any allocator

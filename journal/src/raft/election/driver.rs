@@ -36,11 +36,25 @@ async fn send_heartbeats(
 ) -> Result<(), Fatal<TypeConfig>> {
     loop {
         if run.raft.is_leader() {
+            review_followers(core, run);
             run.raft.trigger().heartbeat().await?;
         }
         runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
         rest_while_alone(core, run).await;
     }
+}
+
+fn review_followers(core: &JournalContext, run: &RaftInstance) {
+    let metrics = run.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    run.lag.sample(&metrics, core.config.quorum_timeout());
+    let membership = metrics.membership_config.membership();
+    core.network.acknowledgements.confirm(
+        metrics.id,
+        membership,
+        core.config.rpc_timeout(),
+        runtime::now(),
+    );
 }
 
 async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
@@ -87,7 +101,9 @@ async fn check_timer(
     if state == ServerState::Leader && is_supported {
         timer.leader_contact(vote, now);
     }
-    if state == ServerState::Leader || !may_campaign {
+    let last = run.replica.store.last().map(|mark| mark.log_id());
+    let may_vote = core.network.rebuild.may_vote(vote.leader_id.term.saturating_add(1), last);
+    if state == ServerState::Leader || !may_campaign || !may_vote {
         return Ok(poll_interval(core));
     }
     let leader = timer.leader.map(|vote| vote.leader_id.voted_for);

@@ -87,7 +87,7 @@ impl Elections {
 }
 
 /// Builds a pre-vote for term 0. It has no effect, and a member of any release responds with its current vote.
-fn probe() -> VoteRequest<TypeConfig> {
+pub(crate) fn probe() -> VoteRequest<TypeConfig> {
     VoteRequest::new(Vote::new(0, 0), None)
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -20,16 +20,16 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use super::coalesce::{FollowerPace, coalesce};
 use super::health::PeerHealth;
 use super::message::{
-    AppendResult, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode,
-    encode,
+    AppendReply, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode, encode,
 };
+use crate::raft::rebuild::{Acknowledgements, Observation, Rebuild, Receipt, Recipient};
 use crate::runtime;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::store::WeakLog;
 use crate::types::chain::Hash;
 use crate::types::member::Member;
-use crate::types::raft::{TypeConfig, Vote};
+use crate::types::raft::{LogId, TypeConfig, Vote};
 use crate::types::transport::{Frames, Peer, Transport, TransportError};
 
 type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
@@ -40,8 +40,9 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) identity: Arc<RwLock<Identity>>,
-
     pub(crate) peers: PeerHealth,
+    pub(crate) acknowledgements: Acknowledgements,
+    pub(crate) rebuild: Rebuild,
     /// This member's log, once it is open. Appends carry its hash chain.
     pub(crate) log: WeakLog,
     /// Whether the cluster prunes on low disk space by default.
@@ -69,8 +70,15 @@ impl Network {
             incarnation: member.incarnation.as_str().into(),
             auto_prune: self.auto_prune.clone(),
             recovery_term: self.recovery_term.clone(),
+            acknowledgements: self.acknowledgements.clone(),
         };
-        Connection { peer, address, log: self.log.clone(), peers: self.peers.clone() }
+        Connection {
+            peer,
+            address,
+            log: self.log.clone(),
+            peers: self.peers.clone(),
+            rebuild: self.rebuild.clone(),
+        }
     }
 }
 
@@ -80,6 +88,16 @@ pub(crate) struct Connection {
     address: Address,
     log: WeakLog,
     peers: PeerHealth,
+    rebuild: Rebuild,
+}
+
+/// An append whose response is outstanding.
+#[derive(Clone, Copy)]
+struct SentAppend {
+    at: Instant,
+    term: u64,
+    /// For an append without entries, the last entry that openraft counts as acknowledged.
+    matched: Option<LogId>,
 }
 
 #[derive(Clone)]
@@ -89,10 +107,25 @@ struct Address {
     incarnation: Arc<str>,
     auto_prune: Arc<AtomicBool>,
     recovery_term: Arc<AtomicU64>,
+    acknowledgements: Acknowledgements,
 }
 
 impl Address {
-    fn seal(&self, body: Vec<u8>, hash: Option<Hash>) -> Result<Bytes, TransportError> {
+    fn recipient(&self, term: u64) -> Recipient {
+        Recipient { term, node: self.node, incarnation: self.incarnation.clone() }
+    }
+
+    fn receipt(&self, term: u64, log: &WeakLog) -> Receipt {
+        let durable = log.upgrade().and_then(|log| log.last_durable());
+        self.acknowledgements.receipt(&self.recipient(term), durable)
+    }
+
+    fn seal(
+        &self,
+        body: Vec<u8>,
+        hash: Option<Hash>,
+        receipt: Option<Receipt>,
+    ) -> Result<Bytes, TransportError> {
         encode(&Envelope {
             cluster_id: self.cluster_id.to_string(),
             node: self.node,
@@ -100,6 +133,7 @@ impl Address {
             hash: hash.map(|hash| hash.0.to_vec()),
             auto_prune: self.auto_prune.load(Ordering::Relaxed),
             recovery_term: self.recovery_term.load(Ordering::Relaxed),
+            receipt,
             body,
         })
     }
@@ -122,7 +156,7 @@ impl Connection {
             PeerRequest::Append(request) => self.log.hash_after(request),
             _ => None,
         };
-        let request = self.address.seal(encode(ask)?.into(), hash)?;
+        let request = self.address.seal(encode(ask)?.into(), hash, None)?;
         let (node, sent) = (self.address.node, runtime::now());
         let reply = self.peer.ask(request).await;
         self.peers.record(node, &reply);
@@ -135,7 +169,7 @@ impl Connection {
     /// Sends a [`PeerRequest::Check`]. Its result is not recorded as the peer's health: a member that takes no part in
     /// Raft responds too.
     pub(crate) async fn check(&self) -> Result<PeerResponse, TransportError> {
-        let request = self.address.seal(encode(&PeerRequest::Check)?.into(), None)?;
+        let request = self.address.seal(encode(&PeerRequest::Check)?.into(), None, None)?;
         decode(&self.peer.ask(request).await?)
     }
 
@@ -143,12 +177,57 @@ impl Connection {
         self.ask(&ask, option.hard_ttl()).await.map_err(|error| rpc(&error))
     }
 
+    /// Records the reply to an append, and withholds it from openraft if the peer is reverted.
+    fn screen(
+        &self,
+        reply: Result<AppendReply, TransportError>,
+        sent: Option<SentAppend>,
+    ) -> Rpc<StreamAppendResult<TypeConfig>> {
+        let node = self.address.node;
+        let report = |result: Result<_, TransportError>| {
+            self.peers.record(node, &result);
+            result.map_err(|error| rpc(&error))
+        };
+        let (observation, response) = match reply {
+            Ok(AppendReply::Ok(response)) => match response {
+                Ok(matched) => (Observation::Matched(matched), Some(response)),
+                Err(StreamAppendError::Conflict(entry)) => {
+                    (Observation::Conflict(entry), Some(response))
+                }
+                Err(StreamAppendError::HigherVote(_)) => return report(Ok(response)),
+            },
+            Ok(AppendReply::Reverted(challenge)) => (Observation::Challenge(challenge), None),
+            Ok(AppendReply::Err(cause)) | Err(TransportError(cause)) => {
+                return report(Err(TransportError(cause)));
+            }
+        };
+        let Some(sent) = sent else {
+            return report(Err(TransportError("unexpected response".into())));
+        };
+        let (acknowledgements, recipient) =
+            (&self.address.acknowledgements, self.address.recipient(sent.term));
+        let counts = acknowledgements.observe(&recipient, observation, sent.at, runtime::now());
+        if let Some(response) = response.filter(|_| counts) {
+            self.peers.record_acknowledgement(node, sent.at);
+            return report(Ok(response));
+        }
+        if acknowledgements.reverted_since(sent.term, node).is_none() {
+            return Err(rpc(&TransportError("the response is outdated".into())));
+        }
+        let failure =
+            report(Err(TransportError("the member was reverted, and is not rebuilt yet".into())));
+        // Only a conflict makes openraft discard the lost acknowledgements.
+        sent.matched.map_or(failure, |entry| Ok(Err(StreamAppendError::Conflict(entry))))
+    }
+
     async fn send_snapshot(
         &self,
         vote: Vote,
         snapshot: &SnapshotFile,
     ) -> Result<SnapshotResponse<TypeConfig>, TransportError> {
-        let start = self.address.seal(encode(&SnapshotStart { vote })?.into(), None)?;
+        let receipt = self.address.receipt(vote.leader_id.term, &self.log);
+        let start =
+            self.address.seal(encode(&SnapshotStart { vote })?.into(), None, Some(receipt))?;
         let first = futures::stream::iter([Ok(start)]);
         let frames: Frames = Box::pin(first.chain(super::receive::chunks(snapshot)));
         let reply = self.peer.snapshot(frames).await?;
@@ -186,31 +265,30 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             Pin::new(&mut input).peek().await;
             let pace = Arc::new(FollowerPace::default());
             // Responses arrive in the order of their requests.
-            let (sending, mut send_times) = tokio::sync::mpsc::unbounded_channel();
+            let (sending, mut outstanding) = tokio::sync::mpsc::unbounded_channel();
+            let mut is_first = true;
             let requests: Frames = Box::pin(coalesce(input, pace.clone()).map(move |request| {
-                let _ = sending.send(runtime::now());
-                address.seal(encode(&request)?.into(), log.hash_after(&request))
+                let term = request.vote.leader_id.term;
+                let matched = request.prev_log_id.filter(|_| request.entries.is_empty());
+                let _ = sending.send(SentAppend { at: runtime::now(), term, matched });
+                let receipt = std::mem::take(&mut is_first).then(|| address.receipt(term, &log));
+                address.seal(encode(&request)?.into(), log.hash_after(&request), receipt)
             }));
-            let (peers, node, log) = (&self.peers, self.address.node, &self.log);
+            let connection: &'s Self = self;
+            let (peers, node, log) = (&connection.peers, connection.address.node, &connection.log);
             peers.expect_response(node);
-            let replies = self.peer.append(requests).await;
+            let replies = connection.peer.append(requests).await;
             if replies.is_err() {
                 peers.record(node, &replies);
             }
             let replies = replies.map_err(|error| rpc(&error))?;
             let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
-                let reply = reply.and_then(|reply| decode::<AppendResult>(&reply));
-                let reply = reply.and_then(|reply| reply.map_err(TransportError));
-                peers.record(node, &reply);
-                if let Ok(sent) = send_times.try_recv()
-                    && matches!(&reply, Ok(Ok(_) | Err(StreamAppendError::Conflict(_))))
-                {
-                    peers.record_acknowledgement(node, sent);
-                }
+                let reply = connection
+                    .screen(reply.and_then(|reply| decode(&reply)), outstanding.try_recv().ok());
                 if let Ok(Ok(Some(matched))) = &reply {
                     pace.acknowledged(matched.index, log.committed());
                 }
-                reply.map_err(|error| rpc(&error))
+                reply
             }));
             Ok(replies)
         })
@@ -221,7 +299,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
+        let (term, last) = (request.vote.leader_id.term, request.last_log_id);
         match self.call(PeerRequest::Vote(request), &option).await? {
+            // The campaign may have begun before the detection, and counts this member's own vote.
+            _ if !self.rebuild.may_vote(term, last) => {
+                Err(rpc(&TransportError("this member was reverted".into())))
+            }
             PeerResponse::Vote(response) => Ok(response),
             other => Err(unexpected(other)),
         }
@@ -335,6 +418,8 @@ mod tests {
             transport,
             identity,
             peers,
+            acknowledgements: Acknowledgements::default(),
+            rebuild: Rebuild::default(),
             log,
             auto_prune: Arc::default(),
             recovery_term: Arc::default(),

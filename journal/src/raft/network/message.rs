@@ -9,6 +9,7 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::raft::rebuild::Receipt;
 use crate::storage::identity::Identity;
 use crate::types::raft::{TypeConfig, Vote};
 use crate::types::transport::TransportError;
@@ -31,6 +32,9 @@ pub(crate) struct Envelope {
     /// The term of the cluster's latest recovery, or 0. Members inherit it from their leader.
     #[serde(default)]
     pub(crate) recovery_term: u64,
+    /// In the first message of a leader's stream, the recipient's acknowledgements.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) receipt: Option<Receipt>,
     #[serde(with = "serde_bytes")]
     pub(crate) body: Vec<u8>,
 }
@@ -74,8 +78,14 @@ pub(crate) enum PeerResponse {
     Refused(String),
 }
 
-/// One response in a stream of appends.
-pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, String>;
+/// One response in a stream of appends. Releases up to 0.4.0 encode it as a `Result`.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AppendReply {
+    Ok(StreamAppendResult<TypeConfig>),
+    Err(String),
+    /// The challenge of a reverted member. Only a leader that sent a receipt receives it.
+    Reverted(u64),
+}
 
 /// First frame of a snapshot; the file follows in chunks.
 #[derive(Serialize, Deserialize)]
@@ -156,6 +166,7 @@ pub(crate) fn seal_append(
         hash,
         auto_prune: false,
         recovery_term: 0,
+        receipt: None,
         body,
     })
 }
@@ -196,6 +207,7 @@ mod tests {
             hash: None,
             auto_prune: false,
             recovery_term: 0,
+            receipt: None,
             body: b"body".to_vec(),
         }
     }
@@ -215,6 +227,16 @@ mod tests {
         check(envelope("", 2, "current"), Err("this master belongs to cluster"));
         check(envelope("ours", 3, "current"), Err("this is node 2, not node 3"));
         check(envelope("ours", 2, "lost"), Err("joined with another data directory"));
+    }
+
+    #[test]
+    fn append_replies_keep_their_released_encoding() {
+        type Released = Result<StreamAppendResult<TypeConfig>, String>;
+        assert_eq!(encode(&AppendReply::Ok(Ok(None))).ok(), encode(&Released::Ok(Ok(None))).ok());
+        assert_eq!(
+            encode(&AppendReply::Err("full".into())).ok(),
+            encode(&Released::Err("full".into())).ok()
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The peer protocol, carried as opaque bytes by the [`Transport`](crate::Transport).
 
+mod admission;
 mod client;
 mod coalesce;
 mod health;
@@ -7,6 +8,7 @@ mod message;
 mod receive;
 mod server;
 
+pub(crate) use admission::Admission;
 pub(crate) use client::{Connection, Network};
 pub(crate) use health::PeerHealth;
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};

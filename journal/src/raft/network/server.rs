@@ -11,16 +11,17 @@ use openraft::raft::AppendEntriesRequest;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use super::admission::Admission;
 use super::message::{
-    AppendResult, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode,
-    encode,
+    AppendReply, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode, encode,
 };
 use super::receive::receive;
 use crate::raft::Raft;
 use crate::raft::closed_entries::answer;
-use crate::raft::election::Elections;
+use crate::raft::election::{Elections, probe};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::membership;
+use crate::raft::rebuild::{Receipt, Rejection, StreamStart};
 use crate::raft::replica::Replica;
 use crate::runtime;
 use crate::storage::identity::{Identity, read};
@@ -37,6 +38,7 @@ pub(crate) struct Server {
     pub(crate) raft: Raft,
     pub(crate) replica: Replica,
     pub(crate) identity: Arc<RwLock<Identity>>,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) split: Divergence,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) elections: Elections,
@@ -72,7 +74,16 @@ impl Server {
     async fn try_handle(&self, request: &[u8]) -> Result<PeerResponse, TransportError> {
         let rejection = |error: &dyn std::fmt::Display| TransportError(error.to_string());
         let DecodedMessage { message, hash, .. } = open(&self.identity, request)?;
+        let rebuild = &self.admission.rebuild;
+        let reverted = || Err(rejection(&"this member was reverted, and is not rebuilt yet"));
         match message {
+            PeerRequest::Vote(request) | PeerRequest::PreVote(request)
+                if request.vote != probe().vote
+                    && !rebuild.may_vote(request.vote.leader_id.term, request.last_log_id) =>
+            {
+                reverted()
+            }
+            PeerRequest::Append(_) if rebuild.is_pending() => reverted(),
             PeerRequest::Vote(request) => {
                 self.elections.vote(&self.raft, request).await.map(PeerResponse::Vote)
             }
@@ -115,47 +126,36 @@ impl Server {
     /// Passes appends to openraft in order. The first invalid append ends the stream with the reason.
     pub(crate) fn append(&self, requests: Frames) -> Frames {
         let (reject, rejection) = oneshot::channel();
-        // Clone the fields, not the server: an idle stream would keep the files of a stopped journal open.
-        let (mut reject, identity) = (Some(reject), self.identity.clone());
-        let (mut follow, split) = (self.replica.store.downgrade().follow(), self.split.clone());
-        let leader_contact = self.leader_contact.clone();
-        let (auto_prune, recovery_term) = (self.auto_prune.clone(), self.recovery_term.clone());
-        let elections = self.elections.clone();
-        let opened = requests
-            .map(move |request| -> Option<AppendEntriesRequest<TypeConfig>> {
-                let opened = request.and_then(|request| open(&identity, &request));
-                let opened = opened.and_then(|decoded| {
-                    auto_prune.fetch_or(decoded.auto_prune, Ordering::Relaxed);
-                    recovery_term.fetch_max(decoded.recovery_term, Ordering::Relaxed);
-                    validate_append(decoded.message, decoded.hash, &mut follow, &split)
-                });
-                opened
-                    .inspect(|append| leader_contact.note_append(append))
-                    .inspect_err(|error| {
-                        if let Some(reject) = reject.take() {
-                            // The receiver is gone if the peer closed the connection.
-                            let _ = reject.send(error.to_string());
-                        }
-                    })
-                    .ok()
-            })
-            .take_while(|request| std::future::ready(request.is_some()))
-            .filter_map(std::future::ready)
-            .then(move |append| {
-                let elections = elections.clone();
-                async move {
-                    elections.leader_contact(append.vote).await;
-                    append
-                }
+        let incoming = IncomingAppends {
+            requests,
+            admission: Some(self.admission.clone()),
+            identity: self.identity.clone(),
+            follow: self.replica.store.downgrade().follow(),
+            split: self.split.clone(),
+            leader_contact: self.leader_contact.clone(),
+            elections: self.elections.clone(),
+            auto_prune: self.auto_prune.clone(),
+            recovery_term: self.recovery_term.clone(),
+        };
+        let opened =
+            stream::unfold((Box::new(incoming), reject), |(mut incoming, reject)| async move {
+                let request = incoming.requests.next().await?;
+                let reply = match incoming.accept(request).await {
+                    Ok(append) => return Some((append, (incoming, reject))),
+                    Err(Rejection::Unconfirmed { challenge }) => AppendReply::Reverted(challenge),
+                    Err(Rejection::Other(error)) => AppendReply::Err(error.to_string()),
+                };
+                // The receiver is gone if the peer closed the connection.
+                let _ = reject.send(reply);
+                None
             });
-        let responses = self.raft.stream_append(opened).map(|answer| {
-            let answer: AppendResult = answer.map_err(|error| error.to_string());
-            encode(&answer)
+        let responses = self.raft.stream_append(opened).map(|response| {
+            encode(
+                &response.map_or_else(|error| AppendReply::Err(error.to_string()), AppendReply::Ok),
+            )
         });
-        let last = stream::once(rejection).filter_map(|rejection| {
-            let rejection: Option<AppendResult> = rejection.ok().map(Err);
-            std::future::ready(rejection.map(|rejection| encode(&rejection)))
-        });
+        let last = stream::once(rejection)
+            .filter_map(|reply| std::future::ready(reply.ok().map(|reply| encode(&reply))));
         Box::pin(responses.chain(last))
     }
 
@@ -170,7 +170,11 @@ impl Server {
         let first = frames.next().await;
         let first =
             first.ok_or_else(|| TransportError("the snapshot stream is empty".into()))??;
-        let SnapshotStart { vote } = open(&self.identity, &first)?.message;
+        let DecodedMessage { message: SnapshotStart { vote }, receipt, .. } =
+            open(&self.identity, &first)?;
+        let start =
+            StreamStart { term: vote.leader_id.term, receipt, matched: None, committed: None };
+        self.admission.check(start).await.map_err(|error| TransportError(error.to_string()))?;
         let busy = |_| TransportError("another snapshot is being received".into());
         let _one = self.replica.snapshots.receiving.try_acquire().map_err(busy)?;
         let file = receive(&self.replica.snapshots, frames).await?;
@@ -184,11 +188,54 @@ impl Server {
     }
 }
 
+/// One stream of appends. It holds no [`Server`], with which an idle stream would keep a stopped journal's files open.
+struct IncomingAppends {
+    requests: Frames,
+    /// `None` after the first append.
+    admission: Option<Arc<Admission>>,
+    identity: Arc<RwLock<Identity>>,
+    follow: ChainCheck,
+    split: Divergence,
+    leader_contact: LeaderContact,
+    elections: Elections,
+    auto_prune: Arc<AtomicBool>,
+    recovery_term: Arc<AtomicU64>,
+}
+
+impl IncomingAppends {
+    async fn accept(
+        &mut self,
+        request: Result<Bytes, TransportError>,
+    ) -> Result<Append, Rejection> {
+        let decoded: DecodedMessage<Append> = open(&self.identity, &request?)?;
+        self.auto_prune.fetch_or(decoded.auto_prune, Ordering::Relaxed);
+        self.recovery_term.fetch_max(decoded.recovery_term, Ordering::Relaxed);
+        let append = decoded.message;
+        if let Some(admission) = self.admission.take() {
+            let start = StreamStart {
+                term: append.vote.leader_id.term,
+                receipt: decoded.receipt,
+                matched: append.prev_log_id.filter(|_| append.entries.is_empty()),
+                committed: append.leader_commit,
+            };
+            // A member that waits for its rebuild still redirects clients.
+            Box::pin(admission.check(start))
+                .await
+                .inspect_err(|_| self.leader_contact.note_append(&append))?;
+        }
+        let append = validate_append(append, decoded.hash, &mut self.follow, &self.split)?;
+        self.leader_contact.note_append(&append);
+        self.elections.leader_contact(append.vote).await;
+        Ok(append)
+    }
+}
+
 /// A message with the fields of its envelope.
 struct DecodedMessage<T> {
     message: T,
     auto_prune: bool,
     recovery_term: u64,
+    receipt: Option<Receipt>,
     hash: Option<Hash>,
 }
 
@@ -204,6 +251,7 @@ fn open<T: DeserializeOwned>(
         hash,
         auto_prune: envelope.auto_prune,
         recovery_term: envelope.recovery_term,
+        receipt: envelope.receipt,
     })
 }
 

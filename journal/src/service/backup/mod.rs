@@ -15,6 +15,7 @@ pub use source::BackupSource;
 use staging::StagingDir;
 
 use crate::reader::{Bounds, Reader};
+use crate::storage::envelope;
 use crate::types::error::{OpenError, ReadError};
 
 /// Marks a directory as a backup. It comes last in the stream, so it also shows that the stream is complete.
@@ -64,11 +65,14 @@ pub fn save_backup(
     if !staging.path().join(MARKER).exists() {
         return Err(BackupError::Stream(io::ErrorKind::UnexpectedEof.into()));
     }
-    recovery::limit_history(staging.path(), scope)?;
-    let reader = Reader::open(staging.path())?;
-    reader.verify()?;
+    let bounds = envelope::verify_staged(staging.path(), || {
+        recovery::limit_history(staging.path(), scope)?;
+        let reader = Reader::open(staging.path())?;
+        reader.verify()?;
+        Ok::<_, BackupError>(reader.bounds())
+    })?;
     staging.commit()?;
-    Ok(reader.bounds())
+    Ok(bounds)
 }
 
 /// Fails for a backup: a member started on it would have forgotten its later votes and acknowledgements.

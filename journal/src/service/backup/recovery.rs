@@ -16,6 +16,7 @@ use crate::reader::Reader;
 use crate::runtime;
 use crate::service::journal::lock;
 use crate::storage::identity::{Identity, random_hex};
+use crate::storage::reversion::Reversion;
 use crate::storage::store::{RealDisk, Tail};
 use crate::storage::{lineage, snapshot};
 use crate::types::entry::Entry;
@@ -104,6 +105,7 @@ pub fn recover(dir: &Path, address: &str) -> Result<Recovery, BackupError> {
     write().map_err(OpenError::redb(tail.path()))?;
     lineage::save_recovery_term(dir, term).map_err(OpenError::io(dir))?;
     identity.save(dir)?;
+    Reversion::clear(dir).map_err(OpenError::io(dir))?;
     lineage::clear_superseded(dir).map_err(OpenError::io(dir))?;
     Ok(Recovery { identity, last_index: last.index, term })
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{BackupScope, MARKER};
+use crate::storage::envelope;
 use crate::storage::history::{self, range_in_name};
 use crate::storage::identity::{self, Identity};
 use crate::storage::snapshot::{self, SnapshotFile};
@@ -66,7 +67,15 @@ impl BackupSource {
             header.set_mtime(now.as_secs());
             archive.append_data(&mut header, name, content)
         };
-        self.for_each_file(&mut append)?;
+        self.for_each_file(|name, size, content| {
+            if name != Path::new(identity::FILE) {
+                return append(name, size, content);
+            }
+            let mut plain = Vec::new();
+            content.read_to_end(&mut plain)?;
+            let wrapped = envelope::wrap(plain)?;
+            append(name, wrapped.len() as u64, &mut wrapped.as_slice())
+        })?;
         append(Path::new(MARKER), 0, &mut io::empty())?;
         archive.into_inner()?.flush()
     }

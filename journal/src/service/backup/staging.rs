@@ -5,8 +5,10 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
+use durable_file::{Durability, sync_parent};
+
 use super::BackupError;
-use crate::storage::identity::{self, private, sync_dir};
+use crate::storage::identity::{self, private};
 use crate::types::error::OpenError;
 
 const BLOCK_BYTES: usize = 4096;
@@ -47,14 +49,18 @@ impl StagingDir {
         let publish = || {
             let files = fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()?;
             for file in files.iter().filter(|file| file.file_name() != identity::FILE) {
-                fs::rename(file.path(), self.0.with_file_name(file.file_name()))?;
+                durable_file::publish(
+                    &file.path(),
+                    &self.0.with_file_name(file.file_name()),
+                    Durability::Consistent,
+                )?;
             }
-            sync_dir(&self.0)?;
-            identity::rename_durably(
+            sync_parent(&self.0)?;
+            durable_file::rename(
                 &self.0.join(identity::FILE),
                 &self.0.with_file_name(identity::FILE),
             )?;
-            self.0.parent().map_or(Ok(()), sync_dir)
+            self.0.parent().map_or(Ok(()), sync_parent)
         };
         publish().map_err(OpenError::io(&self.0))
     }

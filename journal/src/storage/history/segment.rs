@@ -1,13 +1,14 @@
 //! A segment file. It is synced under a temporary name, renamed and never modified, so it can be read while its master
 //! runs.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use durable_file::Durability;
 use redb::{Database, ReadTransaction, ReadableDatabase};
 
 use super::block::{self, BLOCKS};
@@ -15,7 +16,7 @@ use super::compact;
 use super::subjects::{self, Index};
 
 use crate::storage::corruption::{check_pages, guard, open_copy};
-use crate::storage::identity::{Identity, private, rename_durably};
+use crate::storage::identity::{Identity, private};
 use crate::storage::store::{check_format, format_of, read_entries};
 use crate::types::chain::Hash;
 use crate::types::entry::{Entry, EntryError};
@@ -120,9 +121,7 @@ impl Segment {
                 let _ = fs::remove_file(&temporary);
             },
         )?;
-        File::open(&temporary)
-            .and_then(|file| file.sync_all())
-            .and_then(|()| rename_durably(&temporary, &path))
+        durable_file::publish(&temporary, &path, Durability::Durable)
             .map_err(OpenError::io(&path))?;
         Self::open(&path)
     }

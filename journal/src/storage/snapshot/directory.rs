@@ -10,7 +10,6 @@ use tokio::sync::Semaphore;
 use super::file::{self, SnapshotFile};
 use super::header::Header;
 use super::thinning::{SnapshotSize, select_for_deletion};
-use crate::storage::identity::rename_durably;
 use crate::types::error::OpenError;
 use crate::types::machine::SnapshotSource;
 
@@ -81,7 +80,7 @@ impl Snapshots {
         }
         let path = self.dir.join(format!("snapshot-{:020}-{:020}.snap", mark.index, mark.term));
         if snapshot.path != path {
-            rename_durably(&snapshot.path, &path)?;
+            durable_file::rename(&snapshot.path, &path)?;
         }
         let snapshot = snapshot.renamed(&path);
         *self.lock() = Some(snapshot.clone());

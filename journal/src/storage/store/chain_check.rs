@@ -22,6 +22,11 @@ impl WeakLog {
         Self(Arc::downgrade(shared))
     }
 
+    /// Returns the log, if it is still open.
+    pub(crate) fn upgrade(&self) -> Option<LogStore> {
+        self.0.upgrade().map(LogStore)
+    }
+
     /// Returns the chain hash at the last entry of an append that is sent from this log.
     pub(crate) fn hash_after(&self, request: &Append) -> Option<Hash> {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)?;
@@ -30,7 +35,7 @@ impl WeakLog {
 
     /// Returns the commit index.
     pub(crate) fn committed(&self) -> Option<u64> {
-        Some(LogStore(self.0.upgrade()?).committed()?.index)
+        Some(self.upgrade()?.committed()?.index)
     }
 
     /// Starts checking a stream of appends.
@@ -41,7 +46,7 @@ impl WeakLog {
     /// Returns the first of the entries from a leader in `term` that conflicts with a committed entry. A conflict with
     /// an entry from a later term only shows that the leader is deposed, which openraft reports to it.
     fn replaced<'a>(&self, term: u64, mut ids: impl Iterator<Item = &'a LogId>) -> Option<LogId> {
-        let log = LogStore(self.0.upgrade()?);
+        let log = self.upgrade()?;
         let committed = log.committed()?.index;
         let differs = |at: &LogId| {
             let mark = log.mark(at.index).ok().flatten();
@@ -53,7 +58,7 @@ impl WeakLog {
 
     /// Returns the chain hash at an entry, if present. Read errors are reported by the code that needs the entry.
     fn hash(&self, at: LogId) -> Option<Hash> {
-        let log = LogStore(self.0.upgrade()?);
+        let log = self.upgrade()?;
         let mark = log.mark(at.index).ok().flatten()?;
         (mark.log_id() == at).then_some(mark.hash)
     }

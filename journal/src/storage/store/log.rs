@@ -241,6 +241,17 @@ impl LogStore {
         self.state().last
     }
 
+    /// Returns the newest entry that is on disk.
+    pub(crate) fn last_durable(&self) -> Option<LogId> {
+        let index = self.state().durable_end.checked_sub(1)?;
+        Some(self.mark(index).ok()??.log_id())
+    }
+
+    /// Returns the term of the vote that is on disk.
+    pub(crate) fn term(&self) -> u64 {
+        self.state().vote.map_or(0, |vote| vote.leader_id.term)
+    }
+
     /// Returns a handle that does not keep the files open.
     pub(crate) fn downgrade(&self) -> WeakLog {
         WeakLog::new(&self.0)

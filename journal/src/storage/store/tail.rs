@@ -15,7 +15,7 @@ use redb::{
 
 use super::write_marker::{self, marker_in, read_marker};
 use crate::storage::corruption::{check_pages, guard, open_copy};
-use crate::storage::identity::{private, rename_durably};
+use crate::storage::identity::private;
 use crate::types::chain::Hash;
 use crate::types::entry::Entry;
 use crate::types::error::{OpenError, ReadError};
@@ -234,7 +234,7 @@ fn create(path: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
     };
     write().map_err(OpenError::redb(&temporary))?;
     drop(database);
-    rename_durably(&temporary, path).map_err(OpenError::io(path))
+    durable_file::rename(&temporary, path).map_err(OpenError::io(path))
 }
 
 /// Reads the metadata of a tail or of a copy.

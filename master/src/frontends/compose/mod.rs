@@ -100,7 +100,10 @@ impl Client<'_> {
         let absent = if is_dry_run { &project.new_secrets[..] } else { &[] };
         let query = |conditions: &[String]| {
             let conditions = conditions.iter().map(|it| ("ifVersion".to_owned(), it.clone()));
-            conditions.chain([parameter("dryRun", is_dry_run), parameter("force", force)]).collect()
+            let origin = ("origin".to_owned(), "compose".to_owned());
+            conditions
+                .chain([parameter("dryRun", is_dry_run), parameter("force", force), origin])
+                .collect()
         };
         let mut response = json!({});
         if !project.services.is_empty() || !project.remove.is_empty() {

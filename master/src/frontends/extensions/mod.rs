@@ -1,6 +1,7 @@
 //! Endpoints that Mesos does not have.
 
 pub(crate) mod backup;
+pub(crate) mod conditions;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod held;

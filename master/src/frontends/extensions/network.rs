@@ -7,7 +7,7 @@ use http::Response;
 use network::directory::Directory;
 use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
 use network::links::Fault;
-use network::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Status, Workload};
+use network::model::{Finding, Probe, Status, Workload};
 use platform_state::network::{Command, Settings};
 use scheduler_api::Context;
 use scheduler_api::permissions::is_administrator;
@@ -90,7 +90,7 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
             ..Status::default()
         };
         let responds = !master.feed.silent.borrow().contains(&agent.id);
-        let status = master.feed.report::<Status>(agent.id, STATUS_TOPIC).filter(|_| responds);
+        let status = master.feed.report(agent.id, |all| &all.network).filter(|_| responds);
         let (is_silent, status) = (status.is_none(), status.unwrap_or(silent));
         let host = network.hosts.get(&agent.id);
         let name = &*agent.description.hostname;
@@ -110,7 +110,7 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
                 .collect(),
         }
     }));
-    let (directory, statuses) = (directory(master), master.feed.reports::<Status>(STATUS_TOPIC));
+    let (directory, statuses) = (directory(master), master.feed.reports(|all| &all.network));
     let services = directory
         .workloads
         .iter()
@@ -213,7 +213,6 @@ struct Running<'a>(&'a Master, BTreeMap<String, Probe>);
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.0.feed.probes.send_modify(|all| all.retain(|id, _| !self.1.contains_key(id)));
-        self.0.feed.wake();
     }
 }
 
@@ -235,11 +234,9 @@ async fn run(
     let (mut reported, mut found) =
         (master.feed.reported(), BTreeMap::<String, Vec<Finding>>::new());
     master.feed.probes.send_modify(|all| all.extend(running.1.clone()));
-    master.feed.wake();
     let collect = async {
         while found.len() < running.1.len() && reported.changed().await.is_ok() {
-            let reports =
-                master.feed.reports::<BTreeMap<String, Option<Vec<Finding>>>>(FINDINGS_TOPIC);
+            let reports = master.feed.reports(|all| &all.findings);
             let own = reports
                 .into_iter()
                 .flat_map(|(_, it)| it)

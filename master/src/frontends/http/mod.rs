@@ -212,6 +212,7 @@ async fn dispatch_declared(feature: Feature, call: Call<'_>) -> Result<Response<
         Feature::Enroll => Box::pin(super::nodes::enroll(&call)).await,
         Feature::Nodes => Box::pin(super::nodes::administer(&call)).await,
         Feature::Keys => Box::pin(keys::handle(&call)).await,
+        Feature::Conditions => Box::pin(super::extensions::conditions::handle(&call)).await,
         Feature::Usage => {
             Box::pin(super::usage::handle(call.master, call.parts, &call.permissions())).await
         }

@@ -49,6 +49,7 @@ pub(crate) enum Feature {
     Nodes,
     Keys,
     Network,
+    Conditions,
     Usage,
     Logs,
     Ingress,
@@ -104,6 +105,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/tasks", Route::Tasks),
     ("api/volumes", Route::Volumes),
     ("api/network", Route::Declared(Feature::Network)),
+    ("api/conditions", Route::Declared(Feature::Conditions)),
     ("api/usage", Route::Declared(Feature::Usage)),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("api/logs", Route::Declared(Feature::Logs)),
@@ -200,6 +202,7 @@ impl Route {
                 Feature::Description
                 | Feature::Logs
                 | Feature::Network
+                | Feature::Conditions
                 | Feature::Usage
                 | Feature::Ingress
                 | Feature::Images

@@ -201,7 +201,10 @@ impl Endpoint {
         probe::add_missing_features(master, &self.pid, &mut hello).await;
         let names = ["messages_register_slave", "messages_reregister_slave"];
         master.counters.count_either(hello.agent_id.is_empty(), names);
-        let (opened, state) = (master.streams.open_agent(self.term), master.committed.state());
+        let (opened, state) = (
+            master.streams.open_agent(self.term, agent_channel::Dialect::Legacy),
+            master.committed.state(),
+        );
         let register = convert::agent::read(&state, &master.config, &hello, opened.session);
         let register = register.map_err(|error| error.to_string())?;
         master
@@ -394,6 +397,7 @@ impl Relay<'_> {
             Request::Message(message) => *message,
         };
         let Endpoint { master, term, .. } = self.endpoint;
+        let message = agent_channel::ToLeader::Base(message);
         let handled = handle_message(master, (self.opened.session, *term), message).await;
         handled.map_err(|_| "the master closed the session".to_owned())
     }

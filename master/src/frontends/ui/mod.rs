@@ -18,6 +18,7 @@ use http::request::Parts;
 use http::{Method, Response};
 use query::{Redactor, Viewer};
 
+use super::extensions::conditions;
 use super::extensions::network::overview;
 use super::http::body::{ApiError, Body};
 use super::http::call::respond;
@@ -48,6 +49,15 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         }
         (&Method::GET, "takeover") => status::takeover(master, parts).await,
         (&Method::GET, "usage") => Box::pin(usage(master, parts)).await,
+        (&Method::GET, workloads::CONDITIONS) if request.is_historical() => {
+            workloads::handle(master, parts, request).await
+        }
+        (&Method::GET, workloads::CONDITIONS) => {
+            from_leader(master, parts, |master, context| {
+                respond(&routes::CONDITIONS, &conditions::overview(master, context, false))
+            })
+            .await
+        }
         (&Method::GET, "network") => {
             from_leader(master, parts, |master, it| {
                 respond(&routes::NETWORK, &overview(master, it, false))

@@ -91,7 +91,8 @@ async fn handle(
         return Ok(body::json(status.to_string()));
     }
     // By default, offer filters and delays are evaluated at the end of the journal and not at the wall clock.
-    let is_workloads = request.endpoint.starts_with(workloads::PREFIX);
+    let is_workloads = request.endpoint.starts_with(workloads::PREFIX)
+        || request.endpoint == workloads::CONDITIONS;
     if let Some(request) = Arc::get_mut(&mut request)
         .filter(|it| is_workloads || matches!(&*it.endpoint, "why-not" | "incidents"))
     {

@@ -16,14 +16,17 @@ use statemachine::Settings;
 use super::reads;
 use crate::auth::Realm;
 use crate::frontends::http::body::{self, ApiError, Body};
-use crate::frontends::http::route;
+use crate::frontends::http::{call, route};
 use crate::service::builtin::{self, Snapshot};
+use crate::service::conditions;
 use crate::service::master::Master;
 use crate::service::queries::Queries;
 use crate::wire::builtin::BuiltinWire;
 
 /// The start of these endpoints.
 pub(super) const PREFIX: &str = "workloads/";
+/// The endpoint of the conditions, whose past is served in the same way.
+pub(super) const CONDITIONS: &str = "conditions";
 const DEPLOYMENTS: &str = "workloads/deployments/";
 
 /// How long a follower waits for the entry of the page's own change.
@@ -89,6 +92,9 @@ fn render(
         options: &Options::default(),
         failing_requests: None,
     };
+    if request.endpoint == CONDITIONS {
+        return Ok(call::respond(&routes::CONDITIONS, &conditions::list(context, None, false)));
+    }
     let response = scheduler_api::read(context, Api::Workloads, typed(request));
     let mut document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     // The typed API has just decided that the principal may view the deployment.

@@ -30,6 +30,8 @@ pub(crate) enum Work<T> {
     Command(Input<T>),
     Transaction(Caller, TransactionBody<T>),
     Planned(Plan, Caller, T),
+    /// An agent's message to the scheduler, with the session that carried it.
+    Notice(AgentId, Session, task_orders::Notice),
     /// A request with the reason that its client gave.
     Explained(String, Box<Self>),
 }
@@ -269,6 +271,16 @@ impl<T> Host for IterationHost<'_, T> {
         }
         self.turn.decided.push(Decided { ticket: None, outcome: Ok(Reply::Done), effects });
         vec![event]
+    }
+
+    fn order(&mut self, agent: AgentId, order: task_orders::Order) {
+        let session = self.core.state.agents.get(&agent).and_then(|known| known.session());
+        let ticket = self
+            .core
+            .order_ticket
+            .zip(session)
+            .map(|(ticket, session)| ticket(session, Box::new(order)));
+        self.turn.decided.push(Decided { ticket, outcome: Ok(Reply::Done), effects: Vec::new() });
     }
 
     fn request_allocation(&mut self) {

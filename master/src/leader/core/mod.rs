@@ -102,6 +102,8 @@ pub struct Proposal {
 pub struct Core<T> {
     state: State,
     pub(super) scheduler: Scheduler,
+    /// Wraps an order of the scheduler for its release. `Effect` is a released enum, so it cannot gain a variant for that.
+    pub(super) order_ticket: Option<fn(statemachine::Session, Box<task_orders::Order>) -> T>,
     /// The scheduler's exclusions, during a cycle that it runs while it is taken out.
     step_exclusions: Option<statemachine::allocator::Exclusions>,
     settings: LeaderSettings,
@@ -133,6 +135,7 @@ impl<T> Core<T> {
         Self {
             state: committed,
             scheduler: Scheduler::default(),
+            order_ticket: None,
             step_exclusions: None,
             demand: Demand::new(settings.allocation_interval_ms),
             settings,
@@ -266,6 +269,9 @@ impl<T> Core<T> {
                 self.decide(turn, &it.command, it.caller, Some(it.ticket));
             }
             Work::Transaction(caller, body) => self.transact(turn, caller, body),
+            Work::Notice(agent, session, notice) => {
+                self.scheduler.receive(&self.state, agent, session, notice);
+            }
             Work::Explained(reason, work) => self.explain(turn, reason, *work),
             Work::Planned(plan, caller, ticket) => match plan.command(&self.state) {
                 Ok(command) => self.decide(turn, &command, caller, Some(ticket)),
@@ -339,9 +345,6 @@ impl<T> Core<T> {
         let seed = turn.seed.wrapping_add(turn.decided.len() as u64);
         let principal = caller.principal.clone().filter(|_| caller.is_proven);
         let recorded = turn.records.len();
-        if let Command::MessageFramework(message) = command {
-            self.scheduler.receive(&self.state, message);
-        }
         let annotated = self.scheduler.annotate(&self.state, command);
         let command = annotated.as_ref().unwrap_or(command);
         let allowed = self.scheduler.protect(&self.state, command);

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use ingress::api::{self, Overview};
 use ingress::report::Traffic;
-use network::model::{STATUS_TOPIC, Status};
 use platform_state::ingress::{Issuer, State};
 use scheduler_api::{Context, permissions};
 use scheduler_core::ingress::routes;
@@ -126,7 +125,7 @@ pub(crate) fn proxies(master: &Master, snapshot: &Snapshot) -> Vec<api::Proxy> {
     let proxies = master.ingress.lock();
     let all = proxies.agents.iter().filter_map(|(id, it)| {
         let agent = snapshot.machines.cluster.state.agents.get(id)?;
-        let error = master.feed.report::<Status>(*id, STATUS_TOPIC).and_then(|it| it.error);
+        let error = master.feed.report(*id, |all| &all.network).and_then(|it| it.error);
         let error = error.map(|it| format!("cannot reach services on the cluster network: {it}"));
         Some(api::Proxy {
             hostname: agent.description.hostname.to_string(),

@@ -1,89 +1,80 @@
-//! Moves each renewal into the window that the ACME server suggests. A new leader asks about every certificate again.
+//! Requests renewal information from the ACME server for its controller.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use ingress::acme::{CHECK_INTERVAL, Client, Error};
-use platform_state::ingress::{Acme, Certificate, Command, Issuer, State};
+use controllers::Adapter;
+use controllers::ingress::Failure;
+use controllers::ingress::renewals::{Advice, Renewals, Request};
+use futures::future::BoxFuture;
+use ingress::acme::Client;
+use platform_state::ingress::Acme;
+use scheduler_core::{State, View};
 use statemachine::Time;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::Mutex;
 
-use super::orders::connect;
+use super::orders::{connect, failure};
 use super::store::Store;
 use crate::service::master::Master;
 
-const INTERVAL: Duration = Duration::from_secs(1);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The first pause in all requests after one has failed. It doubles with each further failure.
-const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+/// How long requests share a client, which has read the server's directory once.
+const CLIENT_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// When to ask next, by the host and the expiry of its certificate.
-type Schedule = BTreeMap<(Arc<str>, Time), Instant>;
+/// The adapter of [`Renewals`].
+pub(crate) struct RenewalAdapter {
+    master: Arc<Master>,
+    connection: Arc<Mutex<Option<Connection>>>,
+}
 
-/// Runs until it is dropped.
-pub(super) async fn follow(master: &Master, term: u64) {
-    let (store, mut schedule, mut backoff) =
-        (Store { master, term }, Schedule::new(), FAILURE_PAUSE);
-    loop {
-        sleep(INTERVAL).await;
-        let state = master.committed.machines().scheduler.platform.ingress.clone();
-        match check_due(store, &state, &mut schedule).await {
-            Ok(0) => {}
-            Ok(_) => backoff = FAILURE_PAUSE,
-            Err(error) => {
-                tracing::warn!(%error, "cannot get renewal information; the renewals keep their times");
-                sleep(backoff.max(error.retry_after)).await;
-                backoff = (backoff * 2).min(CHECK_INTERVAL);
-            }
-        }
+struct Connection {
+    client: Client,
+    acme: Arc<Acme>,
+    opened_at: Instant,
+}
+
+impl RenewalAdapter {
+    pub(crate) fn new(master: Arc<Master>) -> Self {
+        Self { master, connection: Arc::default() }
     }
 }
 
-/// Returns the number of certificates that it has checked.
-async fn check_due(
-    store: Store<'_>,
-    state: &State,
-    schedule: &mut Schedule,
-) -> Result<usize, Error> {
-    let Some(acme) = state.acme.as_ref().filter(|it| it.account.is_some()) else { return Ok(0) };
-    let (issuer, now) =
-        (Issuer::Acme(acme.directory.as_str().into()), store.master.calendar_time());
-    schedule.retain(|(_, expires_at), _| *expires_at > now);
-    let (mut client, mut count) = (None, 0);
-    for (host, certificate) in &state.certificates {
-        let key = (host.clone(), certificate.expires_at);
-        let is_due = schedule.get(&key).is_none_or(|at| *at <= Instant::now());
-        if is_due && certificate.issuer == issuer && certificate.expires_at > now {
-            // A certificate that the server does not know must not hold up the others.
-            schedule.insert(key.clone(), Instant::now() + CHECK_INTERVAL);
-            let checking = Box::pin(check(store, (acme, &mut client), host, certificate));
-            let late = |_| "the ACME server did not respond in time".to_owned();
-            let pause = timeout(REQUEST_TIMEOUT, checking).await.map_err(late)??;
-            schedule.insert(key, Instant::now() + pause);
-            count += 1;
+impl Adapter<Renewals> for RenewalAdapter {
+    fn is_used(&self, state: &State) -> bool {
+        state.platform.ingress.acme.is_some()
+    }
+
+    fn reports(&self, _: &State, _: View<'_>) {}
+
+    fn perform(
+        &self,
+        term: u64,
+        Request { acme, certificate }: Request,
+    ) -> BoxFuture<'static, Result<Advice, Failure>> {
+        let (master, shared) = (self.master.clone(), self.connection.clone());
+        Box::pin(async move {
+            let (store, mut shared) = (Store { master: &master, term }, shared.lock().await);
+            let connection = match shared.take() {
+                Some(open) if open.acme == acme && open.opened_at.elapsed() < CLIENT_AGE_MAX => {
+                    open
+                }
+                _ => Connection {
+                    client: connect(store, &acme).await.map_err(failure)?,
+                    acme,
+                    opened_at: Instant::now(),
+                },
+            };
+            let advice = connection.client.advice(&certificate.chain).await.map_err(failure)?;
+            *shared = Some(connection);
+            Ok(Advice {
+                renew_at: advice.renew_at.map(|seconds| Time(seconds * 1000)),
+                check_after_ms: advice.check_after.as_millis() as u64,
+            })
+        })
+    }
+
+    fn publish(&self, _: u64, failure: Option<Failure>) {
+        if let Some(Failure { cause: error, .. }) = failure {
+            tracing::warn!(%error, "cannot get renewal information; the renewals keep their times");
         }
     }
-    Ok(count)
-}
-
-/// Returns when to ask again.
-async fn check(
-    store: Store<'_>,
-    (acme, client): (&Acme, &mut Option<Client>),
-    host: &Arc<str>,
-    certificate: &Certificate,
-) -> Result<Duration, Error> {
-    let client = match client {
-        Some(client) => client,
-        None => client.insert(connect(store, acme).await?),
-    };
-    let advice = client.advice(&certificate.chain).await?;
-    if let Some(renew_at) =
-        advice.renew_at.map(|it| Time(it * 1000)).filter(|it| *it != certificate.renew_at)
-    {
-        let (host, chain) = (host.clone(), certificate.chain.clone());
-        store.commit(Command::ScheduleRenewal { host, chain, renew_at }).await?;
-    }
-    Ok(advice.check_after)
 }

@@ -1,66 +1,84 @@
-//! Collects the reports of the proxies, and ends the withdrawal of the instances that they no longer use.
+//! Collects the reports of the proxies for the controllers, and counts their traffic.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Instant;
 
-use ingress::report::{Report, TOPIC};
-use scheduler_api::Transaction as _;
-use scheduler_core::model::{Path, Uuid};
-use scheduler_core::services::Command;
+use controllers::Adapter;
+use controllers::ingress::proxies::{Proxy, Version};
+use controllers::ingress::withdrawals::{Reports, Withdrawals, Withdrawn};
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, select_all};
+use scheduler_core::model::Path;
+use scheduler_core::{State, View};
 use statemachine::AgentId;
 
-use crate::leader::Caller;
+use crate::leader::changes_of;
 use crate::service::master::Master;
 
-/// How often reports are read, and how often while an instance waits for them.
-const INTERVALS: [Duration; 2] = [Duration::from_millis(500), Duration::from_millis(100)];
-/// The shortest withdrawal. Service addresses need a moment too, and agents do not confirm them.
-const WITHDRAWAL_MIN: Duration = Duration::from_millis(500);
+/// The adapter of [`Withdrawals`].
+pub(crate) struct WithdrawalAdapter(pub(crate) Arc<Master>);
 
-/// Runs until leadership is lost.
-pub(super) async fn collect(master: &Master, term: u64) {
-    loop {
-        observe(master);
-        let released = confirmed(master);
-        if !released.is_empty() {
-            let command = Command::Release(released);
-            let decided = master
-                .inbox
-                .transact(term, 0, Caller::default(), move |it| drop(it.decide(&command)));
-            if decided.await.is_err() {
-                return;
-            }
+impl Adapter<Withdrawals> for WithdrawalAdapter {
+    fn is_used(&self, state: &State) -> bool {
+        !state.platform.ingress.hosts.is_empty()
+    }
+
+    fn reports(&self, state: &State, _: View<'_>) -> Reports {
+        let mut withdrawn = Vec::new();
+        for (service, instances) in &self.0.ingress.lock().withdrawn {
+            withdrawn.extend(instances.iter().map(|(instance, withdrawal)| Withdrawn {
+                service: service.clone(),
+                instance: *instance,
+                version: version(withdrawal.version),
+                age_ms: withdrawal.at.elapsed().as_millis() as u64,
+            }));
         }
-        let is_waiting = !master.ingress.lock().withdrawn.is_empty();
-        tokio::time::sleep(INTERVALS[usize::from(is_waiting)]).await;
+        Reports { withdrawn, proxies: observe(&self.0, state) }
+    }
+
+    fn changes(&self) -> BoxStream<'static, ()> {
+        let Master { feed, ingress, .. } = &*self.0;
+        Box::pin(select_all([
+            changes_of(feed.reported()),
+            changes_of(feed.published.subscribe()),
+            changes_of(feed.silent.subscribe()),
+            changes_of(ingress.withdrawals.subscribe()),
+        ]))
+    }
+
+    fn perform(&self, _: u64, order: Infallible) -> BoxFuture<'static, Infallible> {
+        match order {}
+    }
+
+    fn stop(&self) {
+        self.0.ingress.lock().reset();
     }
 }
 
-fn observe(master: &Master) {
-    let mut reports: BTreeMap<AgentId, Report> = master.feed.reports(TOPIC).into_iter().collect();
-    let (machines, now) = (master.committed.machines(), Instant::now());
-    let proxies = &mut *master.ingress.lock();
+pub(super) fn version(published: ingress::config::Version) -> Version {
+    Version { term: published.term, serial: published.serial }
+}
+
+/// Takes in the latest reports of the ingress hosts, and returns what each has confirmed.
+pub(super) fn observe(master: &Master, state: &State) -> Vec<Proxy> {
+    // Reports are read under the lock, so that older tallies never follow newer ones.
+    let (proxies, now) = (&mut *master.ingress.lock(), Instant::now());
     for (id, host) in &mut proxies.agents {
-        let report = reports.remove(id);
+        let report = master.feed.report(*id, |all| &all.ingress);
         host.is_connected = report.is_some() && !master.feed.silent.borrow().contains(id);
+        host.absent_since = report.is_none().then(|| host.absent_since.unwrap_or(now));
         if let Some(mut report) = report {
             proxies.statistics.observe(id.0, std::mem::take(&mut report.traffic), now);
-            (host.report, host.seen_at) = (report, now);
+            host.report = report;
         }
     }
-    let exists =
-        |id: &str| id.parse::<Path>().is_ok_and(|it| machines.scheduler.services.contains_key(&it));
-    proxies.statistics.retain(|it| proxies.agents.contains_key(&AgentId(it)), exists);
-}
-
-fn confirmed(master: &Master) -> Vec<(Path, Uuid)> {
-    let (proxies, mut confirmed) = (master.ingress.lock(), Vec::new());
-    for (service, instances) in &proxies.withdrawn {
-        for (id, it) in instances {
-            if it.at.elapsed() >= WITHDRAWAL_MIN && proxies.have_confirmed(it.version, Some(*id)) {
-                confirmed.push((service.clone(), *id));
-            }
-        }
-    }
-    confirmed
+    let exists = |id: &str| id.parse::<Path>().is_ok_and(|id| state.services.contains_key(&id));
+    proxies.statistics.retain(|agent| proxies.agents.contains_key(&AgentId(agent)), exists);
+    let confirmed = proxies.agents.values().map(|host| Proxy {
+        version: host.report.version.map(version),
+        busy: host.report.busy.clone(),
+        absent_ms: host.absent_since.map(|since| since.elapsed().as_millis() as u64),
+    });
+    confirmed.collect()
 }

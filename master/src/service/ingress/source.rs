@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use controllers::network::changed;
 use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use ingress::config::{self, AGENTS_KEY, Entry, KEY_PREFIX, Version};
 use network::feed::Table;
 use platform_state::ingress::{Certificate, State, key_context};
@@ -18,7 +18,7 @@ use crate::quorum::replica::Machines;
 use crate::service::builtin::Snapshot;
 use crate::service::feed_source::Source;
 use crate::service::master::Master;
-use crate::service::proxies::{IngressHost, Withdrawal};
+use crate::service::proxies::Withdrawal;
 
 /// How often the ingress hosts and all addresses are checked, which change without a change of a service.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -41,18 +41,6 @@ pub(crate) struct IngressSource {
     refreshed_at: Option<Instant>,
 }
 
-fn changed<'a, K: Ord + Clone, V: PartialEq>(
-    old: &'a OrdMap<K, V>,
-    new: &'a OrdMap<K, V>,
-) -> Vec<K> {
-    let key = |item: DiffItem<'_, '_, K, V>| match item {
-        DiffItem::Add(key, _)
-        | DiffItem::Update { new: (key, _), .. }
-        | DiffItem::Remove(key, _) => key.clone(),
-    };
-    old.diff(new).map(key).collect()
-}
-
 impl Source for IngressSource {
     fn is_used(&self, machines: &Machines) -> bool {
         !machines.scheduler.platform.ingress.hosts.is_empty() || self.refreshed_at.is_some()
@@ -73,14 +61,14 @@ impl Source for IngressSource {
             self.agents = machines.cluster.state.agents.len();
             select_agents(master, table);
         }
-        let mut ids = changed(&self.services, services);
+        let mut ids: Vec<_> = changed(&self.services, services).collect();
         ids.extend(
             self.routed.iter().filter(|(_, lacks)| is_due || **lacks).map(|(id, _)| id.clone()),
         );
         for id in &ids {
             self.publish_service(master, machines, id, table);
         }
-        let mut hosts = changed(&self.state.certificates, &state.certificates);
+        let mut hosts: Vec<_> = changed(&self.state.certificates, &state.certificates).collect();
         if hosts.iter().any(|it| it.starts_with('*')) {
             hosts.extend(state.certificates.keys().cloned());
         }
@@ -109,6 +97,9 @@ impl Source for IngressSource {
             let waiting: BTreeMap<_, _> =
                 waiting.map(|it| (it.id, *earlier.get(&it.id).unwrap_or(&first))).collect();
             proxies.withdrawn.extend((!waiting.is_empty()).then_some((id, waiting)));
+        }
+        if !proxies.withdrawn.is_empty() {
+            master.ingress.withdrawals.send_replace(());
         }
         (self.services, self.state) = (services.clone(), state.clone());
         self.refreshed_at = if is_due { Some(Instant::now()) } else { self.refreshed_at };
@@ -202,11 +193,6 @@ fn select_agents(master: &Master, table: &mut Table) {
     let mut proxies = master.ingress.lock();
     proxies.agents.retain(|id, _| selected.contains(id));
     for id in selected {
-        let new = || IngressHost {
-            report: ingress::report::Report::default(),
-            seen_at: Instant::now(),
-            is_connected: false,
-        };
-        proxies.agents.entry(id).or_insert_with(new);
+        proxies.agents.entry(id).or_default();
     }
 }

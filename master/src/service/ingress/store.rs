@@ -1,12 +1,10 @@
-//! Seals keys and commits the ingress's commands on behalf of the leader. Errors are texts for the operator.
+//! Seals and opens the ingress's keys on behalf of the leader. Errors are texts for the operator.
 
 use ingress::certificates::{self, Pair};
 use platform_state::Sealed;
-use platform_state::ingress::{Certificate, Command, Issuer, key_context};
+use platform_state::ingress::{Certificate, Issuer, key_context};
 use statemachine::Time;
 
-use crate::leader::Caller;
-use crate::service::builtin::decide_platform;
 use crate::service::keys;
 use crate::service::master::Master;
 
@@ -22,12 +20,6 @@ impl Store<'_> {
         self.master.calendar_time().0 / 1000
     }
 
-    pub(super) async fn commit(self, command: Command) -> Result<(), String> {
-        let decided =
-            decide_platform(self.master, self.term, Caller::default(), command.into()).await;
-        decided.map_err(|_| "this master no longer leads".to_owned())?.map_err(|it| it.to_string())
-    }
-
     pub(crate) async fn seal(self, context: &str, plaintext: &[u8]) -> Result<Sealed, String> {
         keys::seal(self.master, self.term, context, plaintext).await.map_err(|it| it.to_string())
     }
@@ -40,22 +32,21 @@ impl Store<'_> {
         String::from_utf8(self.open(context, sealed)?).map_err(|it| it.to_string())
     }
 
-    /// Checks that a pair can serve a host, and returns the command that stores it.
+    /// Checks that a pair can serve a host, and returns its stored form.
     pub(crate) async fn prepare(
         self,
         host: &str,
         pair: &Pair,
         issuer: Issuer,
-    ) -> Result<Command, String> {
+    ) -> Result<Certificate, String> {
         let validity =
             certificates::check(pair, host, self.seconds()).map_err(|it| it.to_string())?;
-        let certificate = Certificate {
+        Ok(Certificate {
             issuer,
             chain: certificates::certificates_only(&pair.chain).map_err(|it| it.to_string())?,
             key: self.seal(&key_context(host), pair.key.as_bytes()).await?,
             expires_at: Time(validity.expires_at * 1000),
             renew_at: Time(validity.renew_at * 1000),
-        };
-        Ok(Command::StoreCertificate { host: host.into(), certificate })
+        })
     }
 }

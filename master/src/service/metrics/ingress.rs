@@ -7,7 +7,7 @@ use protocol_server::metrics::{Kind, Labelled, Metrics};
 use scheduler_core::ingress::routes;
 
 use crate::service::builtin::Snapshot;
-use crate::service::ingress::{hosts, overview};
+use crate::service::ingress::overview;
 use crate::service::master::Master;
 
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
@@ -39,7 +39,7 @@ pub(super) fn add(metrics: &mut Metrics, master: &Master, snapshot: &Snapshot) {
             set(Kind::Counter, &[name, ("le", bound)], "requests_within", sum);
         }
     }
-    for host in hosts::routed(scheduler).into_keys() {
+    for host in controllers::ingress::routed(scheduler).into_keys() {
         let expiry = state.served(host).map_or(0, |(_, it)| it.expires_at.0 / 1000);
         set(Kind::Gauge, &[("host", host)], "certificate_expiry_secs", expiry as f64);
         let failures = state.failures.get(host).map_or(0, |it| it.count);

@@ -3,6 +3,7 @@
 
 mod backups;
 mod cluster;
+mod conditions;
 mod frameworks;
 mod host;
 mod ingress;
@@ -42,7 +43,9 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     backups::add(&mut metrics, master, &builtin);
     jobs::add(&mut metrics, &builtin.machines.scheduler);
     let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
-    if !leads {
+    if leads {
+        conditions::add(&mut metrics, master, &builtin);
+    } else {
         metrics.clear_gauges();
     }
     let uptime_ms = clock::wall().since_ms(master.started);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use controllers::network::settings_of;
 use network::model::{self, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
@@ -21,13 +22,6 @@ pub(crate) fn container_address(cluster: &statemachine::State, task: &TaskKey) -
         let network = networks.iter().find(|it| it.name() == model::NAME)?;
         network.ip_addresses.first()?.ip_address().parse().ok()
     })
-}
-
-/// Returns the settings of a service that is on the network, or still has instances there.
-pub(crate) fn settings_of(service: &Service) -> Option<&ClusterNetwork> {
-    let older = service.instances.values().map(|it| service.version_of(it));
-    let mut versions = std::iter::once(&service.current).chain(service.target()).chain(older);
-    versions.find_map(|it| it.spec.template.network.cluster())
 }
 
 /// A workload for the feed.

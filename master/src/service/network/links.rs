@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use network::links::{Fault, PREFIX, Report, TOPIC, Target};
-use network::model::{STATUS_TOPIC, Status};
+use network::links::{Fault, PREFIX, Report, Target};
+use network::model::Status;
 use statemachine::{AgentId, State};
 
 use crate::quorum::replica::Machines;
@@ -22,7 +22,7 @@ pub(super) fn targets(master: &Master, machines: &Machines) -> Vec<(String, Targ
         (is_settled && !silent.contains(&id)).then(|| (id.0.to_string(), target))
     };
     let mut targets: Vec<_> =
-        master.feed.reports(STATUS_TOPIC).into_iter().filter_map(agent).collect();
+        master.feed.reports(|all| &all.network).into_iter().filter_map(agent).collect();
     let members = master.journal.status().members.into_iter();
     for member in members.filter(|it| master.journal.unreachable_for(it.node).is_none()) {
         let Ok(address) = member.address.parse::<SocketAddr>() else { continue };
@@ -54,7 +54,7 @@ pub(crate) fn broken(master: &Master) -> Vec<Broken> {
     let table = master.feed.published.borrow().table.clone();
     let name = |key: &str| table.get::<Target>(key).map(|it| it.name);
     let (cluster, mut found) = (master.committed.state(), Vec::new());
-    let reports = master.feed.reports::<Report>(TOPIC).into_iter();
+    let reports = master.feed.reports(|all| &all.links).into_iter();
     for (agent, report) in reports.filter(|(agent, it)| is_current(&cluster, *agent, it)) {
         for (key, faults) in report.broken {
             let Some((from, to)) = name(&format!("{PREFIX}{}", agent.0)).zip(name(&key)) else {
@@ -72,7 +72,7 @@ pub(crate) fn broken(master: &Master) -> Vec<Broken> {
 
 /// Returns whether an agent has not completed its first round.
 pub(crate) fn is_probing(master: &Master, agent: AgentId) -> bool {
-    let report = master.feed.report::<Report>(agent, TOPIC);
+    let report = master.feed.report(agent, |all| &all.links);
     report.is_none_or(|it| !it.is_complete || !is_current(&master.committed.state(), agent, &it))
 }
 

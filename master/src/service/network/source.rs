@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
+use controllers::network::changed;
 use network::feed::Table;
-use network::model::{HOSTS, Host, MASTERS, PROBES, SETTINGS, Settings, WORKLOADS};
+use network::model::{HOSTS, Host, MASTERS, SETTINGS, Settings, WORKLOADS};
 use scheduler_core::model::{JobName, Path};
 use scheduler_core::{State, ingress};
 
@@ -50,8 +49,6 @@ impl Source for NetworkSource {
         }
         self.update_workloads(states, table);
         self.state = states.scheduler.clone();
-        let probes = master.feed.probes.borrow().clone();
-        replace(table, PROBES, probes);
     }
 }
 
@@ -89,18 +86,6 @@ impl NetworkSource {
             )
         });
     }
-}
-
-/// Iterates over the keys whose values differ. It skips the parts that the maps share.
-pub(super) fn changed<'a, K: Ord + Clone, V: PartialEq>(
-    old: &'a OrdMap<K, V>,
-    new: &'a OrdMap<K, V>,
-) -> impl Iterator<Item = K> {
-    old.diff(new).map(|item| match item {
-        DiffItem::Add(key, _)
-        | DiffItem::Update { new: (key, _), .. }
-        | DiffItem::Remove(key, _) => key.clone(),
-    })
 }
 
 fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {

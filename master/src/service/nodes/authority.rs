@@ -1,22 +1,24 @@
-//! Keeps the CA in the journal and its copy in this master's `--node-dir` in step, and completes rotations.
+//! Keeps the CA in the journal and its copy in this master's `--node-dir` in step.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controllers::Adapter;
+use controllers::authority::{ClusterAuthority, Directory, Installation, Seal};
+use futures::future::BoxFuture;
 use pki::{Authority, Leaf, NodeDir};
-use platform_state::nodes::{self, Command, KEY_CONTEXT, State};
+use platform_state::nodes::{self, KEY_CONTEXT, State};
+use scheduler_core::View;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{decide, state, unavailable};
-use crate::leader::Caller;
-use crate::quorum::leadership::LeaderStatus;
+use super::{state, unavailable};
 use crate::service::keys;
 use crate::service::master::Master;
 use crate::service::operator::OperatorError;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The interval until the cluster has a CA, which `init` waits for.
+/// The interval until this master has applied a CA.
 const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of consecutive failures after which one is logged. A new master lacks the keyring for a moment.
 const SILENT_FAILURES: u32 = 20;
@@ -73,13 +75,51 @@ pub(super) async fn seal(
     Ok(authority.to_stored(key.map_err(unavailable)?))
 }
 
-/// Starts the maintenance, if this master has `--node-dir`. Dropping the handle stops it.
-pub(crate) fn spawn(master: Arc<Master>) -> Option<AbortOnDropHandle<()>> {
+/// The adapter of [`ClusterAuthority`].
+pub(crate) struct AuthorityAdapter(pub(crate) Arc<Master>);
+
+impl Adapter<ClusterAuthority> for AuthorityAdapter {
+    fn is_used(&self, _: &scheduler_core::State) -> bool {
+        self.0.config.options.node_dir.is_some()
+    }
+
+    fn reports(&self, state: &scheduler_core::State, _: View<'_>) -> Option<Directory> {
+        // The task that updates the directory logs these errors.
+        let dir = directory(&self.0).ok()?;
+        let local = dir.authority().ok()?;
+        let is_outdated = is_outdated(&dir, local.as_ref(), &state.platform.nodes).ok()?;
+        Some(Directory { generation: local.map_or(0, |local| local.generation), is_outdated })
+    }
+
+    fn perform(&self, term: u64, _: Seal) -> BoxFuture<'static, Result<Installation, String>> {
+        let master = self.0.clone();
+        Box::pin(
+            async move { seal_local(&master, term).await.map_err(|error| format!("{error:?}")) },
+        )
+    }
+
+    fn publish(&self, _: u64, failure: Option<String>) {
+        if let Some(error) = failure {
+            tracing::warn!(%error, "cannot record the cluster's CA; retrying");
+        }
+    }
+}
+
+async fn seal_local(master: &Master, term: u64) -> Result<Installation, OperatorError> {
+    let dir = directory(master)?;
+    let local =
+        dir.authority().map_err(unavailable)?.ok_or_else(|| unavailable("--node-dir has no CA"))?;
+    let leader = own_leaf(&dir)?.node();
+    Ok(Installation { authority: seal(master, term, &local).await?, leader })
+}
+
+/// Copies each committed CA into `--node-dir`, if that is set, whether or not this master leads. Dropping the handle stops it.
+pub(crate) fn spawn_adoption(master: Arc<Master>) -> Option<AbortOnDropHandle<()>> {
     let dir = directory(&master).ok()?;
     Some(AbortOnDropHandle::new(tokio::spawn(async move {
         let (mut local, mut failures) = (None, 0);
         loop {
-            failures = match maintain(&master, &dir, &mut local).await {
+            failures = match follow(&master, &dir, &mut local).await {
                 Ok(()) => 0,
                 Err(error) if failures == SILENT_FAILURES => {
                     tracing::warn!(?error, "cannot maintain the cluster's CA; retrying");
@@ -93,8 +133,8 @@ pub(crate) fn spawn(master: Arc<Master>) -> Option<AbortOnDropHandle<()>> {
     })))
 }
 
-/// Performs one step. `local` caches the CA of the directory.
-async fn maintain(
+/// Updates the directory if it is outdated. `local` caches its CA.
+async fn follow(
     master: &Arc<Master>,
     dir: &NodeDir,
     local: &mut Option<Authority>,
@@ -102,33 +142,25 @@ async fn maintain(
     if local.is_none() {
         *local = dir.authority().map_err(unavailable)?;
     }
-    let term = match master.leadership.now() {
-        LeaderStatus::Leading(term) => Some(term),
-        _ => None,
-    };
     let state = state(master);
-    let generation = state.authority().map_or(0, |it| it.generation);
-    if let Some(local) = local.as_ref().filter(|it| it.generation > generation) {
-        // The cluster is new, or was restored from before a rotation. A follower is only behind.
-        let Some(term) = term else { return Ok(()) };
-        let authority = seal(master, term, local).await?;
-        decide(master, term, Caller::default(), Command::InstallAuthority { authority }).await?;
-        let Some((name, node)) = own_leaf(dir)?.node() else { return Ok(()) };
-        return decide(master, term, Caller::default(), Command::RecordCertificate { name, node })
-            .await;
-    }
-    let Some(stored) = state.authority() else { return Ok(()) };
-    let is_current = local.as_ref().is_some_and(|it| *it.certificate == *stored.certificate);
-    // A master that has just joined replays the earlier CAs.
-    if !is_current && generation >= own_leaf(dir)?.generation {
+    if is_outdated(dir, local.as_ref(), &state)? {
         *local = Some(adopt(master, dir, &state).await?);
     }
-    match term {
-        Some(term) if state.can_retire(master.now()) => {
-            decide(master, term, Caller::default(), Command::RetireAuthorities {}).await
-        }
-        _ => Ok(()),
-    }
+    Ok(())
+}
+
+/// Returns whether a directory with the CA `local` has yet to receive the committed CA.
+fn is_outdated(
+    dir: &NodeDir,
+    local: Option<&Authority>,
+    state: &State,
+) -> Result<bool, OperatorError> {
+    let Some(stored) = state.authority() else { return Ok(false) };
+    let is_current = local.is_some_and(|local| {
+        local.generation > stored.generation || *local.certificate == *stored.certificate
+    });
+    // A master that has just joined replays the earlier CAs.
+    Ok(!is_current && stored.generation >= own_leaf(dir)?.generation)
 }
 
 fn own_leaf(dir: &NodeDir) -> Result<Leaf, OperatorError> {

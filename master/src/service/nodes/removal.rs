@@ -85,16 +85,19 @@ pub(super) async fn leave_quorum(
     let Some(leaving) = member(&status.members, name, node) else { return Ok(()) };
     let others: Vec<_> =
         status.members.iter().filter(|it| it.voter && it.node != leaving.node).collect();
-    let is_up = |it: &&&MemberStatus| {
-        it.node == status.node || master.journal.unreachable_for(it.node).is_none()
-    };
+    let lagging = master.journal.lagging_voters();
+    let is_up = |member: &&&MemberStatus| lagging.iter().all(|voter| voter.node != member.node);
     let Some(successor) = others
         .iter()
         .find(is_up)
         .filter(|_| others.iter().filter(is_up).count() > others.len() / 2)
     else {
+        let causes = lagging.iter().filter(|voter| voter.node != leaving.node);
+        let causes: Vec<_> =
+            causes.map(|voter| format!(" ({}: {})", voter.address, voter.cause)).collect();
         return Err(OperatorError::Invalid(format!(
-            "without '{name}', no majority of the masters would be running; join or start another master first"
+            "without '{name}', no majority of the masters would be running and up to date{}; join or start another master first",
+            causes.concat()
         )));
     };
     if leaving.node == status.node {

@@ -72,11 +72,16 @@ export function Incidents({ name }: { name?: string }): VNode {
         {result.data && <span class="muted">As of {dateTime(result.data.until)}. Times inside texts are in UTC.</span>}
       </div>
       <Load result={result}>
-        {({ incidents, actions, warnings }) => (
+        {({ incidents, conditions, actions, warnings }) => (
           <div class="stack">
             <Card name="What went wrong">
               <List items={incidents} />
             </Card>
+            {conditions.length > 0 && (
+              <Card name="Conditions">
+                <List items={conditions.map((condition) => ({ ...condition, last: condition.first }))} />
+              </Card>
+            )}
             <Card name="Changes and access">
               <List items={actions} isAction />
             </Card>

@@ -1,21 +1,10 @@
-// Answers "is anything wrong?" for services, jobs, agents, masters, links, certificates and backups.
+// Answers "is anything wrong?" with the current conditions.
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
-import { StatusContext, useApi, useCluster } from "../api";
+import { StatusContext, useCluster } from "../api";
 import { sentence } from "../format";
-import type {
-  BackupOverview,
-  Deployment,
-  Deployments,
-  IngressOverview,
-  JobSummary,
-  Jobs,
-  NetworkOverview,
-  ServiceSummary,
-  Services,
-} from "../responses";
+import type { Condition, Conditions, Deployment, Deployments, JobSummary, Jobs, ServiceSummary, Services } from "../responses";
 import { link, route } from "../router";
-import type { Page } from "../types";
 import { health, plural, problem, relevantDeployment, serviceLink } from "../workloads";
 import { Badge, Card, Empty, Time, tone } from "./basics";
 import { useWorkloads } from "./builtin";
@@ -36,53 +25,35 @@ interface Props {
   members: { address: string; state: string }[];
 }
 
-function ofService(service: ServiceSummary, deployments: Deployment[], now: number): Problem[] {
-  const [found, deployment] = [problem(service, now), relevantDeployment(service, deployments)];
-  if (!found) return [];
+interface Workloads {
+  services: ServiceSummary[];
+  deployments: Deployment[];
+  jobs: JobSummary[];
+}
+
+/** Links a condition to the page that explains it. */
+function ofCondition({ code, kind, object, cause, start }: Condition, { services, deployments, jobs }: Workloads): Problem {
+  const shared = { state: code.replaceAll("-", "_"), name: object, detail: sentence(cause), time: start };
+  if (kind === "host") return { ...shared, href: link(["incidents"], { name: object }) };
+  if (kind === "job") {
+    const run = jobs.find((job) => job.name === object)?.runs.findLast((run) => run.state === "failed");
+    return { ...shared, href: link(["jobs", object], { run: run?.number }) };
+  }
+  const service = kind === "service" && services.find((service) => service.id === object);
+  if (!service) return shared;
   // An outage after a completed rollback has another cause than the deployment.
-  const explains = deployment && (service.deployment || service.state === "failed" || found.state === "update_failed");
-  const detail = `${service.serving} of ${service.desired} serving. ${sentence(found.detail ?? "")}`;
-  const shared = { state: found.state, name: service.id, detail };
-  if (explains) return [{ ...shared, href: link(["deployments", deployment.id]), time: deployment.version, author: deployment.author }];
-  return [{ ...shared, href: serviceLink(service.id) }];
+  const isOfUpdate = service.deployment || service.state === "failed" || code.startsWith("update-");
+  const deployment = isOfUpdate && relevantDeployment(service, deployments);
+  if (!deployment) return { ...shared, href: serviceLink(object) };
+  return { ...shared, href: link(["deployments", deployment.id]), time: deployment.version, author: deployment.author };
 }
 
-function ofJob({ name, runs, suspended }: JobSummary): Problem[] {
-  const run = runs.findLast((it) => it.state === "succeeded" || it.state === "failed");
-  if (run?.state !== "failed" || suspended) return [];
-  const detail = `Run ${run.number}: ${run.failed} of ${plural(run.size ?? run.count, "task")} failed`;
-  return [{ state: "job_failed", name, href: link(["jobs", name], { run: run.number }), detail, time: run.endedAt }];
-}
-
-function ofIngress({ hosts, proxies }: IngressOverview): Problem[] {
-  return [
-    ...hosts.filter((it) => it.failure).map((it) => ({ state: "certificate_error", name: it.name, detail: it.failure })),
-    ...proxies
-      .filter((it) => it.problems.length)
-      .map((it) => ({ state: "ingress_error", name: it.hostname, detail: it.problems.join("; ") })),
-  ];
-}
-
-function ofNetwork(network?: NetworkOverview): Problem[] {
-  return (network?.hosts ?? [])
-    .filter((it) => !it.isSilent && it.problems.length)
-    .map((it) => ({ state: "network_error", name: it.name, detail: it.problems.join("; ") }));
-}
-
-function ofBackups(backups?: BackupOverview): Problem[] {
-  return (backups?.subjects ?? [])
-    .filter((it) => it.isOverdue)
-    .map((it) => ({ state: "backup_error", name: it.name, detail: it.failure ?? "Its latest backup is older than two intervals" }));
-}
-
-function useAgents(state: string): Problem[] {
-  const agents = useCluster<Page<{ agent_id: string; hostname: string }>>("agents", { state, limit: PROBLEMS_MAX }).data?.items ?? [];
-  return agents.map((it) => ({
-    state,
-    name: it.hostname,
-    href: link(["agents", it.agent_id]),
-    detail: "The agent is out of contact with the masters",
-  }));
+/** Points out canaries and recent restarts, which are no conditions because the service works. */
+function noticesOf(service: ServiceSummary, now: number): Problem[] {
+  const found = problem(service, now);
+  if (found?.state !== "canary" && found?.state !== "restarted") return [];
+  const href = service.deployment ? link(["deployments", service.deployment]) : serviceLink(service.id);
+  return [{ state: found.state, name: service.id, href, detail: sentence(found.detail ?? "") }];
 }
 
 function Row({ state, name, href, detail, time, author }: Problem): VNode {
@@ -110,25 +81,19 @@ function Checked({ now, members }: Props): VNode {
   const services = useWorkloads<Services>("services");
   const deployments = useWorkloads<Deployments>("deployments");
   const jobs = useWorkloads<Jobs>("jobs");
-  const ingress = useApi<IngressOverview>("ingress", {}, !status?.read_only).data;
-  const network = useApi<NetworkOverview>("network", {}, !status?.read_only).data;
-  const backups = useApi<BackupOverview>("backups", {}, !status?.read_only).data;
-  const unhealthy = useCluster<{ agents: object[] }>("unhealthy-agents").data?.agents.length;
-  const agents = [...useAgents("UNREACHABLE"), ...useAgents("DISCONNECTED"), ...useAgents("RECOVERED")];
-  const error = services.error ?? jobs.error ?? deployments.error;
-  if (!services.data || !jobs.data || !deployments.data)
-    return error ? <p class="notice warn">Cannot check services and jobs: {error.message}</p> : <Empty>Loading…</Empty>;
-  const [all, known] = [services.data.services, deployments.data.deployments];
+  const conditions = useCluster<Conditions>("conditions");
+  const error = conditions.error ?? services.error ?? jobs.error ?? deployments.error;
+  if (!conditions.data || !services.data || !jobs.data || !deployments.data)
+    return error ? <p class="notice warn">Cannot check for problems: {error.message}</p> : <Empty>Loading…</Empty>;
+  const [all, current] = [services.data.services, conditions.data.conditions];
+  const workloads = { services: all, deployments: deployments.data.deployments, jobs: jobs.data.jobs };
+  // Without a leader, nothing reports the masters.
   const masters = members
-    .filter((it) => tone(it.state) === "bad")
-    .map((it) => ({ state: it.state, name: it.address, detail: "The master does not serve" }));
-  const problems = [
-    ...all.flatMap((it) => ofService(it, known, now)),
-    ...jobs.data.jobs.flatMap(ofJob),
-    ...agents,
-    ...(at ? [] : [...masters, ...(ingress ? ofIngress(ingress) : []), ...ofNetwork(network), ...ofBackups(backups)]),
-  ];
-  const rank = ({ state }: Problem): number => (state === "down" ? 0 : tone(state) === "bad" ? 1 : 2);
+    .filter((member) => !at && tone(member.state) === "bad" && !current.some(({ object }) => object === member.address))
+    .map((member) => ({ state: member.state, name: member.address, detail: "The master does not serve" }));
+  const notices = all.flatMap((service) => noticesOf(service, now));
+  const problems = [...current.map((condition) => ofCondition(condition, workloads)), ...masters, ...notices];
+  const rank = ({ state }: Problem): number => (state === "service_down" ? 0 : tone(state) === "bad" ? 1 : 2);
   const counts = (
     <>
       <a href={link(["services"])}>
@@ -139,7 +104,7 @@ function Checked({ now, members }: Props): VNode {
     </>
   );
   if (!problems.length) {
-    const isSure = !error && !unhealthy && (at || status?.leader || status?.read_only);
+    const isSure = !error && (at || status?.leader || status?.read_only);
     return (
       <p class={isSure ? "notice good" : "notice"}>
         {isSure && <b>Nothing needs attention.</b>} {counts}

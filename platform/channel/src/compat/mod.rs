@@ -1,22 +1,15 @@
-//! The forms of releases up to 0.4.0.
+//! Translates the channel's messages to and from the forms of releases up to 0.4.0. No other code knows those forms.
+//!
+//! The JSON bodies are the serde forms of the features' types, which the tests compare with samples of 0.4.0. A later
+//! message has no such form, and is not sent to an older peer.
 
-use std::collections::BTreeMap;
+pub(crate) mod feed;
+pub(crate) mod session;
 
-use network::feed::Json;
+fn json<T: serde::Serialize>(value: &T) -> Vec<u8> {
+    serde_json::to_vec(value).unwrap_or_default()
+}
 
-use crate::Reports;
-
-/// Decodes a JSON object of topics.
-pub fn decode_reports(message: &[u8]) -> Option<Reports> {
-    let topics: BTreeMap<String, Json> = serde_json::from_slice(message).ok()?;
-    Some(Reports {
-        network: topics.get("network").and_then(Json::decode),
-        findings: topics.get("network-findings").and_then(Json::decode),
-        links: topics.get("links").and_then(Json::decode),
-        ingress: topics.get("ingress").and_then(Json::decode),
-        volumes: topics.get("volumes").and_then(Json::decode),
-        memory: topics.get("memory-usage").and_then(Json::decode),
-        disk: topics.get("disk-usage").and_then(Json::decode),
-        log_shipping: topics.get("log-shipping").and_then(Json::decode),
-    })
+fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    serde_json::from_slice(bytes).ok()
 }

@@ -26,8 +26,9 @@ impl Json {
         serde_json::from_str(self.0.get()).ok()
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.0.get().len()
+    /// Returns the encoded form.
+    pub fn text(&self) -> &str {
+        self.0.get()
     }
 }
 
@@ -40,7 +41,7 @@ impl PartialEq for Json {
 /// Values can contain private keys.
 impl std::fmt::Debug for Json {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} bytes", self.bytes())
+        write!(f, "{} bytes", self.text().len())
     }
 }
 

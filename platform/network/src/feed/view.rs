@@ -1,15 +1,15 @@
 //! An agent's copy of the table, its file, and the messages that update it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
+use durable_file::Writer;
 use serde::{Deserialize, Serialize};
 
 use super::table::{Json, Table};
+use crate::model::Probe;
 
 /// The table as one agent has it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -21,18 +21,22 @@ pub struct View {
     pub agent: String,
     /// The keys and values.
     pub table: Table,
+    /// The connection tests that clients wait for, by their ids. They are not stored.
+    #[serde(skip)]
+    pub probes: BTreeMap<String, Probe>,
 }
 
-/// One message of the leader.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Message {
-    index: u64,
-    /// Set in a snapshot, which replaces all keys.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    snapshot_for: Option<String>,
-    set: BTreeMap<Arc<str>, Json>,
-    removed: Vec<String>,
+/// The difference between two views.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Change {
+    /// The index of the later view.
+    pub index: u64,
+    /// The agent's number, if this is a snapshot. A snapshot replaces all keys and probes.
+    pub snapshot_for: Option<String>,
+    pub set: BTreeMap<String, Json>,
+    pub removed: Vec<String>,
+    pub started_probes: BTreeMap<String, Probe>,
+    pub ended_probes: Vec<String>,
 }
 
 impl View {
@@ -43,44 +47,49 @@ impl View {
 
     /// Replaces a file that only its owner can read.
     pub fn save(&self, path: &Path) -> io::Result<()> {
-        let draft = path.with_extension("draft");
-        let mut options = File::options();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        fs::rename(draft, path)
+        Writer::volatile().private().replace(path, &serde_json::to_vec(self)?)
     }
 
-    /// Encodes the message that turns `sent` into this view. Without `sent`, it is a snapshot.
-    pub fn encode_since(&self, sent: Option<&Table>) -> Vec<u8> {
+    /// Returns the change that turns `sent` into this view. Without `sent`, it is a snapshot.
+    pub fn change_since(&self, sent: Option<&Self>) -> Change {
         let snapshot_for = sent.is_none().then(|| self.agent.clone());
-        let mut message = Message { index: self.index, snapshot_for, ..Message::default() };
-        let empty = Table::default();
-        for key in self.table.changed_since(sent.unwrap_or(&empty)) {
+        let mut change = Change { index: self.index, snapshot_for, ..Change::default() };
+        let empty = Self::default();
+        let sent = sent.unwrap_or(&empty);
+        for key in self.table.changed_since(&sent.table) {
             match self.table.0.get(key) {
-                Some(value) => drop(message.set.insert(key.into(), value.clone())),
-                None => message.removed.push(key.to_owned()),
+                Some(value) => drop(change.set.insert(key.into(), value.clone())),
+                None => change.removed.push(key.to_owned()),
             }
         }
-        serde_json::to_vec(&message).unwrap_or_default()
+        change.started_probes.clone_from(&self.probes);
+        change.started_probes.retain(|id, probe| sent.probes.get(id) != Some(&*probe));
+        change
+            .ended_probes
+            .extend(sent.probes.keys().filter(|id| !self.probes.contains_key(*id)).cloned());
+        change
     }
 
-    /// Applies a message of [`Self::encode_since`]. An invalid one changes nothing.
-    pub fn apply(&mut self, message: &[u8]) -> io::Result<()> {
-        let Message { index, snapshot_for, set, mut removed } = serde_json::from_slice(message)?;
+    /// Applies a result of [`Self::change_since`].
+    pub fn apply(&mut self, change: Change) {
+        let Change { index, snapshot_for, set, mut removed, started_probes, ended_probes } = change;
         if let Some(agent) = snapshot_for {
             self.agent = agent;
-            removed
-                .extend(self.table.keys("").filter(|it| !set.contains_key(*it)).map(str::to_owned));
+            self.probes.clear();
+            removed.extend(
+                self.table.keys("").filter(|key| !set.contains_key(*key)).map(str::to_owned),
+            );
         }
         for key in removed {
             self.table.remove(&key);
         }
         for (key, value) in set {
-            if self.table.0.get(&key) != Some(&value) {
-                self.table.0.insert(key, value);
+            if self.table.0.get(key.as_str()) != Some(&value) {
+                self.table.0.insert(key.into(), value);
             }
         }
+        self.probes.retain(|id, _| !ended_probes.contains(id));
+        self.probes.extend(started_probes);
         self.index = index;
-        Ok(())
     }
 }

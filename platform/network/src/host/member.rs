@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::Ipv4Net;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::containers::{self, Container};
 use super::plane::{Config, Plane};
 use super::{DIRECTORY, monitor, probe};
-use crate::feed::Feed;
+use crate::feed::{Reporter, View};
 use crate::kernel::{nft, veth};
-use crate::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Workload, gateway};
+use crate::model::{Findings, Probe, Workload, gateway};
 
 /// How often the kernel is checked for changes by other programs, while the network is on.
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -54,8 +54,7 @@ pub struct Member {
     /// Locked while a container is connected. The kernel has one lock for interfaces, and a write to their parameters spins
     /// until that is free.
     last_address: Mutex<Option<Ipv4Addr>>,
-    /// `None` for a probe that is running.
-    findings: Mutex<BTreeMap<String, Option<Vec<Finding>>>>,
+    findings: Mutex<Findings>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -83,19 +82,30 @@ impl Member {
     }
 
     /// Follows the feed. Never completes, and leaves the kernel as it is when it is dropped.
-    pub async fn run(self: Arc<Self>, config: Config, feed: Feed) {
-        let monitoring = monitor::run(&feed, |subnets| *lock(&self.avoided) = subnets);
-        tokio::join!(self.follow(config, &feed), monitoring);
+    pub async fn run(
+        self: Arc<Self>,
+        config: Config,
+        views: watch::Receiver<View>,
+        reporter: Arc<dyn Reporter>,
+    ) {
+        let monitoring =
+            monitor::run(views.clone(), &*reporter, |subnets| *lock(&self.avoided) = subnets);
+        tokio::join!(self.follow(config, views, &reporter), monitoring);
     }
 
-    async fn follow(self: &Arc<Self>, config: Config, feed: &Feed) {
-        let mut views = feed.subscribe();
-        *lock(&self.plane) = Some(Plane::new(&self.work_dir, config, feed.subscribe()));
+    async fn follow(
+        self: &Arc<Self>,
+        config: Config,
+        mut views: watch::Receiver<View>,
+        reporter: &Arc<dyn Reporter>,
+    ) {
+        *lock(&self.plane) = Some(Plane::new(&self.work_dir, config, views.clone()));
         let (mut changed_at, mut rules) = (Instant::now(), None);
         loop {
             views.mark_unchanged();
-            let (own, feed) = (Arc::clone(self), feed.clone());
-            let is_on = tokio::task::spawn_blocking(move || own.step(&feed)).await.unwrap_or(true);
+            let (own, reporter) = (Arc::clone(self), Arc::clone(reporter));
+            let is_on =
+                tokio::task::spawn_blocking(move || own.step(&*reporter)).await.unwrap_or(true);
             let interval = if rules.is_some() { IDLE_INTERVAL } else { INSPECTION_INTERVAL };
             // A busy host does not subscribe, because the kernel would then describe each of its own changes.
             if is_on && rules.is_none() && changed_at.elapsed() >= IDLE_DELAY {
@@ -115,7 +125,7 @@ impl Member {
     }
 
     /// Updates the kernel and the reports, and returns whether the network is on.
-    fn step(self: &Arc<Self>, feed: &Feed) -> bool {
+    fn step(self: &Arc<Self>, reporter: &dyn Reporter) -> bool {
         let mut plane = lock(&self.plane);
         let Some(plane) = plane.as_mut() else { return false };
         // A change of the view comes first, because clients wait for it.
@@ -127,15 +137,15 @@ impl Member {
         if plane.directory.settings.is_none() {
             return false;
         }
-        feed.report(STATUS_TOPIC, &plane.status);
+        reporter.report_status(&plane.status);
         let mut findings = lock(&self.findings);
-        findings.retain(|id, _| plane.directory.probes.contains_key(id));
-        for (id, probe) in &plane.directory.probes {
+        findings.retain(|id, _| plane.probes.contains_key(id));
+        for (id, probe) in &plane.probes {
             if !findings.contains_key(id) && self.start_probe(plane, id, probe) {
                 findings.insert(id.clone(), None);
             }
         }
-        feed.report(FINDINGS_TOPIC, &*findings);
+        reporter.report_findings(&findings);
         true
     }
 

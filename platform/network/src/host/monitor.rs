@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::probe;
-use crate::feed::{Feed, Table, View};
-use crate::links::{Fault, PREFIX, Schedule, TOPIC, Target};
+use crate::feed::{Reporter, Table, View};
+use crate::links::{Fault, PREFIX, Schedule, Target};
 use crate::model::{Finding, SETTINGS, Settings, gateway};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
@@ -21,8 +21,12 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Reports the broken links, and passes the subnets behind broken tunnels to `avoid`. Never completes.
-pub(super) async fn run(feed: &Feed, avoid: impl Fn(BTreeSet<Ipv4Net>)) {
-    let (mut views, mut schedule) = (feed.subscribe(), Schedule::default());
+pub(super) async fn run(
+    mut views: watch::Receiver<View>,
+    reporter: &dyn Reporter,
+    avoid: impl Fn(BTreeSet<Ipv4Net>),
+) {
+    let mut schedule = Schedule::default();
     loop {
         let View { agent, table, .. } = views.borrow_and_update().clone();
         let key = format!("{PREFIX}{agent}");
@@ -47,7 +51,7 @@ pub(super) async fn run(feed: &Feed, avoid: impl Fn(BTreeSet<Ipv4Net>)) {
             avoid(
                 tunnels.filter_map(|(key, _)| Some(table.get::<Target>(key)?.tunnel?.0)).collect(),
             );
-            feed.report(TOPIC, &report);
+            reporter.report_links(&report);
         }
         sleep(ROUND_PAUSE).await;
         if !schedule.has_doubts() {

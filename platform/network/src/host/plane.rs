@@ -50,6 +50,7 @@ pub(super) struct Plane {
     /// Empty until a view has arrived.
     agent: String,
     pub(super) directory: Directory,
+    pub(super) probes: BTreeMap<String, crate::model::Probe>,
     pub(super) status: Status,
     /// Whether the kernel lags behind the directory or the containers.
     pub(super) is_stale: bool,
@@ -84,6 +85,7 @@ impl Plane {
             views,
             agent: String::new(),
             directory: Directory::default(),
+            probes: BTreeMap::new(),
             is_stale: true,
             revision: 0,
             avoided: BTreeSet::new(),
@@ -124,9 +126,9 @@ impl Plane {
 
     /// Applies the latest view, and the containers that `containers` returns if anything has changed.
     pub(super) fn reconcile(&mut self, containers: &dyn Fn() -> BTreeMap<Ipv4Addr, Container>) {
-        let View { agent, table, .. } = self.views.borrow_and_update().clone();
+        let View { agent, table, probes, .. } = self.views.borrow_and_update().clone();
         self.is_stale |= self.directory.update(&table) || agent != self.agent;
-        self.agent = agent;
+        (self.agent, self.probes) = (agent, probes);
         let before = self.status.clone();
         if std::mem::take(&mut self.is_stale) {
             self.status.error = self.configure(&containers()).err();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use durable_file::Writer;
 use ipnet::Ipv4Net;
 
 use super::DIRECTORY;
@@ -68,8 +69,7 @@ impl Supervisor {
         if self.written.as_ref() != Some(&wanted) {
             let (path, text) = (directory.join(INSTRUCTIONS_FILE), serde_json::to_vec(&wanted)?);
             if !fs::read(&path).is_ok_and(|it| it == text) {
-                fs::write(path.with_extension("draft"), text)?;
-                fs::rename(path.with_extension("draft"), path)?;
+                Writer::volatile().replace(&path, &text)?;
                 is_replaced = true;
             }
             self.written = Some(wanted);

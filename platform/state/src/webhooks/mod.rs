@@ -11,4 +11,6 @@ pub use self::decide::Command;
 pub(crate) use self::decide::decide;
 pub use self::events::Event;
 pub use self::hosts::{Hosts, origin_of};
-pub use self::model::{Kind, Notification, PENDING_MAX, State, Subscription, Webhook};
+pub use self::model::{
+    Kind, Notification, NotifiedCondition, PENDING_MAX, State, Subscription, Webhook,
+};

@@ -62,6 +62,10 @@ pub enum Kind {
     RunSucceeded,
     /// A volume or the cluster has no new backup. Requires feature level 6.
     BackupFailed,
+    /// Only a webhook that selects it receives it. Requires feature level 7.
+    ConditionOpened,
+    /// Only a webhook that selects it receives it. Requires feature level 7.
+    ConditionEnded,
 }
 
 /// One message to webhooks.
@@ -87,18 +91,42 @@ pub struct Notification {
     /// The cause that an agent or the scheduler reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<Arc<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<NotifiedCondition>,
+}
+
+/// The [condition](crate::conditions::Condition) that a notification reports. Its cause is the notification's message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifiedCondition {
+    pub code: Arc<str>,
+    pub kind: Arc<str>,
+    pub object: Arc<str>,
+    pub start: Time,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<Time>,
 }
 
 impl Kind {
     /// The kinds that a webhook can select.
-    pub const SELECTABLE: [Self; 6] = [
+    pub const SELECTABLE: [Self; 8] = [
         Self::RunFailed,
         Self::RunMissed,
         Self::RunSkipped,
         Self::DeploymentFailed,
         Self::RunSucceeded,
         Self::BackupFailed,
+        Self::ConditionOpened,
+        Self::ConditionEnded,
     ];
+
+    pub(crate) fn is_of_condition(self) -> bool {
+        matches!(self, Self::ConditionOpened | Self::ConditionEnded)
+    }
+
+    /// Returns whether a webhook that selects no kinds receives it.
+    fn is_default(self) -> bool {
+        self != Self::RunSucceeded && !self.is_of_condition()
+    }
 
     /// Returns its name in requests and notifications.
     pub fn as_str(self) -> &'static str {
@@ -109,6 +137,8 @@ impl Kind {
             Self::DeploymentFailed => "deployment-failed",
             Self::RunSucceeded => "run-succeeded",
             Self::BackupFailed => "backup-failed",
+            Self::ConditionOpened => "condition-opened",
+            Self::ConditionEnded => "condition-ended",
             Self::Test => "test",
         }
     }
@@ -120,7 +150,8 @@ impl State {
         let namespace = match workload.strip_prefix('/') {
             // The owner of a volume can be the namespace's own group.
             Some(path) => {
-                (path.contains('/') || kind == Kind::BackupFailed).then(|| prefix_of(path))
+                (path.contains('/') || kind == Kind::BackupFailed || kind.is_of_condition())
+                    .then(|| prefix_of(path))
             }
             None => prefix_of_job(workload),
         };
@@ -131,7 +162,7 @@ impl State {
         let receives = |(name, webhook): &(&Arc<str>, &Arc<Webhook>)| {
             let Subscription { kinds, workloads, .. } = &webhook.subscription;
             prefix_of_job(name).is_none_or(|it| namespace == Some(it))
-                && (kinds.is_empty() && kind != Kind::RunSucceeded || kinds.contains(&kind))
+                && (kinds.is_empty() && kind.is_default() || kinds.contains(&kind))
                 && (workloads.is_empty() || workloads.iter().any(matches))
         };
         self.webhooks.iter().filter(receives).map(|(name, _)| name.clone()).collect()

@@ -1,24 +1,25 @@
 //! A simulated administrator, who sends the platform's commands and defines services with routes.
 //!
 //! It chooses each command from the committed state, so a command can be outdated when the leader decides it. It also
-//! sends what a real leader sends by itself: subnets, addresses, resealed values and the collection of secrets.
+//! competes with the leader's controllers, with arbitrary commands about subnets, addresses, resealed values and the collection of secrets.
 
+mod certificates;
 mod identities;
 mod images;
 mod resources;
 mod webhooks;
 
-use platform_state::{Sealed, audit};
+use platform_state::audit;
 use scheduler_api::Api;
 use scheduler_core::services::Command;
 use serde_json::json;
 use statemachine::cluster::FeatureLevel;
 
-pub use self::webhooks::{deliver, set_webhook, undelivered};
+pub use self::webhooks::set_webhook;
 use super::definition::{ROLE, SECRET};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
-use crate::invariants::platform::Fact;
+use crate::invariants::platform::{Fact, seal};
 use crate::plan::Subject;
 use crate::rng::Rng;
 use crate::sim_event::UserRequest;
@@ -58,10 +59,15 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
                 Some((platform_state::logs::Command::ConfigureLogShipping { url }.into(), None))
             }
             Subject::Network => Some(resources::network(&state.network, rng)),
+            Subject::Certificates => {
+                certificates::change(quorum, env);
+                None
+            }
             Subject::Routes => {
                 route(quorum, env);
                 None
             }
+            Subject::Images if rng.chance(150) => Some((images::pull(rng).into(), None)),
             Subject::Images => {
                 match images::reference(&state.images, rng).filter(|_| rng.chance(300)) {
                     Some(image) => return run_image(&image, quorum, env),
@@ -76,9 +82,10 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
     }
 }
 
-/// Stores the secret that services need, if a restore has lost it. If `is_leaving`, it removes the routed services.
+/// Ends long backoffs, and stores the secret that services need if a restore has lost it. If `is_leaving`, it removes the routed services.
 pub fn tick(needs_secret: bool, is_leaving: bool, quorum: &Quorum, env: &mut Environment) {
     let state = env.oracle.services.state().clone();
+    certificates::end_backoffs(quorum, env);
     if needs_secret && !state.platform.secrets.secrets.contains_key(SECRET) {
         set_shared_secret(quorum, env);
     }
@@ -157,10 +164,4 @@ fn send(command: Command, fact: Option<Fact>, quorum: &Quorum, env: &mut Environ
 
 fn one_of(names: &[&'static str], rng: &mut Rng) -> &'static str {
     rng.pick(names).copied().unwrap_or_default()
-}
-
-/// Imitates encryption: the bytes are the plaintext, and a unique tag.
-fn seal(key: Option<u64>, plaintext: u64, rng: &mut Rng) -> Sealed {
-    let words = [plaintext, rng.next_u64(), rng.next_u64()];
-    Sealed { key: key.unwrap_or_default(), bytes: words.map(u64::to_le_bytes).concat().into() }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_core::decide::{ExecutorCall, ExecutorRequest, Input};
 use agent_model::exit::{Exit, KillReason};
 use agent_model::keys::ExecutorKey;
-use agent_model::launch::{ContainerLaunch, Process};
+use agent_model::launch::{ContainerLaunch, LaunchFailure, Process};
 use futures::channel::oneshot;
 use protocol::v1::executor::{Event, call, event};
 use protocol::v1::{self, TaskState};
@@ -27,6 +27,8 @@ pub(super) const PROCESS: Process = Process { pid: 2, start_time_ticks: 1 };
 const TASK_MS_MAX: u64 = 8_000;
 const STEP_MS_MAX: u64 = 3_000;
 const CRASH_MS_MAX: u64 = 300;
+/// How often a kill cancels a launch in progress. The other launches have reached their shim, and start first.
+const CANCEL_PERMILLE: u64 = 700;
 
 impl Agent {
     /// Kills one of its custom executors.
@@ -129,6 +131,25 @@ impl Agent {
     }
 
     pub(super) fn kill(&mut self, id: &str, grace: Duration, env: &mut Environment) {
+        let is_starting = self
+            .containers
+            .all
+            .get(id)
+            .is_some_and(|container| container.process_state == ProcessState::Starting);
+        if is_starting
+            && env.rng.chance(CANCEL_PERMILLE)
+            && let Some(Container { executor, .. }) = self.containers.all.remove(id)
+        {
+            env.note(format_args!(
+                "agent {} cancels the launch of {}",
+                self.number, executor.executor_id
+            ));
+            return self.inputs.push_back(Input::NotLaunched {
+                executor,
+                container_id: id.to_owned(),
+                error: LaunchFailure::Cancelled,
+            });
+        }
         self.close_slot(id, env);
         if let Some(task) = self.containers.all.get(id).and_then(|it| it.command.as_ref()) {
             env.oracle.signalled(&task.task_id.value);

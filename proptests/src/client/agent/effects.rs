@@ -1,5 +1,6 @@
 //! Persists the agent core's events and executes its effects on the simulated host.
 
+use agent_channel::ToLeader;
 use agent_core::decide::{Effect, Input};
 use agent_core::state::event::Event;
 use agent_model::keys::TaskKey;
@@ -48,9 +49,17 @@ impl Agent {
     pub(super) fn execute(&mut self, effect: Effect, env: &mut Environment) {
         match effect {
             Effect::Greet(_, hello) => {
-                env.send_from_agent(self.connection.session(), from_agent::Message::Hello(*hello));
+                env.send_from_agent(
+                    self.connection.session(),
+                    ToLeader::Base(from_agent::Message::Hello(*hello)),
+                );
             }
-            Effect::Send(message) => env.send_from_agent(self.connection.ready(), *message),
+            Effect::Send(message) => {
+                env.send_from_agent(self.connection.ready(), ToLeader::Base(*message));
+            }
+            Effect::Notify(notice) => {
+                env.send_from_agent(self.connection.ready(), ToLeader::Notice(*notice));
+            }
             Effect::Attach(_) => {
                 self.connection.welcomed(env.now);
                 self.sends_inventory = false;

@@ -232,6 +232,7 @@ impl Agent {
         let message = match message {
             _ if !self.connection.is(session) => return,
             ToClient::Agent(message) => message,
+            ToClient::Order(order) => return self.take(Input::Order(order), env),
             ToClient::NotLeader(hint) => {
                 self.connection.lost(hint, env);
                 return self.take(Input::Disconnected, env);

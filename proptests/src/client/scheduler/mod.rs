@@ -199,7 +199,7 @@ impl Scheduler {
                 self.lost(None, env);
             }
             ToClient::Event(event) => self.event(event, env),
-            ToClient::Agent(_) => {}
+            ToClient::Agent(_) | ToClient::Order(_) => {}
         }
     }
 

@@ -23,8 +23,6 @@ struct Contents {
     id: String,
     /// Whether it is newer than a restored backup, and its host has not registered since.
     is_unknown: bool,
-    /// Whether that backup lacks its agent too, so that the masters cannot wait for it.
-    is_on_unknown_agent: bool,
 }
 
 /// All data that services have written, and the requests that give it up.
@@ -79,18 +77,10 @@ impl Data {
     }
 
     /// Notes the data that a restored backup lacks. If its disk is lost too, the masters can never learn of it.
-    pub(crate) fn restored(
-        &mut self,
-        backup: &scheduler_core::State,
-        cluster: &statemachine::State,
-    ) {
+    pub(crate) fn restored(&mut self, backup: &scheduler_core::State) {
         for contents in &mut self.contents {
             let mut instances = backup.stateful.keys().chain(backup.retained.keys());
             contents.is_unknown = !instances.any(|it| contents.id.contains(&it.to_string()));
-            contents.is_on_unknown_agent = contents.is_unknown
-                && cluster
-                    .parse_agent(&contents.agent)
-                    .is_none_or(|it| !cluster.agents.contains_key(&it));
         }
     }
 
@@ -139,13 +129,12 @@ impl Data {
     }
 
     /// Checks that a process gets an empty volume only while its service has fewer with data than `largest`.
-    /// `is_late` returns whether an agent that a restored backup lacks had missed its time to register at the launch.
-    /// Its second argument is whether that agent has not registered since the restore.
+    /// `is_concluded` is whether its task has already ended for the masters.
     pub(super) fn mounted(
         &mut self,
         process: &Process,
         largest: usize,
-        is_late: impl Fn(&str, bool) -> bool,
+        is_concluded: bool,
     ) -> Result<(), Violation> {
         let start = &process.start;
         let shared = volume_of(&start.program.workload);
@@ -161,8 +150,6 @@ impl Data {
         let service = shared.unwrap_or(&start.program.workload).to_owned();
         let largest = if shared.is_some() { 1 } else { largest };
         let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
-        let traceable =
-            traceable.filter(|it| !(it.is_on_unknown_agent && is_late(&it.agent, it.is_unknown)));
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,
@@ -171,9 +158,10 @@ impl Data {
             agent: start.agent.clone(),
             id: id.clone(),
             is_unknown: false,
-            is_on_unknown_agent: false,
         });
-        require(wanted < largest, "no empty volume replaces one with data", || {
+        // A launch can reach a gone agent after its replacement has started. Its volume is then the replaced one.
+        let is_replaced = is_concluded && self.gone.contains(&start.agent);
+        require(is_replaced || wanted < largest, "no empty volume replaces one with data", || {
             format!("{} starts empty, although {wanted} volumes have data", process.task)
         })
     }
@@ -212,5 +200,48 @@ impl Data {
 impl Contents {
     fn is_on(&self, host: u8) -> bool {
         self.place.as_ref().is_some_and(|it| it.0 == host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Start;
+    use super::*;
+    use crate::client::Program;
+    use crate::plan::Release;
+
+    /// Starts the only instance of a service on a host's own volume. Returns whether that is allowed.
+    fn mounts(data: &mut Data, host: u8, is_concluded: bool) -> bool {
+        let start = Start {
+            framework: String::new(),
+            host,
+            agent: format!("S{host}"),
+            program: Program {
+                workload: "/db".into(),
+                written_at: 0,
+                release: Release::Good,
+                request: None,
+            },
+            digest: None,
+            volumes: vec![format!("volume{host}")],
+            shared: None,
+            external: Vec::new(),
+            is_root: false,
+            is_checked: false,
+            will_fail: false,
+        };
+        data.mounted(&Process::new("db", start), 1, is_concluded).is_ok()
+    }
+
+    #[test]
+    fn only_an_ended_task_on_a_gone_agent_may_start_after_its_replacement() {
+        for (host, is_concluded, is_allowed) in
+            [(0, true, true), (0, false, false), (2, true, false)]
+        {
+            let mut data = Data { gone: ["S0".to_owned()].into(), ..Data::default() };
+            assert!(mounts(&mut data, 1, false));
+            assert_eq!(mounts(&mut data, host, is_concluded), is_allowed);
+            assert!(data.deleted(1, "volume1").is_err(), "the replacement's data stays protected");
+        }
     }
 }

@@ -9,9 +9,6 @@ use super::{States, capacity, discovery, secrets};
 use crate::client::definition::ROLE;
 use crate::invariants::{Oracle, require};
 
-/// The documented time after a restore in which agents that the backup lacks can register.
-const RESTORE_GRACE_MS: u64 = 10_000;
-
 impl Oracle {
     /// Checks a process that starts.
     pub fn started(&mut self, task: &str, mut start: Start, now: u64) {
@@ -26,19 +23,10 @@ impl Oracle {
             secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
-        let launched_at = record.map_or(cluster.cluster.now, |it| it.launched_at);
-        let is_late = |agent: &str, is_absent: bool| {
-            let agent = cluster.parse_agent(agent).and_then(|it| cluster.agents.get(&it));
-            self.services
-                .state()
-                .restored_at
-                .is_some_and(|it| launched_at.since_ms(it) >= RESTORE_GRACE_MS)
-                && agent.map_or(is_absent, |it| it.registered_at > launched_at)
-        };
         let findings = [
             fetched.map(|it| process.secret = it),
             all.data.alone(&process, record.is_none(), all.processes.values()),
-            all.data.mounted(&process, largest, is_late),
+            all.data.mounted(&process, largest, record.is_none()),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
             all.order.started(&process),
             all.runs.started(&process),

@@ -33,6 +33,8 @@ struct Served {
     /// The digests. A version that a new secret superseded before it served has no digest, so a rollback to it resolves the
     /// tag again. Its digests are kept apart, by the version of its secret.
     digests: BTreeMap<Option<Time>, BTreeSet<String>>,
+    /// The same, for adopted instances only.
+    adopted: BTreeMap<Option<Time>, BTreeSet<String>>,
 }
 
 impl Images {
@@ -63,19 +65,23 @@ impl Images {
             since: cluster.cluster.now,
             early_secrets: BTreeSet::new(),
             digests: BTreeMap::new(),
+            adopted: BTreeMap::new(),
         });
         let is_early = |it: &Time| Some(*it) > served.first_secret && *it <= served.since;
         served.early_secrets.extend(process.secret.filter(is_early));
-        // Restored masters do not know its version. The lost ones may have launched several before they had a digest.
-        if instance.is_some_and(|it| it.1.is_adopted) {
-            return Ok(());
-        }
         let superseded = process.secret.filter(|it| Some(*it) < served.first_secret);
         let digests = served.digests.entry(version.or(superseded)).or_default();
         digests.insert(digest.clone());
         let restarts = self.restarts.get(&program.workload).copied().unwrap_or_default();
+        let adopted = served.adopted.entry(version.or(superseded)).or_default();
+        if instance.is_some_and(|(_, instance)| instance.is_adopted) {
+            adopted.insert(digest.clone());
+        }
+        // The present masters may have resolved the tag too, but not for an instance that they adopted.
+        let (resolutions, lost) = (1 + restarts + served.early_secrets.len(), restores as usize);
         require(
-            digests.len() <= 1 + restarts + served.early_secrets.len() + restores as usize,
+            digests.len() <= resolutions + lost
+                && adopted.len() <= resolutions + lost.saturating_sub(1),
             "a version runs one image",
             || format!("{} runs {digest}, one of {} images", process.task, digests.len()),
         )

@@ -19,7 +19,7 @@ use crate::moment::Moment;
 use crate::names::Names;
 use crate::past::PastError;
 use crate::place::Place;
-use crate::renderer::LineRenderer;
+use crate::renderer::{LineRenderer, line_at};
 use crate::scheduler_state::scheduler_state;
 use crate::subjects::IndexKey;
 use crate::suggest::{Unknown, near};
@@ -342,10 +342,10 @@ impl Log<'_> {
 /// Renders an internal Raft entry.
 fn raft_line(place: Place, kind: Kind) -> Line {
     if kind == Kind::Membership {
-        return Line::at(place, MEMBERSHIP);
+        return line_at(place, MEMBERSHIP);
     }
     let term = Fact::Number(place.term as i64);
-    Line { facts: Facts(vec![("leader_term".into(), term)]), ..Line::at(place, BLANK) }
+    Line { facts: Facts(vec![("leader_term".into(), term)]), ..line_at(place, BLANK) }
 }
 
 impl Iterator for Log<'_> {

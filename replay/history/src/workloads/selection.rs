@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use event_log::workloads::WorkloadFilter;
 use scheduler_core::model::{Deployment, Workload};
 use scheduler_core::{Event, Record, State};
 
-use crate::facts::{Fact, Facts};
+use crate::facts::Facts;
 use crate::filter::Field;
 use crate::line::Line;
-use crate::suggest::{Unknown, near};
+use crate::suggest::Unknown;
 use crate::tenancy::Tenancy;
 
 /// Services, groups of services and jobs, of which any may match. The default selects everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    services: Vec<String>,
-    jobs: Vec<String>,
+    workloads: WorkloadFilter,
     tenancy: Option<Tenancy>,
 }
 
@@ -30,11 +30,7 @@ impl Selection {
         services: impl IntoIterator<Item = &'a str>,
         jobs: impl IntoIterator<Item = &'a str>,
     ) -> Self {
-        Self {
-            services: services.into_iter().map(|it| format!("/{}", it.trim_matches('/'))).collect(),
-            jobs: jobs.into_iter().map(str::to_owned).collect(),
-            tenancy: None,
-        }
+        Self { workloads: WorkloadFilter::new(services, jobs), tenancy: None }
     }
 
     pub(crate) fn limits_log(&self) -> bool {
@@ -43,66 +39,35 @@ impl Selection {
 
     /// Returns whether it selects everything.
     pub fn is_empty(&self) -> bool {
-        self.services.is_empty() && self.jobs.is_empty()
+        self.workloads.is_empty()
     }
 
     /// Returns its query parameters.
     pub fn parameters(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let services = self.services.iter().map(|it| ("service", it.clone()));
-        services.chain(self.jobs.iter().map(|it| ("job", it.clone())))
+        self.workloads.parameters()
     }
 
     /// Returns whether the facts of an event or an item name a selected workload.
     pub fn takes(&self, facts: &Facts) -> bool {
-        let texts = |name| facts.get(name).map_or(&[][..], Fact::texts);
-        let mut services = ["service", "services", "group", "objects"].into_iter().flat_map(texts);
-        let is_claimant = |it: &String| match it.split_once(' ') {
-            Some(("service", id)) => self.has_service(id),
-            Some(("job", name)) => self.has_job(name),
-            _ => false,
-        };
-        self.is_empty()
-            || services.any(|it| self.has_service(it))
-            || texts("job").iter().chain(texts("objects")).any(|it| self.has_job(it))
-            || texts("claimant").iter().any(is_claimant)
+        self.workloads.takes(facts)
     }
 
     /// Like [`Self::takes`], but also recognizes the ids of the workloads' tasks.
     pub fn takes_with_tasks(&self, facts: &Facts) -> bool {
-        let mut owners = Field::Task.named(facts).filter_map(task_usage::names::workload_of);
-        self.takes(facts) || owners.any(|it| self.has_service(&it) || self.has_job(&it))
+        self.workloads.takes_with_tasks(facts)
     }
 
     /// Reports the first name that is not among the given services and jobs.
     pub fn unknown(&self, services: &[String], jobs: &[String], place: &str) -> Option<Unknown> {
-        let service =
-            self.services.iter().find(|asked| !services.iter().any(|it| is_within(it, asked)));
-        let job =
-            || self.jobs.iter().find(|asked| !jobs.contains(asked)).map(|it| ("job", it, jobs));
-        let (what, name, known) = service.map(|it| ("service", it, services)).or_else(job)?;
-        let near = near(name, known.iter().map(String::as_str));
-        Some(Unknown { what, name: name.clone(), place: place.to_owned(), near })
-    }
-
-    fn has_service(&self, id: &str) -> bool {
-        self.services.iter().any(|asked| is_within(id, asked))
-    }
-
-    fn has_job(&self, name: &str) -> bool {
-        self.jobs.iter().any(|asked| asked == name)
+        self.workloads.unknown(services, jobs, place)
     }
 
     fn has(&self, workload: &Workload) -> bool {
         match workload {
-            Workload::Service(id) => self.has_service(id.as_str()),
-            Workload::Job(name) => self.has_job(name),
+            Workload::Service(id) => self.workloads.has_service(id.as_str()),
+            Workload::Job(name) => self.workloads.has_job(name),
         }
     }
-}
-
-fn is_within(id: &str, group: &str) -> bool {
-    id.strip_prefix(group)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || group == "/")
 }
 
 /// A [`Selection`] with the tasks and deployments of its workloads, whose events do not name the workload.
@@ -120,8 +85,9 @@ impl Scope {
             tenancy.add_deployments(state);
         }
         let tasks = state.owners.iter().filter(|(_, owner)| selection.has(&owner.workload()));
-        let is_selected =
-            |it: &Deployment| it.actions().any(|it| selection.has_service(it.service.as_str()));
+        let is_selected = |it: &Deployment| {
+            it.actions().any(|it| selection.workloads.has_service(it.service.as_str()))
+        };
         let deployments = state.deployments.values().filter(|it| is_selected(it));
         Self {
             tasks: tasks.map(|(task, _)| task.to_string()).collect(),
@@ -148,7 +114,7 @@ impl Scope {
                     if steps
                         .iter()
                         .flatten()
-                        .any(|it| self.selection.has_service(it.service.as_str())) =>
+                        .any(|it| self.selection.workloads.has_service(it.service.as_str())) =>
                 {
                     self.deployments.insert(deployment.to_string());
                 }

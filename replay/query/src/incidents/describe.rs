@@ -1,15 +1,17 @@
 //! Turns one note into an incident, with what its own entry says.
 
+use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Note, Object, Recorded};
 use platform_state::audit::{Access, Event as Audit};
 use platform_state::{Event as Platform, backups, people, secrets};
 use protocol::redact::uri_passwords;
-use scheduler_core::model::{ActionKind, Eviction, Failure, Outcome, Path, Scale, Uuid};
+use scheduler_core::model::{
+    ActionKind, EndCause, Eviction, Failure, Outcome, Path, Scale, Uuid, messages,
+};
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState, Time};
 use task_usage::names::workload_of;
 
-use super::report::{Incident, time_text};
 use super::search::{Entry, Found, Launched, Search};
 
 /// An incident whose cause has not been traced yet.
@@ -138,11 +140,11 @@ impl Draft {
         match event {
             Scheduled::FailureRecorded { failure, .. } => {
                 (self.agent, self.version) = (Some(failure.agent), Some(failure.version));
-                self.read_end(&failure.task, failure.state, &failure.message);
+                self.read_end(&failure.task, failure.cause(), &failure.message);
             }
             Scheduled::AttemptEnded { task, end, .. } => {
                 self.agent = search.newest.scheduler.find_attempt(task).map(|it| it.0);
-                self.read_end(task, end.state, &end.message);
+                self.read_end(task, end.cause(), &end.message);
             }
             Scheduled::HealthReported { task, cause, .. } => {
                 self.because(
@@ -193,39 +195,16 @@ impl Draft {
         Ok(())
     }
 
-    /// Classifies the end of a task. An exit status does not say why a process exited.
-    fn read_end(&mut self, task: &str, state: TaskState, message: &str) {
-        let is_exit = ["Command exited", "Command terminated", "Container exited"]
-            .iter()
-            .any(|it| message.starts_with(it));
+    /// Describes the end of a task. An exit status does not say why a process exited.
+    fn read_end(&mut self, task: &str, cause: EndCause, message: &str) {
+        let detail = messages::detail(cause, message);
         self.incident.task_id = Some(task.into());
-        match state {
-            _ if message.starts_with("Killed after") && message.contains("health check") => {
-                self.because(
-                    "unhealthy",
-                    "was killed as unhealthy",
-                    message.split_once(": ").map_or(message, |it| it.1),
-                );
-            }
-            _ if message.contains("Memory limit exceeded") => {
-                self.because(
-                    "out-of-memory",
-                    "was OOM-killed",
-                    message.lines().next().unwrap_or_default(),
-                );
-            }
-            TaskState::Lost
-            | TaskState::Gone
-            | TaskState::GoneByOperator
-            | TaskState::Unreachable => {
-                self.because("lost", "lost a task", message);
-            }
-            _ if message.starts_with("The host rebooted") => {
-                self.because("lost", "lost a task", message);
-            }
-            _ if is_exit => self
-                .set("exited", &uri_passwords(message.split_once(' ').map_or(message, |it| it.1))),
-            _ => self.because("failed", "failed", message),
+        match cause {
+            EndCause::Unhealthy => self.because("unhealthy", "was killed as unhealthy", detail),
+            EndCause::OutOfMemory => self.because("out-of-memory", "was OOM-killed", detail),
+            EndCause::Lost => self.because("lost", "lost a task", detail),
+            EndCause::Exited => self.set("exited", &uri_passwords(detail)),
+            EndCause::TimeLimit | EndCause::Other => self.because("failed", "failed", detail),
         }
     }
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use event_log::incidents::Incident;
 use history::notes::Category;
 use scheduler_core::model::Uuid;
 
 use super::describe::Draft;
-use super::report::Incident;
 
 /// A repetition after a longer pause is another incident.
 const PAUSE_MS_MAX: u64 = 3_600_000;

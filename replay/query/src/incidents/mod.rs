@@ -2,9 +2,9 @@
 //!
 //! It reads only the entries that the index lists for the name, so its cost does not depend on unrelated work.
 
+mod conditions;
 mod describe;
 mod merge;
-mod report;
 mod scope;
 mod search;
 mod trace;
@@ -12,6 +12,7 @@ mod trace;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+pub use event_log::incidents::{Evidence, Incident, LIMIT_DEFAULT, LIMIT_MAX, Report, time_text};
 use history::Journal;
 use history::notes::{Category, Object, Recorded};
 use history::states::States;
@@ -22,14 +23,10 @@ use statemachine::Time;
 
 use self::describe::{Draft, stalled_task};
 use self::merge::Merger;
-pub use self::report::{Evidence, Incident, Report, time_text};
 use self::scope::Scope;
 use self::search::{Found, Search};
 use crate::why::WhyError;
 
-/// The default and the maximum length of each list.
-pub const LIMIT_DEFAULT: usize = 30;
-pub const LIMIT_MAX: usize = 500;
 /// The number of the newest entries of each category that are read for a name, and for all that a client may view.
 const NAMED_ENTRIES_MAX: usize = 1000;
 const ENTRIES_MAX: usize = 5000;
@@ -113,6 +110,7 @@ pub fn incidents(
             list.push(trace::trace(search, draft, !question.hides_definitions)?);
         }
     }
+    conditions::add(search, &mut report, question.limit.min(LIMIT_MAX));
     // A deletion explains why nothing has happened since.
     if is_workload && report.actions.is_empty() {
         for name in scope

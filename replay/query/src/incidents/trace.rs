@@ -1,5 +1,6 @@
 //! Traces an incident back to an earlier change, or to what happened to its host.
 
+use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Object, Recorded};
 use history::topics::{Topic, path_of};
 use history::workloads::redefinition;
@@ -8,7 +9,6 @@ use scheduler_core::Event as Scheduled;
 use statemachine::{AgentId, Event, Time};
 
 use super::describe::Draft;
-use super::report::{Incident, time_text};
 use super::search::{Found, Launched, Search};
 
 /// An update is the probable cause of the failures that begin within this time.

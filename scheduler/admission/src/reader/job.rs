@@ -75,7 +75,8 @@ impl Reader<'_> {
         let factor_permille = permille("retryFactor", retry_factor.unwrap_or(1.0), error);
         self.admit(&name, &template, &source, "name");
         let service = ServiceDefinition { template, placement, ..ServiceDefinition::default() };
-        let task = self.spec(service, Source { document: Vec::new(), locate });
+        let mut task = self.spec(service, Source { document: Vec::new(), locate });
+        task.origin = self.origin_of(&task, earlier.map(|job| &*job.task));
         let kept = earlier.map(|it| &it.task).filter(|it| restates(&task, it)).cloned();
         let missed = missed.unwrap_or(Missed::Latest);
         let queues = missed == Missed::All || policy.concurrent_runs.is_some();

@@ -3,6 +3,7 @@
 mod home;
 mod job;
 mod needs;
+mod origin;
 mod ports;
 mod run_policy;
 mod service;
@@ -14,6 +15,7 @@ use scheduler_core::template::{Mount, Template};
 use statemachine::cluster::FeatureLevel;
 
 use self::home::Home;
+pub use self::origin::StatedOrigin;
 pub use self::ports::HeldPorts;
 use self::ports::ServicePorts;
 pub use self::service::default_capacities;
@@ -32,6 +34,7 @@ pub struct Reader<'a> {
     pub report: Report,
     /// Whether a document without a number of instances keeps the current one, instead of its format's default.
     pub keeps_scale: bool,
+    pub origin: StatedOrigin,
     ports: ServicePorts,
     /// The services and jobs that the request has named.
     names: BTreeSet<String>,
@@ -66,6 +69,7 @@ impl<'a> Reader<'a> {
             context,
             report: Report::default(),
             keeps_scale: false,
+            origin: StatedOrigin::default(),
             ports: ServicePorts::new(held),
             names: BTreeSet::new(),
             patterns: BTreeSet::new(),
@@ -121,6 +125,17 @@ impl<'a> Reader<'a> {
         if template.has_site_settings() && !self.context.view.has_level_6() {
             let cause = "these settings of a route or a health check require feature level 6; finish upgrading the masters";
             self.report.error((source.locate)("template"), cause);
+        }
+        if template.containers.iter().any(|container| container.prints_digest) {
+            if name.starts_with('/')
+                || !template.containers.iter().all(scheduler_core::template::Container::is_docker)
+            {
+                self.report.error(
+                    (source.locate)("template"),
+                    "printsDigest requires a job with the runtime docker",
+                );
+            }
+            self.require(self.context.require_level_7("printsDigest"));
         }
         let (report, encoded) = (&mut self.report, template.encode().len());
         let mut error = |field: &str, cause: &str| report.error((source.locate)(field), cause);

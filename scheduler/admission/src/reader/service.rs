@@ -96,6 +96,7 @@ impl Reader<'_> {
         {
             spec.secrets.clone_from(&running.secrets);
         }
+        spec.origin = self.origin_of(&spec, running.map(AsRef::as_ref));
         let spec = identify(spec, existing.map(AsRef::as_ref));
         let is_valid = self.report.errors.len() == errors && !self.is_exhausted();
         is_valid.then_some(Definition { id, spec, scale, restart: false, restores: None })
@@ -185,6 +186,7 @@ impl Reader<'_> {
             withdrawal_ms: update.withdrawal.map_or(withdrawal_ms, |it| it.ms),
             labels_in_place: update.labels_in_place,
             fingerprint: 0,
+            origin: None,
             secrets: secrets::current_versions(self.context.state, &template),
             definition: source.document.into(),
             template: Arc::new(template),
@@ -286,17 +288,23 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
     let kept = kept.filter(|it| it.is_confined == spec.is_confined);
     let alike = kept.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
     spec.fingerprint = alike.map_or_else(|| fingerprint(&spec), |it| it.fingerprint);
+    // The origin decides whether containers are kept, so it changes only when they are replaced.
+    if let Some(current) = current
+        .filter(|current| current.fingerprint == spec.fingerprint && current.definition.is_empty())
+    {
+        spec.origin = current.origin;
+    }
     match current {
         Some(current) if restates(&spec, current) => current.clone(),
         _ => Arc::new(spec),
     }
 }
 
-/// Returns whether `spec` equals `current`, apart from having no document.
+/// Returns whether `spec` equals `current`, apart from its origin and from having no document.
 pub(super) fn restates(spec: &Spec, current: &Spec) -> bool {
     let (fingerprint, definition) = (current.fingerprint, current.definition.clone());
     (spec.definition.is_empty() || spec.definition == definition)
-        && *current == Spec { fingerprint, definition, ..spec.clone() }
+        && *current == Spec { fingerprint, definition, origin: current.origin, ..spec.clone() }
 }
 
 /// Hashes what running tasks depend on.

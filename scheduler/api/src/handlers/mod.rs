@@ -9,6 +9,7 @@ pub(crate) mod groups;
 mod jobs;
 mod namespaces;
 mod preemption;
+pub(crate) mod projects;
 mod route;
 mod runs;
 pub(crate) mod secrets;
@@ -29,6 +30,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let all = [
         services::routes,
         groups::routes,
+        projects::routes,
         secrets::routes,
         volumes::routes,
         deployments::routes,

@@ -24,7 +24,7 @@ fn deployed(keys: &str) -> Client {
     let mut client = Client::new(Api::Workloads);
     let enable = network::Command::Configure { settings: network::Settings::default() };
     client.harness.request(&Command::Platform(enable.into())).expect("accepted");
-    client.apply("PUT services", translate(keys));
+    client.apply("PUT services?origin=compose", translate(keys));
     client
 }
 

@@ -15,6 +15,8 @@ mod marathon;
 mod marathon_clients;
 mod marathon_tasks;
 mod namespaces;
+mod origins;
+mod projects;
 mod reasons;
 mod released;
 mod runs;
@@ -45,6 +47,8 @@ struct Client {
     ports: HeldPorts,
     /// The idempotency key of the following requests.
     key: Option<&'static str>,
+    /// The headers of the following requests.
+    headers: Vec<(&'static str, String)>,
 }
 
 impl Transaction for (&mut Scheduler, &mut TestHost) {
@@ -81,7 +85,24 @@ impl Client {
     fn new(api: Api) -> Self {
         let harness = Harness::new(&[AGENT; 2]);
         let (options, ports) = Default::default();
-        Self { api, harness, permissions: Rights::ALL, options, ports, key: None }
+        Self {
+            api,
+            harness,
+            permissions: Rights::ALL,
+            options,
+            ports,
+            key: None,
+            headers: Vec::new(),
+        }
+    }
+
+    /// Sends the headers of an older CLI from now on. That of release 0.3.0 has no `Accept`.
+    fn become_older_cli(&mut self, accept: &str) {
+        self.headers = vec![("content-type", "application/json".into()), ("accept", accept.into())];
+    }
+
+    fn request(&self, line: &str) -> Request {
+        Request { headers: self.headers.clone(), ..request(line) }
     }
 
     fn context(&self) -> Context<'_> {
@@ -97,7 +118,7 @@ impl Client {
 
     fn prepare(&self, line: &str, body: &Value) -> Result<Box<Prepared>, Response> {
         let (body, key) = (body.to_string(), self.key.map(Into::into));
-        let call = Call { api: self.api, request: request(line), body: body.as_bytes(), key };
+        let call = Call { api: self.api, request: self.request(line), body: body.as_bytes(), key };
         crate::prepare(self.context(), call, &self.ports)
     }
 
@@ -111,7 +132,7 @@ impl Client {
     #[expect(clippy::needless_pass_by_value, reason = "callers pass `json!`")]
     fn send(&mut self, line: &str, body: Value) -> (u16, Value) {
         let response = if line.starts_with("GET") {
-            crate::read(self.context(), self.api, request(line))
+            crate::read(self.context(), self.api, self.request(line))
         } else {
             self.prepare(line, &body).map_or_else(|it| it, |it| self.decide(*it).expect("current"))
         };

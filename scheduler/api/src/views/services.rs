@@ -138,6 +138,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
     let own = state.deployments.values().chain(state.finished.iter().rev()).filter(|it| {
         it.actions().any(|action| action.service == service.id) && context.may_view_deployment(it)
     });
+    let skipped = skipped_edits(context, service);
     types::Service {
         summary: summary(context, service, &mut 1),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
@@ -148,13 +149,19 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         has_document: !current.spec.definition.is_empty(),
         may_change: context.may_change_service(service),
         instances: service.instances.values().map(|it| instance(context, service, it)).collect(),
-        skipped_edits: skipped_edits(context, service),
+        has_stale_files: Some(skipped.iter().any(|edits| edits.has_stale_files)),
+        skipped_edits: skipped
+            .into_iter()
+            .map(|edits| edits.summary)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect(),
         versions: versions.collect(),
         deployments: own.take(VERSIONS_MAX).map(|it| deployments::outcome(it)).collect(),
     }
 }
 
-fn skipped_edits(context: Context<'_>, service: &Service) -> Vec<String> {
+fn skipped_edits(context: Context<'_>, service: &Service) -> Vec<scheduler_render::SkippedEdits> {
     let current = service.instances.values().filter(|it| it.stopping.is_none());
     let running = current
         .flat_map(|it| &it.tasks)
@@ -163,8 +170,7 @@ fn skipped_edits(context: Context<'_>, service: &Service) -> Vec<String> {
         service.exits.as_ref().filter(|_| service.instances.is_empty()).and_then(|exits| {
             context.framework()?.completed.iter().rev().find(|it| it.key.task == exits.task)
         });
-    let all = running.chain(exited).filter_map(|task| scheduler_render::skipped_edits(task));
-    all.collect::<BTreeSet<_>>().into_iter().collect()
+    running.chain(exited).filter_map(|task| scheduler_render::skipped_edits(task)).collect()
 }
 
 fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> types::Instance {

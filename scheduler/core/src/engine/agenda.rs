@@ -291,7 +291,9 @@ impl Agenda {
             }
             Event::SchedulerRegistered { .. } => self.survey.repeat(),
             Event::VolumesRetained { retained } => self.agents.extend([retained.instance.agent]),
-            Event::RestoreDetected { .. } => {
+            Event::RestoreDetected { .. }
+            | Event::RestoreConfirmationRequired {}
+            | Event::RestoreConfirmed {} => {
                 self.workloads.extend(services(state));
                 self.workloads.extend(state.jobs.keys().cloned().map(Workload::Job));
             }

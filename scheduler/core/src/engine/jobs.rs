@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use platform_state::namespaces::prefix_of_job;
 use statemachine::offer::{Offer, Operation};
-use statemachine::task::MessageExecutor;
 use statemachine::{Reason, Status, TaskId, TaskState, Time};
+use task_orders::Order;
 use task_slots::Removal;
 
 use super::Step;
@@ -16,7 +16,7 @@ use crate::jobs::{
     Command, Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter,
     next_attempt, plan, strays,
 };
-use crate::model::{JobName, Owner, Verdict, Workload};
+use crate::model::{EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::Allocation;
 
 impl Step<'_> {
@@ -71,7 +71,7 @@ impl Step<'_> {
     /// Asks the agents to delete the sandboxes of a removed job. Chronos's clients may still read those of theirs.
     fn remove_sandboxes(&mut self, name: &JobName) -> Option<()> {
         let state = &self.scheduler.state;
-        let (framework, job) = (state.framework?, state.jobs.get(name)?);
+        let (own, job) = (self.framework()?, state.jobs.get(name)?);
         (job.spec.definition.is_empty() && self.host.view().has_level_6()).then_some(())?;
         let mut agents = BTreeSet::new();
         for run in
@@ -79,10 +79,10 @@ impl Step<'_> {
         {
             agents.extend(run.trail.agents());
         }
-        let data = task_slots::encode(&[Removal { job: name.to_string(), at_ms: self.now().0 }]);
+        let removal = Removal { job: name.to_string(), at_ms: self.now().0 };
+        let order = Order::RemoveJob { framework: own.wire_id.to_string(), removal };
         for agent in agents {
-            let (executor, data) = (Removal::EXECUTOR.into(), data.clone().into());
-            self.send(MessageExecutor { framework, agent: Some(agent), executor, data });
+            self.host.order(agent, order.clone());
         }
         Some(())
     }
@@ -171,7 +171,10 @@ impl Step<'_> {
         let job = state.jobs.get(&name)?;
         let run = job.active.get(&number)?;
         let attempt = run.running.get(&index).filter(|_| run.gang_end(index).is_none())?;
+        let reported = view.wire.accounting(status).unwrap_or_default();
         let ending = Ending {
+            cause: EndCause::of(status),
+            exit_code: reported.exit_code,
             at: state
                 .restored_at
                 .and_then(|it| end_before(it, attempt.launched_at, status))
@@ -188,10 +191,10 @@ impl Step<'_> {
         let (spec, task) = (job.spec_of(run), task.clone());
         let mut end = end_of(spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
         if view.has_level_6() {
-            let reported = view.wire.accounting(status).unwrap_or_default();
             (end.exit_code, end.usage, end.is_in_doubt) =
                 (reported.exit_code, reported.usage, is_in_doubt);
         }
+        end.cause = end.cause.filter(|_| view.has_level_7() && status.state != TaskState::Finished);
         if !spec.policy.is_gang {
             self.record(&Event::AttemptEnded { job: name, run: number, index, task, end });
             return Some(());

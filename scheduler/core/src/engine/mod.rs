@@ -2,6 +2,7 @@
 //!
 //! Only the state is replicated. A new leader starts by reconsidering everything.
 
+mod adopted_images;
 mod agenda;
 mod claims;
 mod contact;
@@ -16,6 +17,7 @@ mod jobs;
 mod launch;
 mod lifecycle;
 mod matcher;
+mod notices;
 mod offers;
 mod overdue;
 mod ownership;
@@ -166,6 +168,8 @@ impl Scheduler {
         }
         if let Command::Adopt(adoption) = command {
             step.adopt(adoption.framework, &decision.events)?;
+        } else if matches!(command, Command::ConfirmRestore) {
+            step.confirm_restore();
         } else {
             decision.events.iter().for_each(|event| step.record(event));
         }
@@ -202,8 +206,8 @@ impl Scheduler {
         }
     }
 
-    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use, pose
-    /// as its request to an agent, or admit an agent that Mesos marked gone.
+    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use, or
+    /// admit an agent that Mesos marked gone.
     pub fn protect(
         &self,
         cluster: &statemachine::State,
@@ -213,15 +217,6 @@ impl Scheduler {
         self.reject_gone(command)?;
         if let Command::Guarded(guarded) = command {
             return self.protect(cluster, &guarded.command);
-        }
-        if let Command::MessageExecutor(message) = command
-            && *message.executor == *task_preparation::EXECUTOR
-            && cluster.frameworks.get(&message.framework).and_then(|sender| sender.session())
-                != Some(SESSION)
-        {
-            return Err(Rejection::Conflict(
-                "the executor id belongs to the built-in scheduler".into(),
-            ));
         }
         let Some(own) = self.framework(cluster) else { return Ok(()) };
         match command {

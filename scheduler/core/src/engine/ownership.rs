@@ -157,6 +157,7 @@ impl Step<'_> {
     }
 
     pub(super) fn abandon_agents(&mut self) {
+        self.confirm_restore();
         let cluster = self.host.view().cluster;
         let (kept, lost): (Vec<_>, Vec<_>) = cluster
             .agents

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use platform_state::namespaces::prefix_of;
 use statemachine::resources::{Name, Ranges, Resource, Resources, Value};
-use statemachine::task::{MessageExecutor, MessageFramework};
 use statemachine::{AgentId, Session, Time};
-use task_preparation::{EXECUTOR, Verdict};
+use task_orders::Order;
+use task_preparation::Verdict;
 
 use super::{Scheduler, Step};
 use crate::host::Launch;
@@ -36,11 +36,16 @@ pub(super) struct Request {
 
 impl Scheduler {
     /// Notes an agent's verdict, if it responds to the latest request.
-    pub(super) fn receive_verdict(&mut self, message: &MessageFramework) -> Option<()> {
-        let Verdict { task, version, error } = Verdict::decode(&message.data)?;
+    pub(super) fn receive_verdict(
+        &mut self,
+        agent: AgentId,
+        session: Session,
+        verdict: Verdict,
+    ) -> Option<()> {
+        let Verdict { task, version, error } = verdict;
         let (service, ..) = replaced_by(&self.state, &task)?;
-        let request = self.preparations.get_mut(&service.id)?.get_mut(&message.agent)?;
-        ((request.version, request.session) == (Time(version), message.session)).then(|| {
+        let request = self.preparations.get_mut(&service.id)?.get_mut(&agent)?;
+        ((request.version, request.session) == (Time(version), session)).then(|| {
             request.result.get_or_insert(error.map_or(Ok(()), Err));
             self.agenda.workloads.insert(Workload::Service(service.id.clone()));
         })
@@ -88,8 +93,8 @@ impl Step<'_> {
                 _ => {
                     let request = Request { version, session, sent_at: now, result: None };
                     requests.insert(agent.id, request);
-                    if let Some(message) = self.preparation(service, *instance, agent.id) {
-                        self.send(message);
+                    if let Some(order) = self.preparation(service, *instance, agent.id) {
+                        self.host.order(agent.id, order);
                     }
                 }
             }
@@ -103,7 +108,7 @@ impl Step<'_> {
     }
 
     /// Builds the request for an instance's replacement. Its resources are nominal, and include no volumes.
-    fn preparation(&self, service: &Service, id: Uuid, agent: AgentId) -> Option<MessageExecutor> {
+    fn preparation(&self, service: &Service, id: Uuid, agent: AgentId) -> Option<Order> {
         let (view, framework) = (self.host.view(), self.scheduler.state.framework?);
         let replaced = service.instances.get(&id)?;
         let (service, version) = successor(&self.scheduler.state, service)?;
@@ -136,8 +141,7 @@ impl Step<'_> {
             tasks: &tasks,
             executor: executor.as_ref(),
         };
-        let data = view.wire.preparation(view.cluster, &launch);
-        Some(MessageExecutor { framework, agent: Some(agent), executor: EXECUTOR.into(), data })
+        Some(Order::Prepare { launch: view.wire.preparation(view.cluster, &launch) })
     }
 }
 

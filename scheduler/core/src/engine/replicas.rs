@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use statemachine::resources::Scalar;
-use statemachine::task::MessageExecutor;
 use statemachine::{AgentId, Status, TaskId, Time};
-use task_preparation::EXECUTOR;
 use task_preparation::replica::{Order, ReplicaStatus};
 
 use super::Step;
@@ -103,7 +101,7 @@ impl Step<'_> {
             if let Some(task) = instance.tasks.first().map(|task| task.id.to_string()) {
                 self.order(
                     instance.agent,
-                    &Order::Adopt { framework: own.wire_id.to_string(), task, replica },
+                    Order::Adopt { framework: own.wire_id.to_string(), task, replica },
                 );
             }
         }
@@ -207,7 +205,7 @@ impl Step<'_> {
             }
         }
         for (agent, ids) in kept {
-            self.order(agent, &Order::Retain { framework: own.wire_id.to_string(), ids });
+            self.order(agent, Order::Retain { framework: own.wire_id.to_string(), ids });
         }
     }
 
@@ -222,16 +220,15 @@ impl Step<'_> {
             for instance in service.instances.values() {
                 for task in &instance.tasks {
                     let (framework, task) = (own.wire_id.to_string(), task.id.to_string());
-                    self.order(instance.agent, &Order::Signal { framework, task, number });
+                    self.order(instance.agent, Order::Signal { framework, task, number });
                 }
             }
         }
     }
 
-    fn order(&mut self, agent: AgentId, order: &Order) {
-        if let Some(own) = self.framework().filter(|_| keeps_containers(self.host.view(), agent)) {
-            let (executor, data) = (EXECUTOR.into(), order.encode().into());
-            self.send(MessageExecutor { framework: own.id, agent: Some(agent), executor, data });
+    fn order(&mut self, agent: AgentId, order: Order) {
+        if keeps_containers(self.host.view(), agent) {
+            self.host.order(agent, task_orders::Order::Replica(order));
         }
     }
 }

@@ -170,6 +170,9 @@ impl Step<'_> {
         let (state, queue, now) =
             (&self.scheduler.state, &self.scheduler.agenda.waiting, self.now());
         let Some(Waiting { demand, .. }) = queue.get(id) else { return BTreeSet::new() };
+        if crate::planted("LargerRoleUnbound") {
+            return [demand.needs.role.clone()].into();
+        }
         let (own, none) = (&demand.needs.role, Amounts::default());
         let is_overdue = now.since_ms(waiting_since(state, now, id)) >= OVERSHOOT_DELAY_MS;
         let whole = LazyCell::new(|| Shares::with_whole_offers(state, self.host.view()));

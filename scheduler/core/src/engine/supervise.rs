@@ -10,8 +10,8 @@ use statemachine::{TaskId, TaskKey, Time};
 use super::Step;
 use crate::event::Event;
 use crate::model::{
-    Deployment, FailedUpdate, Failure, Instance, Outcome, Path, Phase, Rollout, Scale, Service,
-    Uuid, Workload,
+    Deployment, EndCause, FailedUpdate, Failure, Instance, Outcome, Path, Phase, Rollout, Scale,
+    Service, Uuid, Workload,
 };
 use crate::services::{
     Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, stops_after, successor,
@@ -281,6 +281,7 @@ impl Step<'_> {
             reason: None,
             message: "Not healthy and ready before the deployment's deadline".into(),
             at: view.now,
+            cause: view.has_level_7().then_some(EndCause::Other),
         });
         Some(Event::FailureRecorded { service: service.id.clone(), failure })
     }

@@ -53,11 +53,26 @@ impl Step<'_> {
             }
             self.review_strays(id);
         }
+        if self.host.view().has_level_7()
+            && std::mem::take(&mut self.scheduler.agenda.survey.needs_confirmation)
+        {
+            self.record(&Event::RestoreConfirmationRequired {});
+        }
     }
 
     fn note_restore(&mut self, at: Time) {
         if self.scheduler.state.restored_at < Some(at) {
             self.record(&Event::RestoreDetected { at });
+            self.scheduler.agenda.survey.needs_confirmation =
+                !crate::planted("RestoreNeedsNoConfirmation");
+        }
+    }
+
+    /// Ends the wait for the agents that a restored backup lacks, also if the feature level has not let it begin.
+    pub(super) fn confirm_restore(&mut self) {
+        self.scheduler.agenda.survey.needs_confirmation = false;
+        if self.scheduler.state.is_restore_unconfirmed {
+            self.record(&Event::RestoreConfirmed {});
         }
     }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use statemachine::task::{MessageExecutor, MessageFramework};
 use statemachine::{AgentId, Reason, Status, TaskId, TaskState, Time};
-use task_slots::{Assignment, EXECUTOR, Next, QUEUED_MAX, Report, SHORT_INDEX, Usage};
+use task_orders::Order;
+use task_slots::{Assignment, Next, QUEUED_MAX, Report, SHORT_INDEX, Usage};
 
-use super::{Scheduler, Step};
+use super::Step;
 use crate::event::Event;
 use crate::model::{Advance, Attempt, Job, JobName, Owner, Run, Workload};
 use crate::placement::maintenance_period;
@@ -67,21 +67,6 @@ impl Latest<'_> {
     }
 }
 
-impl Scheduler {
-    /// Notes a message from an agent, if it has reports of this scheduler's slots, a verdict or unclaimed data.
-    pub fn receive(&mut self, cluster: &statemachine::State, message: &MessageFramework) {
-        let is_own = self.framework(cluster).is_some_and(|it| it.wire_id == message.framework);
-        if is_own && *message.executor == *EXECUTOR {
-            let reports = task_slots::decode::<Report>(&message.data).into_iter();
-            let known = self.reports.entry(message.agent).or_default();
-            known.extend(reports.map(|it| (it.task.clone(), it)));
-        } else if is_own && *message.executor == *task_preparation::EXECUTOR {
-            self.receive_verdict(message);
-            self.receive_unclaimed(message);
-        }
-    }
-}
-
 impl Step<'_> {
     /// Returns whether the task of an attempt that is about to be launched may run further indexes.
     pub(super) fn may_be_slot(job: &Job, run: &Run, attempt: &Attempt) -> bool {
@@ -96,7 +81,7 @@ impl Step<'_> {
 
     /// Records the progress of an agent's slots, and sends them their next indexes after this entry's commit.
     pub(super) fn answer_slots(&mut self, agent: AgentId, reports: BTreeMap<String, Report>) {
-        let Some(framework) = self.scheduler.state.framework else { return };
+        let Some(framework) = self.framework().map(|own| own.wire_id.to_string()) else { return };
         let (mut assignments, mut usable) = (Vec::new(), BTreeMap::new());
         for (task, mut report) in reports {
             if !self.host.view().has_level_6() {
@@ -118,8 +103,7 @@ impl Step<'_> {
                 recorded: Some(progress.position),
             });
         }
-        let (executor, data) = (EXECUTOR.into(), task_slots::encode(&assignments).into());
-        self.send(MessageExecutor { framework, agent: Some(agent), executor, data });
+        self.host.order(agent, Order::AssignSlots { framework, assignments });
     }
 
     /// Returns the indexes that a slot lacks and what follows them, or `None` if it must close. `usable` caches

@@ -1,21 +1,13 @@
 //! Creates the volumes for data that an agent reports after the scheduler has given up its replica.
 
-use statemachine::task::MessageFramework;
 use statemachine::{AgentId, Time};
 use task_preparation::replica::Unclaimed;
 
+use super::Step;
 use super::replicas::VOLUME_SIZE;
-use super::{Scheduler, Step};
 use crate::model::{Instance, Needs, VolumeOwner, VolumeRecord, Workload};
 use crate::services::volume_owner;
 use crate::volumes::anonymous::parse_id;
-
-impl Scheduler {
-    pub(super) fn receive_unclaimed(&mut self, message: &MessageFramework) {
-        let data = Unclaimed::decode(&message.data);
-        self.agenda.unclaimed.extend(data.map(|data| (message.agent, data)));
-    }
-}
 
 impl Step<'_> {
     /// Creates the volumes of a report. The agent repeats it if that fails.

@@ -23,6 +23,8 @@ pub(super) struct Survey {
     pub(super) has_removals: bool,
     /// Whether this leader is the first after `backup restore` or `quorum recover`, and has not recorded that.
     pub(super) is_restored: bool,
+    /// Whether this leader has recorded a restore, and needs feature level 7 to require its confirmation.
+    pub(super) needs_confirmation: bool,
     /// Whether any agent was ever ahead of the journal. Only then can tasks be without an instance.
     pub(super) has_adoptions: bool,
 }

@@ -8,7 +8,7 @@ use statemachine::{Reason, Source, Status, TaskId, TaskState};
 use super::Step;
 use super::failures::Incident;
 use crate::event::Event;
-use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping, Workload};
+use crate::model::{Backoff, EndCause, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
 use crate::services::{Condition, condition, health_failures, passes_checks};
 use crate::volumes::locate;
@@ -97,7 +97,7 @@ impl Step<'_> {
             && condition(state, view.cluster, instance) == Condition::Running
             && passes_checks(state, view, spec, instance);
         let (service, instance) = (service.id.clone(), instance.id);
-        if is_ready {
+        if is_ready && self.admit_adopted_images(task) {
             self.record(&Event::InstanceReady { service, instance });
         } else {
             self.scheduler.agenda.workloads.insert(Workload::Service(service));
@@ -224,7 +224,10 @@ impl Step<'_> {
             truncated(unhealthy.as_deref().or(status.message.as_deref()).unwrap_or_default());
         let (task, agent, version, reason) =
             (task.clone(), instance.agent, instance.version, status.reason);
-        let failure = Arc::new(Failure { task, agent, version, state, reason, message, at: now });
+        let cause = if unhealthy.is_some() { EndCause::Unhealthy } else { EndCause::of(status) };
+        let cause = self.host.view().has_level_7().then_some(cause);
+        let failure =
+            Arc::new(Failure { task, agent, version, state, reason, message, at: now, cause });
         self.record(&Event::FailureRecorded { service: service.id.clone(), failure });
 
         // The delay of an instance that is stopping started when it was found to have failed.

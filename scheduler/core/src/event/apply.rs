@@ -149,6 +149,8 @@ impl State {
                 self.service_mut(service)?.owner = Some(owner.clone());
             }
             Event::RestoreDetected { at } => self.note_restore(*at),
+            Event::RestoreConfirmationRequired {} => self.is_restore_unconfirmed = true,
+            Event::RestoreConfirmed {} => self.is_restore_unconfirmed = false,
             Event::StrayContactChanged { agent, absent } => {
                 self.absent_strays.remove(agent);
                 self.absent_strays.extend((!absent.is_empty()).then(|| (*agent, absent.clone())));

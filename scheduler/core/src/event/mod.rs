@@ -152,6 +152,10 @@ events! {
     OwnerAssigned { service: Path, owner: Principal },
     /// The journal resumed from a backup at this time.
     RestoreDetected { at: Time },
+    /// No empty volume is created until an operator confirms the restore. Requires feature level 7.
+    RestoreConfirmationRequired {},
+    /// An operator declared that no further agent will bring volumes that the backup lacks. Requires feature level 7.
+    RestoreConfirmed {},
     /// These tasks of services that a restore has lost are out of contact. None are once their agent has returned.
     StrayContactChanged { agent: AgentId, absent: Vec<TaskId> },
     /// A job was created or changed. `next` is its next slot.

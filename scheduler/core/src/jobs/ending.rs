@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{Reason, TaskState, Time};
 
-use crate::model::{Attempt, AttemptEnd, JobSpec, PREEMPTED, Run, Verdict};
+use crate::model::{Attempt, AttemptEnd, EndCause, JobSpec, PREEMPTED, Run, Verdict, messages};
 
 /// Growing delays end at one day.
 const DELAY_MAX_MS: u64 = 86_400_000;
@@ -18,6 +18,9 @@ pub(crate) struct Ending {
     pub(crate) state: TaskState,
     pub(crate) reason: Option<Reason>,
     pub(crate) message: Arc<str>,
+    pub(crate) cause: EndCause,
+    /// As its agent reports it.
+    pub(crate) exit_code: Option<u8>,
     /// Whether its agent is draining.
     pub(crate) is_drained: bool,
 }
@@ -29,7 +32,12 @@ pub(crate) fn end_of(
     ending: Ending,
     default_delay_ms: u64,
 ) -> AttemptEnd {
-    let Ending { at, state, reason, mut message, is_drained } = ending;
+    let Ending { at, state, reason, mut message, mut cause, exit_code, is_drained } = ending;
+    // A kill for memory or by a reboot is not the task's own result.
+    let exit_code = match exit_code {
+        Some(code) => (cause == EndCause::Exited).then_some(code),
+        None => messages::exit_code_in(&message),
+    };
     let limit_ms = spec.time_limit_ms.filter(|it| at.since_ms(attempt.launched_at) >= *it);
     let failure = || {
         if attempt.failures >= spec.retry.retries {
@@ -53,6 +61,7 @@ pub(crate) fn end_of(
         _ if run.stopping.is_some() => Verdict::Failed,
         _ if reason == Some(PREEMPTED) => Verdict::Displaced,
         (TaskState::Killed, Some(limit_ms)) => {
+            cause = EndCause::TimeLimit;
             message =
                 format!("Killed after its time limit of {} s", limit_ms as f64 / 1000.0).into();
             failure()
@@ -68,12 +77,11 @@ pub(crate) fn end_of(
         // As in Chronos, a task that an operator killed is not retried.
         (TaskState::Killed, None) => Verdict::Failed,
         (TaskState::Failed, _)
-            if AttemptEnd::code_in(&message)
-                .is_some_and(|it| spec.policy.fatal_exit_codes.contains(&it)) =>
+            if exit_code.is_some_and(|it| spec.policy.fatal_exit_codes.contains(&it)) =>
         {
             Verdict::Failed
         }
         _ => failure(),
     };
-    AttemptEnd::new(at, state, message, verdict)
+    AttemptEnd { cause: Some(cause), ..AttemptEnd::new(at, state, message, verdict) }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use platform_state::webhooks::{Kind, Notification};
+use platform_state::conditions;
+use platform_state::webhooks::{Kind, Notification, NotifiedCondition};
 use statemachine::Time;
 
 use crate::event::Event;
@@ -55,11 +56,33 @@ pub(crate) fn notice(state: &State, now: Time, event: &Event) -> Option<Event> {
                 ..Notification::default()
             }
         }
+        Event::Platform(platform_state::Event::Conditions(event)) => of_condition(event)?,
         _ => return None,
     };
     let recipients = webhooks.recipients(notification.kind, &notification.workload);
     (!recipients.is_empty())
         .then(|| Event::Platform(webhooks.queue(now, recipients, notification).into()))
+}
+
+fn of_condition(event: &conditions::Event) -> Option<Notification> {
+    let (start, end) = match *event {
+        conditions::Event::ConditionOpened { start, .. } => (start, None),
+        conditions::Event::ConditionEnded { start, end, .. } => (start, Some(end)),
+        conditions::Event::ConditionChanged { .. } => return None,
+    };
+    let conditions::Problem { code, kind, object, owner, cause, .. } = event.problem().clone();
+    let verb = if end.is_some() { "ended" } else { "begun" };
+    // Chat servers interpret markup, and frameworks choose the names of their volumes.
+    let name = object
+        .replace(|letter: char| !letter.is_alphanumeric() && !"/.:_-#()".contains(letter), "?");
+    Some(Notification {
+        kind: if end.is_some() { Kind::ConditionEnded } else { Kind::ConditionOpened },
+        workload: owner.unwrap_or_default(),
+        summary: format!("The condition {code} of {name} has {verb}.").into(),
+        message: Some(cause),
+        condition: Some(NotifiedCondition { code, kind, object, start, end }),
+        ..Notification::default()
+    })
 }
 
 fn of_run(job: &Job, run: &Run, outcome: RunOutcome) -> Option<Notification> {

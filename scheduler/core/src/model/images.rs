@@ -4,6 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use statemachine::Time;
+
+/// The image that a service's task runs, as its launch and its agent state it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RunningImage {
+    /// The [`changed_at`](super::Version::changed_at) of the version that the task was launched with.
+    pub revision: Time,
+    pub digest: Arc<str>,
+}
 
 /// The digest of each image name that has been resolved. Names that an agent did not pull from a registry have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

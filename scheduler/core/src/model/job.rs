@@ -7,7 +7,9 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, TaskId, TaskState, Time};
 
+use super::end_cause::EndCause;
 use super::images::Images;
+use super::messages;
 use super::round::Rounds;
 use super::run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 use super::spec::Spec;
@@ -298,24 +300,34 @@ pub struct AttemptEnd {
     /// Whether it was only queued in a task slot that was lost.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_in_doubt: bool,
+    /// Requires feature level 7, and is omitted after a success. Read it with [`Self::cause`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<EndCause>,
 }
 
 impl AttemptEnd {
     /// Creates an end without an agent's numbers.
     pub fn new(at: Time, state: TaskState, message: Arc<str>, verdict: Verdict) -> Self {
-        Self { at, state, message, verdict, exit_code: None, usage: None, is_in_doubt: false }
+        Self {
+            at,
+            state,
+            message,
+            verdict,
+            exit_code: None,
+            usage: None,
+            is_in_doubt: false,
+            cause: None,
+        }
     }
 
     /// Returns the exit code, or 128 plus the number of the fatal signal.
     pub fn code(&self) -> Option<u8> {
-        self.exit_code.or_else(|| Self::code_in(&self.message))
+        self.exit_code.or_else(|| messages::exit_code_in(&self.message))
     }
 
-    /// Reads the exit code in a status message, which is all that older agents and those of Mesos report.
-    pub(crate) fn code_in(message: &str) -> Option<u8> {
-        let rest = message.strip_prefix("Command").or_else(|| message.strip_prefix("Container"))?;
-        let rest = rest.strip_prefix(" exited with status ")?;
-        rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    /// Returns why the task has ended.
+    pub fn cause(&self) -> EndCause {
+        self.cause.unwrap_or_else(|| messages::cause_in(self.state, &self.message))
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod amounts;
 mod deployment;
+mod end_cause;
 mod eviction;
 mod exits;
 mod fault;
@@ -14,6 +15,7 @@ mod images;
 mod indexes;
 mod job;
 mod job_task;
+pub mod messages;
 mod needs;
 mod receipt;
 mod replica;
@@ -29,12 +31,13 @@ mod usage;
 mod volume_record;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
+pub use end_cause::EndCause;
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
 pub use exits::{Archived, Exits};
 pub use fault::Fault;
 pub use hold::{CapacityHold, Urgency};
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
-pub use images::Images;
+pub use images::{Images, RunningImage};
 pub use indexes::Indexes;
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,
@@ -53,7 +56,9 @@ pub use service::{
     Backoff, FailedUpdate, Failure, Health, Instance, InstanceTask, Service, Silence, StopCause,
     Stopping, VERSIONS_MAX, Version,
 };
-pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy};
+pub use spec::{
+    BackoffPolicy, Kind, Origin, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy,
+};
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
 pub use takeover::{Feature, ImportedAgents, Mark, Takeover};
 pub use task_slot::{Advance, TaskSlot};

@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, Reason, TaskId, TaskState, Time};
 
 use super::deployment::{Phase, Rollout};
+use super::end_cause::EndCause;
 use super::exits::Exits;
 use super::id::{Path, Uuid};
 use super::images::Images;
+use super::messages;
 use super::replica::Replica;
 use super::spec::{Scale, Spec};
 use crate::template::Milestone;
@@ -211,6 +213,16 @@ pub struct Failure {
     pub reason: Option<Reason>,
     pub message: Arc<str>,
     pub at: Time,
+    /// Requires feature level 7. Read it with [`Self::cause`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<EndCause>,
+}
+
+impl Failure {
+    /// Returns why the task has ended.
+    pub fn cause(&self) -> EndCause {
+        self.cause.unwrap_or_else(|| messages::cause_in(self.state, &self.message))
+    }
 }
 
 impl Service {

@@ -55,9 +55,27 @@ pub struct Spec {
     pub secrets: BTreeMap<Arc<str>, Time>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
+    /// The format of a definition without a document. It is unknown below feature level 7, and from older CLIs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Option<Origin>,
+}
+
+/// The format in which a definition was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Origin {
+    Typed,
+    Compose,
 }
 
 impl Spec {
+    /// Returns whether it comes from a Compose file. Only a record without an origin is judged by its template.
+    pub fn is_compose(&self) -> bool {
+        self.definition.is_empty()
+            && self
+                .origin
+                .map_or_else(|| self.template.fits_compose(), |origin| origin == Origin::Compose)
+    }
+
     /// Describes each stored secret and uploaded file by a text that changes with its content, for comparing versions.
     pub fn contents(&self, time: impl Fn(Time) -> String) -> BTreeMap<String, String> {
         let secrets = self.secrets.iter().map(|(name, it)| (format!("secret {name}"), time(*it)));
@@ -102,8 +120,8 @@ impl Spec {
     pub(crate) fn implies_replicas(&self) -> bool {
         !(self.lifecycle.keeps_containers || self.lifecycle.step)
             && self.kind == Kind::App
-            && self.definition.is_empty()
-            && self.template.has_compose_shape()
+            && self.origin.is_none()
+            && self.is_compose()
     }
 
     /// Returns whether it is a Compose service of release 0.3.0 that writes to host paths. That release gave it no volume

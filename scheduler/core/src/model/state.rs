@@ -74,6 +74,9 @@ pub struct State {
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
+    /// Whether an agent that the restored backup lacks may still bring volumes. Only an operator can rule that out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_restore_unconfirmed: bool,
     /// The tasks of services that a restore has lost, on each agent that is out of contact.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub absent_strays: OrdMap<AgentId, Vec<TaskId>>,

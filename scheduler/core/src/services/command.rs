@@ -27,6 +27,8 @@ pub enum Command {
     Wipe(Vec<(Path, Uuid)>),
     /// Retains the volumes of `from` for the service `to`, with a new owner if one is named.
     AssignVolumes { from: Path, to: Path, owner: Option<Principal> },
+    /// Declares that every agent with volumes has reconnected since a restore, so that empty ones can be created.
+    ConfirmRestore,
     /// Kills withdrawn instances now, because every proxy has finished their requests.
     Release(Vec<(Path, Uuid)>),
     /// Ends a service's launch delay.
@@ -137,6 +139,7 @@ pub const CAUSES: &[&str] = &[
     "KillInstances",
     "WipeInstances",
     "AssignVolumes",
+    "ConfirmRestore",
     "ReleaseInstances",
     "ResetBackoff",
     "SetPreemptible",
@@ -157,6 +160,7 @@ impl Command {
             Self::Kill { .. } => "KillInstances",
             Self::Wipe(_) => "WipeInstances",
             Self::AssignVolumes { .. } => "AssignVolumes",
+            Self::ConfirmRestore => "ConfirmRestore",
             Self::Release(_) => "ReleaseInstances",
             Self::ResetBackoff(_) => "ResetBackoff",
             Self::SetPreemptible { .. } => "SetPreemptible",

@@ -50,8 +50,10 @@ pub(super) fn failing_probe(state: &State, view: View<'_>, service: &Service) ->
             return health.cause.clone().filter(|_| health.failures > 0);
         }
         let status = state.task(view.cluster, &own.id)?.statuses.last()?;
-        let message = status.message.as_deref().filter(|it| it.starts_with("Health check failed"));
-        message.filter(|_| status.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED)).map(Into::into)
+        // Of the updates with this reason, only those of a failed health check have a message.
+        status.message.clone().filter(|message| {
+            status.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED) && !message.is_empty()
+        })
     })
 }
 

@@ -12,7 +12,8 @@ use crate::placement::Pinned;
 use crate::volumes::group::{former_writer, lost_writer};
 use crate::volumes::users::is_held;
 use crate::volumes::{
-    Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays, unreported,
+    Lack, Resize, UNCONFIRMED, former_tasks, host_ports, is_lost, is_taken, locate, strays,
+    unreported,
 };
 
 /// The interval at which a [`DataHold`] is checked again. It can end by a change of any agent or quota.
@@ -27,6 +28,8 @@ pub enum DataHold {
     Resize { instance: Uuid, index: Option<u32>, agent: AgentId, lack: Lack },
     /// Since a restore, this agent, or with `None` one that the backup lacks, may have the service's data.
     Restore(Option<AgentId>),
+    /// It needs an empty volume, and no operator has confirmed that all agents have reconnected since a restore.
+    UnconfirmedRestore,
     /// The service cannot take up the volumes that are retained for it.
     Retained(Mismatch),
     /// Another service uses the exclusive volume.
@@ -74,6 +77,7 @@ impl DataHold {
                  it, or mark it gone",
                 name(agent)
             ),
+            Self::UnconfirmedRestore => format!("cannot create a volume yet: {UNCONFIRMED}"),
             Self::Retained(mismatch) => format!(
                 "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
             ),
@@ -330,7 +334,11 @@ fn fresh_hold(
     let mut mismatches = retained.filter_map(|it| it.mismatch(&spec.needs, owner));
     let mismatch = mismatches.next().filter(|_| spec.needs.is_stateful());
     let restore = || Some(DataHold::Restore(unreported(view, state.restored_at?)?.0));
-    mismatch.map(DataHold::Retained).or_else(restore)
+    let is_unconfirmed = state.is_restore_unconfirmed && spec.needs.is_stateful();
+    mismatch
+        .map(DataHold::Retained)
+        .or_else(restore)
+        .or(is_unconfirmed.then_some(DataHold::UnconfirmedRestore))
 }
 
 /// Returns the instance that is not replaced because it may still write to an exclusive volume.

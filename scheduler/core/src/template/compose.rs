@@ -1,4 +1,4 @@
-//! Recognizes the template of a Compose service, and the paths of the agent in which it keeps data.
+//! Finds the paths of the agent in which a template keeps data, and checks whether Compose can express it.
 
 use super::{Command, MountSource, Template};
 
@@ -22,8 +22,8 @@ pub fn is_system_path(path: &str) -> bool {
 }
 
 impl Template {
-    /// Returns whether it has what every translated Compose service has. A definition does not store its source.
-    pub fn has_compose_shape(&self) -> bool {
+    /// Returns whether it has what every translated Compose service has. Other templates can have that too.
+    pub fn fits_compose(&self) -> bool {
         let [container] = &self.containers[..] else { return false };
         container.is_docker()
             && matches!(container.command, Command::Entrypoint(_))

@@ -65,6 +65,9 @@ pub struct Container {
     /// Replaces `{{.Node.Hostname}}` in its variables and its parameter `hostname` with the agent's host name.
     #[serde(skip_serializing_if = "is_default")]
     pub expands_hostname: bool,
+    /// Prints the digest of its image, if that has one, and runs no command. Requires a job with the runtime `docker`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prints_digest: bool,
 }
 
 /// What a container or a check executes.

@@ -33,8 +33,8 @@ pub struct TestHost {
     pub events: Vec<Event>,
     /// The principal of the following requests.
     pub author: Option<statemachine::Principal>,
-    /// The scheduler's messages to agents.
-    pub messages: Vec<statemachine::task::MessageExecutor>,
+    /// The scheduler's orders to agents.
+    pub orders: Vec<(AgentId, task_orders::Order)>,
     writer: EntryWriter,
     counter: u64,
 }
@@ -54,9 +54,6 @@ impl Host for TestHost {
         &mut self,
         command: Command,
     ) -> Result<(statemachine::Reply, Vec<statemachine::Event>), statemachine::Rejection> {
-        if let Command::MessageExecutor(message) = &command {
-            self.messages.push(message.clone());
-        }
         let before = self.world.events.len();
         let reply = self.world.ask(command)?;
         Ok((reply, self.world.events[before..].to_vec()))
@@ -84,6 +81,10 @@ impl Host for TestHost {
         vec![event]
     }
 
+    fn order(&mut self, agent: AgentId, order: task_orders::Order) {
+        self.orders.push((agent, order));
+    }
+
     fn request_allocation(&mut self) {}
 
     fn is_full(&self) -> bool {
@@ -107,6 +108,15 @@ impl Harness {
         Self::at_level(FeatureLevel::LATEST, agents)
     }
 
+    /// Delivers an agent's notice, which is built from the id of the scheduler's framework.
+    pub fn notify(&mut self, agent: AgentId, notice: impl FnOnce(String) -> task_orders::Notice) {
+        let cluster = self.cluster();
+        let own = self.state().framework.and_then(|id| cluster.frameworks.get(&id));
+        let notice = notice(own.map(|own| own.wire_id.to_string()).unwrap_or_default());
+        let session = cluster.agents[&agent].session().unwrap_or_default();
+        self.commit(|scheduler, host| scheduler.receive(&host.world.state, agent, session, notice));
+    }
+
     /// Like [`Self::new`], for a cluster that stays at a feature level.
     pub fn at_level(level: FeatureLevel, agents: &[&str]) -> Self {
         let mut world = World::new();
@@ -115,7 +125,7 @@ impl Harness {
             world,
             events: Vec::new(),
             author: None,
-            messages: Vec::new(),
+            orders: Vec::new(),
             writer: EntryWriter::default(),
             counter: 0,
         };
@@ -446,6 +456,7 @@ pub fn spec(fingerprint: u64) -> Spec {
         definition: Bytes::new(),
         template: Arc::default(),
         labels_in_place: false,
+        origin: None,
         secrets: std::collections::BTreeMap::new(),
         lifecycle: crate::template::Lifecycle::default(),
     }

@@ -9,9 +9,9 @@ use statemachine::offer::Operation;
 use statemachine::resources::Resources;
 use statemachine::task::{ExecutorSpec, GroupSpec, Task, TaskSpec};
 use statemachine::{Capabilities, Reason, Role, Status, TaskId, framework_capability};
-use task_preparation::replica::{Order, ReplicaStatus};
+use task_preparation::replica::ReplicaStatus;
 
-use crate::model::{Path, Spec, Uuid};
+use crate::model::{Path, RunningImage, Spec, Uuid};
 use crate::{JobLaunch, Launch, Wire};
 
 /// Renders tasks without any payload.
@@ -93,7 +93,9 @@ impl Wire for PlainWire {
     /// Encodes the verdict that accepts the launch.
     fn preparation(&self, _cluster: &statemachine::State, launch: &Launch<'_>) -> Bytes {
         let (task, version) = (launch.instance.tasks[0].id.to_string(), launch.version.at.0);
-        task_preparation::Verdict { task, version, error: None }.encode().into()
+        rmp_serde::to_vec_named(&task_preparation::Verdict { task, version, error: None })
+            .unwrap_or_default()
+            .into()
     }
 
     fn launch_job(
@@ -111,10 +113,9 @@ impl Wire for PlainWire {
         }]))
     }
 
-    /// Reads a payload that repeats an order to adopt the task.
+    /// Reads a payload that has only the status.
     fn replica_status(&self, status: &Status) -> Option<ReplicaStatus> {
-        let Order::Adopt { replica, .. } = Order::decode(&status.payload)? else { return None };
-        Some(replica.status)
+        rmp_serde::from_slice(&status.payload).ok()
     }
 
     fn kill_policy(&self, seconds: u32) -> Bytes {
@@ -125,13 +126,22 @@ impl Wire for PlainWire {
         status.message.as_deref().filter(|it| it.starts_with("sha256:")).map(Arc::from)
     }
 
+    /// Reads the revision from the payload, in decimal.
+    fn running_image(&self, task: &Task) -> Option<RunningImage> {
+        let revision = statemachine::Time(str::from_utf8(&task.payload).ok()?.parse().ok()?);
+        Some(RunningImage {
+            revision,
+            digest: task.statuses.iter().find_map(|status| self.image_digest(status))?,
+        })
+    }
+
     fn is_ready(&self, _spec: &Spec, task: &Task) -> bool {
         task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
     }
 
-    /// Reads a list with one item after the first byte of the payload.
+    /// Reads what follows the first byte of the payload.
     fn accounting(&self, status: &Status) -> Option<task_slots::Accounting> {
-        task_slots::decode(status.payload.get(1..)?).pop()
+        rmp_serde::from_slice(status.payload.get(1..)?).ok()
     }
 
     /// Reads the first byte of the payload.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use statemachine::task::Update;
-use statemachine::{Reason, Source, Status, TaskState, UpdateId};
+use statemachine::{AgentId, Reason, Source, Status, TaskState, UpdateId};
 
 use super::AGENT;
 use crate::Host;
@@ -124,4 +124,61 @@ fn a_run_launches_one_task_until_its_tag_is_resolved() {
         let run = harness.state().jobs["a"].run(1).expect("a run");
         assert_eq!(run.images.digest(NAME).map(|digest| &**digest), pinned);
     }
+}
+
+/// Restores a backup that lacks the launches of one instance per digest. Each reports its revision, as an offset from
+/// the actual one. Returns whether each instance serves.
+fn adopt(harness: &mut Harness, fingerprint: u64, images: &[(u64, &str)]) -> Vec<bool> {
+    harness.deploy("web", with_image(1, true), Scale::Count(images.len() as u32));
+    let backup = harness.backup();
+    harness.deploy("web", with_image(fingerprint, true), Scale::Count(images.len() as u32));
+    harness.add_agent(AGENT, &[]);
+    harness.run(3, |_| ());
+    let revision = harness.state().services[&path("web")].current.changed_at;
+    let restore = harness.restore(&backup, true);
+    let mut hello = restore.hello(&mut harness.host.world, AgentId(0));
+    let frameworks = hello.inventory.as_mut().expect("an inventory").frameworks.values_mut();
+    let mut tasks = Vec::new();
+    for ((id, task), (offset, digest)) in
+        frameworks.flat_map(|framework| &mut framework.tasks).zip(images)
+    {
+        task.payload = (revision.0 + offset).to_string().into();
+        task.status =
+            Some(Arc::new(Status::by_master(TaskState::Running, Reason(0), *digest, revision)));
+        tasks.push(id.clone());
+    }
+    harness.call(hello);
+    tasks
+        .iter()
+        .map(|task| {
+            harness
+                .state()
+                .instance_of(task)
+                .is_some_and(|(_, instance)| instance.accepts_traffic())
+        })
+        .collect()
+}
+
+#[test]
+fn adopted_instances_of_one_version_serve_one_image() {
+    // The backup has their version without its digest, or lacks the version.
+    for (fingerprint, pinned) in [(1, Some("sha256:a")), (2, None)] {
+        let mut harness = Harness::new(&[]);
+        let serving =
+            adopt(&mut harness, fingerprint, &[(0, "sha256:a"), (0, "sha256:b"), (0, "sha256:a")]);
+        assert_eq!(serving, [true, false, true]);
+        assert_eq!(
+            harness.state().services[&path("web")]
+                .current
+                .images
+                .digest(NAME)
+                .map(|digest| &**digest),
+            pinned
+        );
+    }
+}
+
+#[test]
+fn adopted_instances_of_different_versions_keep_their_images() {
+    assert_eq!(adopt(&mut Harness::new(&[]), 2, &[(0, "sha256:a"), (1, "sha256:b")]), [true, true]);
 }

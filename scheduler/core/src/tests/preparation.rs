@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use statemachine::agent::Cause;
-use statemachine::task::{MessageExecutor, MessageFramework};
-use statemachine::{AgentId, FrameworkId, TaskId};
+use statemachine::{AgentId, TaskId};
+use task_orders::{Notice, Order};
 use task_preparation::{Permission, Policy, Verdict};
 
 use super::contact::{disconnect, reconnect};
 use super::group_volumes::{mounting, on_host};
 use super::stateful::database;
 use super::{AGENT, fingerprints, outcome, reason, with_needs};
+use crate::Host;
 use crate::model::{Constraint, Field, Operator, Outcome, Reply, Scale, Spec, Uuid};
 use crate::placement::prohibition;
 use crate::services::{Change, Command, prepared_on};
 use crate::template::{Container, Image, Parameter, Runtime, Template, Variable};
 use crate::testing::{Harness, definition, job_spec, path, spec};
-use crate::{Host, Scheduler};
 
 const ONE: Scale = Scale::Count(1);
 
@@ -56,21 +56,18 @@ fn settle(harness: &mut Harness) -> Vec<TaskId> {
     serving.map(|instance| instance.tasks[0].id.clone()).collect()
 }
 
-fn request(harness: &mut Harness) -> MessageExecutor {
-    std::mem::take(&mut harness.host.messages).pop().expect("a request was sent")
+fn request(harness: &mut Harness) -> (AgentId, Order) {
+    std::mem::take(&mut harness.host.orders).pop().expect("a request was sent")
 }
 
-fn respond(harness: &mut Harness, request: &MessageExecutor, error: Option<&str>) {
-    let (cluster, agent) = (harness.cluster(), request.agent.expect("it has an agent"));
-    let verdict = Verdict::decode(&request.data).expect("it decodes");
-    let message = MessageFramework {
-        agent,
-        session: cluster.agents[&agent].session().expect("it is connected"),
-        framework: cluster.frameworks[&request.framework].wire_id.clone(),
-        executor: request.executor.clone(),
-        data: Verdict { error: error.map(str::to_owned), ..verdict }.encode().into(),
-    };
-    harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
+fn acceptance(order: &Order) -> Verdict {
+    let Order::Prepare { launch } = order else { panic!("{order:?} is no preparation") };
+    rmp_serde::from_slice(launch).expect("it decodes")
+}
+
+fn respond(harness: &mut Harness, (agent, order): &(AgentId, Order), error: Option<&str>) {
+    let verdict = Verdict { error: error.map(str::to_owned), ..acceptance(order) };
+    harness.notify(*agent, |framework| Notice::Prepared { framework, verdict });
 }
 
 #[test]
@@ -146,7 +143,7 @@ fn surges_and_older_or_unreachable_agents_need_no_verdict() {
         harness.deploy("db", new, ONE);
         settle(&mut harness);
         assert_eq!(fingerprints(&harness, "db"), [2]);
-        assert_eq!(harness.host.messages, []);
+        assert_eq!(harness.host.orders, []);
     };
     check(running(spec(1), ONE), spec(2));
     check(super::stateful::running(1), database(2, 100));
@@ -165,20 +162,14 @@ fn only_the_agent_that_suits_the_new_version_prepares_it_and_reads_its_secrets()
     add_agent(&mut harness, Policy::denying([]));
     settle(&mut harness);
     let request = request(&mut harness);
-    let task = Verdict::decode(&request.data).expect("it decodes").task;
+    let task = acceptance(&request.1).task;
     let readers = |harness: &Harness| {
         let states = (harness.state(), harness.host.view());
         (0..4).filter(|id| prepared_on(states, AgentId(*id), &task).is_some()).collect::<Vec<_>>()
     };
-    assert_eq!((request.agent, readers(&harness)), (Some(AgentId(3)), vec![3]));
+    assert_eq!((request.0, readers(&harness)), (AgentId(3), vec![3]));
     respond(&mut harness, &request, Some("no"));
     assert!(readers(&harness).is_empty());
-    let foreign = MessageExecutor { framework: FrameworkId(99), ..request.clone() };
-    // The master checks the scheduler's own calls with an unused stand-in.
-    let is_relayed = |message: MessageExecutor| {
-        Scheduler::default().protect(harness.cluster(), &message.into()).is_ok()
-    };
-    assert_eq!([request, foreign].map(is_relayed), [true, false]);
 }
 
 #[test]
@@ -264,7 +255,7 @@ fn a_rename_stops_its_instance_only_for_a_prepared_successor() {
     let (mut harness, deployment, _) = rename(mounting(2, &["data"], true));
     harness.run(10, |harness| assert!(harness.instances("a/db")[0].stopping.is_none()));
     let request = request(&mut harness);
-    let task = Verdict::decode(&request.data).expect("it decodes").task;
+    let task = acceptance(&request.1).task;
     let prepared = prepared_on((harness.state(), harness.host.view()), AgentId(0), &task);
     assert_eq!(prepared.map(|(spec, _)| spec.fingerprint), Some(2));
     respond(&mut harness, &request, None);
@@ -283,7 +274,7 @@ fn a_rename_whose_successor_cannot_start_is_rolled_back_with_the_same_task() {
         (oversized, "too small"),
     ] {
         let (mut harness, deployment, old) = rename(spec);
-        if let Some(request) = harness.host.messages.pop() {
+        if let Some(request) = harness.host.orders.pop() {
             respond(&mut harness, &request, Some("no such image"));
         }
         harness.run(20, |harness| assert_eq!(harness.serving("a/db"), 1));

@@ -2,9 +2,9 @@
 
 use statemachine::agent::Cause;
 use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
-use statemachine::task::MessageFramework;
 use statemachine::{AgentId, TaskState};
-use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus, Unclaimed};
+use task_orders::Notice;
+use task_preparation::replica::{CAPABILITY, Order, ReplicaStatus, Unclaimed};
 
 use super::contact::{disconnect, reconnect};
 use super::{AGENT, fingerprints, reason, with_needs};
@@ -32,8 +32,10 @@ fn upgraded(spec: Spec) -> Harness {
     harness.run(12, |it| assert_eq!(it.instances(ID)[0].replica, None));
     let term_start = harness.cluster().cluster.events;
     harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start });
-    let is_adoption = |data: &[u8]| matches!(Order::decode(data), Some(Order::Adopt { .. }));
-    assert!(harness.host.messages.iter().any(|it| is_adoption(&it.data)));
+    let is_adoption = |order: &task_orders::Order| {
+        matches!(order, task_orders::Order::Replica(Order::Adopt { .. }))
+    };
+    assert!(harness.host.orders.iter().any(|(_, order)| is_adoption(order)));
     harness
 }
 
@@ -80,8 +82,7 @@ fn report(
         ..ReplicaStatus::default()
     };
     edit(&mut status);
-    let replica = ReplicaLaunch { status, ..ReplicaLaunch::default() };
-    let payload = Order::Adopt { framework: String::new(), task: String::new(), replica }.encode();
+    let payload = rmp_serde::to_vec_named(&status).expect("it encodes");
     let task =
         harness.state().task(harness.cluster(), &instance.tasks[0].id).expect("a task").clone();
     harness.report_payload(&task, state, None, payload.into());
@@ -138,12 +139,12 @@ fn containers_survive_a_crash_a_restart_and_a_stop() {
 fn a_service_without_data_updates_without_downtime_and_fails_over() {
     let mut harness = running(kept(1), ONE);
     let (home, old) = settle(&mut harness)[0];
-    harness.host.messages.clear();
+    harness.host.orders.clear();
     restart(&mut harness, ONE, None);
     harness.run(12, |it| assert!(it.serving(ID) >= 1));
-    let last = harness.host.messages.iter().rfind(|it| it.agent == Some(home)).expect("an order");
+    let last = harness.host.orders.iter().rfind(|(agent, _)| *agent == home).expect("an order");
     assert!(
-        matches!(Order::decode(&last.data), Some(Order::Retain { ids, .. }) if !ids.contains(&old.id.to_string()))
+        matches!(&last.1, task_orders::Order::Replica(Order::Retain { ids, .. }) if !ids.contains(&old.id.to_string()))
     );
     let (agent, _) = settle(&mut harness)[0];
     disconnect(&mut harness, agent, Cause::Silent);
@@ -230,17 +231,11 @@ fn data_that_a_returning_host_reports_is_listed_and_displaces_an_empty_successor
         }
         reconnect(&mut harness, home);
         settle(&mut harness);
-        let (cluster, own) = (harness.cluster(), harness.state().framework.expect("a framework"));
         let volumes = [(launch.volume, launch.role), ("other#group".into(), "a".into())].into();
-        let message = MessageFramework {
-            agent: home,
-            session: cluster.agents[&home].session().expect("it is connected"),
-            framework: cluster.frameworks[&own].wire_id.clone(),
-            executor: task_preparation::EXECUTOR.into(),
-            data: Unclaimed { volumes }.encode().into(),
-        };
+        let data = Unclaimed { volumes };
         for _ in 0..2 {
-            harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
+            harness
+                .notify(home, |framework| Notice::DataUnclaimed { framework, data: data.clone() });
             let ids: Vec<_> = settle(&mut harness).iter().map(|(_, it)| it.id).collect();
             assert_eq!(ids, [if has_own_data { successor.id } else { old.id }]);
             assert_eq!(harness.state().retained.len(), 1 + usize::from(has_own_data));

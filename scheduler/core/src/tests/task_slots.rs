@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use statemachine::task::MessageFramework;
 use statemachine::{TaskId, TaskState};
-use task_slots::{Accounting, EXECUTOR, Progress, Report, Usage};
+use task_orders::Notice;
+use task_slots::{Accounting, Progress, Report, Usage};
 
 use crate::Event;
 use crate::model::{JobSpec, Run, RunOutcome, Scale, Spec};
@@ -27,19 +27,9 @@ fn usage(position: u32) -> Usage {
 fn progress(harness: &mut Harness, task: &TaskId, position: u32, queued: u32, is_closed: bool) {
     let progress = Progress { position, queued, wanted: 5, is_closed, ..Progress::default() };
     let known = harness.state().task(harness.cluster(), task).expect("a task").clone();
-    let message = MessageFramework {
-        agent: known.agent,
-        session: statemachine::Session::default(),
-        framework: harness.cluster().frameworks[&known.key.framework].wire_id.clone(),
-        executor: EXECUTOR.into(),
-        data: task_slots::encode(&[Report {
-            task: task.to_string(),
-            progress,
-            earlier: (0..position).map(usage).collect(),
-        }])
-        .into(),
-    };
-    harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
+    let earlier = (0..position).map(usage).collect();
+    let reports = vec![Report { task: task.to_string(), progress, earlier }];
+    harness.notify(known.agent, |framework| Notice::SlotsProgressed { framework, reports });
 }
 
 fn end(harness: &mut Harness, task: &TaskId, state: TaskState, position: Option<u8>) {
@@ -47,11 +37,8 @@ fn end(harness: &mut Harness, task: &TaskId, state: TaskState, position: Option<
     let mut payload = Vec::from_iter(position);
     if let Some(last) = position.map(u32::from) {
         let earlier = (0..last).map(usage).collect();
-        payload.extend(task_slots::encode(&[Accounting {
-            exit_code: None,
-            usage: Some(usage(last)),
-            earlier,
-        }]));
+        let accounting = Accounting { exit_code: None, usage: Some(usage(last)), earlier };
+        payload.extend(rmp_serde::to_vec_named(&accounting).expect("it encodes"));
     }
     harness.report_payload(&known, state, None, payload.into());
 }

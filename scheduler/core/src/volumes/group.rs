@@ -313,6 +313,12 @@ fn check_creation(
              it, or mark it gone"
         ));
     }
+    if state.is_restore_unconfirmed {
+        return Err(format!(
+            "cannot create the volume '{name}' yet: {}",
+            super::restore::UNCONFIRMED
+        ));
+    }
     let tasks = vec![Amounts { disk, ..Amounts::default() }];
     let space = Demand::new(Arc::new(Needs { tasks, executor: None, ..needs.clone() }), 0, 1);
     exceeded_limit(view, &space, 1).map_or(Ok(()), |it| {

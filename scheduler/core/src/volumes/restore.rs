@@ -5,6 +5,10 @@ use statemachine::{AgentId, Time};
 use crate::host::View;
 use crate::reconciliation::RESTORE_GRACE_MS;
 
+/// Why no empty volume is created after a restore, with the remedy.
+pub(crate) const UNCONFIRMED: &str = "the masters were restored, and a host that joined after their backup may have its data; \
+    start all hosts, then run `mesolith backup confirm-restore` as an administrator";
+
 /// An agent that has not reported its volumes since a restore. `None` is one that the backup lacks.
 pub(crate) struct Unreported(pub(crate) Option<AgentId>);
 

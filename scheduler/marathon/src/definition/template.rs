@@ -72,6 +72,7 @@ fn container(shape: &Shape<'_>, task: &Value, network: &Network) -> Container {
         post_start: Vec::new(),
         pre_stop: Vec::new(),
         expands_hostname: false,
+        prints_digest: false,
         tty: task["tty"].flag(),
         linux: linux(&task["container"]["linuxInfo"]),
     }

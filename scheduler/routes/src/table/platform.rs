@@ -13,7 +13,7 @@ use task_logs::api as logs;
 use crate::endpoint::Raw;
 use crate::route::Permission::{Acl, Administrator, Member, Public, User};
 use crate::route::{LARGE, SMALL, STREAMED};
-use crate::types::{Empty, Keys};
+use crate::types::{Conditions, Empty, Keys};
 
 routes! {
     "/";
@@ -124,6 +124,9 @@ routes! {
     MOVE_VOLUMES_AWAY = POST "api/backups/moves", backups::Move => backups::Started, Administrator, SMALL, Safe;
     /// Cancel a move or a restore that has not changed its volumes yet
     CANCEL_TRANSFER = DELETE "api/backups/transfers/{number}", () => (), Member, SMALL, Safe;
+
+    /// List the current problems, and with `all` the recent ones too
+    CONDITIONS = GET "api/conditions" [all], () => Conditions, Member, SMALL, Safe;
 
     /// Show the history of CPU, memory, disk, OOM kills and requests
     USAGE = GET "api/usage" [name, host, since, until, last, points, by], () => task_samples::api::Usage, Member, SMALL, Safe;

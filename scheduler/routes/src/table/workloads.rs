@@ -18,7 +18,7 @@ routes! {
     /// Show a service with its instances and versions
     SERVICE = GET "services/{id}", () => Service, Member, LARGE, Safe;
     /// Create or replace services
-    DEFINE_SERVICES = PUT "services" [force, forceUnsatisfiable, sharesWith], DefineServices => Started | Plan, Member, LARGE, Replayed;
+    DEFINE_SERVICES = PUT "services" [force, forceUnsatisfiable, sharesWith, origin], DefineServices => Started | Plan, Member, LARGE, Replayed;
     /// Stop and delete a service
     DELETE_SERVICE = DELETE "services/{id}" [force, destroyVolumes], () => Started | Plan, Member, LARGE, Replayed;
     /// Change the number of instances
@@ -29,7 +29,7 @@ routes! {
     ROLL_BACK_SERVICE = POST "services/{id}/rollback" [force, forceUnsatisfiable, sharesWith],
         RollBackService => Started | Plan, Member, LARGE, Replayed;
     /// Create, replace and delete services of a group
-    DEFINE_GROUP = PUT "groups/{id}" [force, destroyVolumes, sharesWith, recreate, renew, noRecreate],
+    DEFINE_GROUP = PUT "groups/{id}" [force, destroyVolumes, sharesWith, recreate, renew, noRecreate, origin],
         DefineGroup => Started | Plan, Member, LARGE, Replayed;
     /// Delete a group with its services
     DELETE_GROUP = DELETE "groups/{id}" [force, destroyVolumes], () => Started | Plan, Member, LARGE, Replayed;
@@ -37,6 +37,11 @@ routes! {
     CONTROL_GROUP = POST "groups/{id}/control" [force], ControlGroup => Started | Plan, Member, LARGE, Replayed;
     /// Undo the latest deployment of a group's services
     ROLL_BACK_GROUP = POST "groups/{id}/rollback" [force], () => Started | Plan, Member, LARGE, Replayed;
+
+    /// Show the pulled images of a Compose project, and the hosts of its removed services
+    PROJECT = GET "projects/{id}", () => ProjectRecords, Member, LARGE, Safe;
+    /// Set or delete some of those records
+    CHANGE_PROJECT = POST "projects/{id}", ChangeProject => () | Plan, Member, LARGE, Replayed;
 
     /// Create or replace a list of Marathon apps
     MARATHON_APPS = PUT "marathon/apps" [force, forceUnsatisfiable, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
@@ -70,6 +75,8 @@ routes! {
     WIPE_VOLUMES = POST "services/{id}/wipe", WipeVolumes => () | Plan, Member, LARGE, Replayed;
     /// Give retained volumes to another service or owner
     MOVE_VOLUMES = POST "services/{id}/move-volumes", MoveVolumes => () | Plan, Member, LARGE, Replayed;
+    /// Allow empty volumes again after a restore of the masters
+    CONFIRM_RESTORE = POST "confirm-restore", () => () | Plan, Administrator, LARGE, Replayed;
 
     /// List the running and the ended deployments
     DEPLOYMENTS = GET "deployments", () => Deployments, Member, LARGE, Safe;
@@ -108,7 +115,7 @@ routes! {
     /// Show a job with its runs
     JOB = GET "jobs/{name}", () => Job, Member, LARGE, Safe;
     /// Create or replace jobs
-    DEFINE_JOBS = PUT "jobs" [copyOf], DefineJobs => JobChanges, Member, LARGE, Replayed;
+    DEFINE_JOBS = PUT "jobs" [origin, copyOf], DefineJobs => JobChanges, Member, LARGE, Replayed;
     /// Create or replace one Chronos job or a list
     CHRONOS_JOBS = PUT "chronos/jobs", Value => JobChanges, Member, LARGE, Replayed;
     /// Cancel the active runs

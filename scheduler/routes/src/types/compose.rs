@@ -1,4 +1,6 @@
-//! A Compose file that a master translates.
+//! A Compose file that a master translates, and the records of a project.
+
+use std::collections::BTreeMap;
 
 use super::deployments::{Plan, Started};
 use super::jobs::JobChange;
@@ -15,7 +17,30 @@ pub struct ComposeFile {
     pub remove_orphans: bool,
 }
 
+/// The records to set. Null deletes one, and the others stay.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeProject {
+    pub images: BTreeMap<String, Option<String>>,
+    pub homes: BTreeMap<String, Option<HostPaths>>,
+}
+
 body! {
+    /// What a Compose project retains apart from its workloads.
+    pub struct ProjectRecords {
+        /// The digest of each image's latest pull, by its name and tag.
+        pub images: BTreeMap<String, String>,
+        /// By the last segment of a removed service's id.
+        pub homes: BTreeMap<String, HostPaths>,
+    }
+
+    /// The host paths that a service has written to.
+    pub struct HostPaths {
+        pub paths: Vec<String>,
+        /// A hostname for each instance.
+        pub hosts: Vec<String>,
+    }
+
     /// A deployed project. One without services has neither a deployment nor a plan.
     pub struct Composed {
         pub group: String,

@@ -37,6 +37,7 @@ macro_rules! words {
 }
 
 mod compose;
+mod conditions;
 mod deployments;
 mod drains;
 mod jobs;
@@ -51,6 +52,7 @@ mod volumes;
 mod webhooks;
 
 pub use compose::*;
+pub use conditions::*;
 pub use deployments::*;
 pub use drains::*;
 pub use jobs::*;

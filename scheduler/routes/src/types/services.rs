@@ -182,6 +182,8 @@ body! {
         pub instances: Vec<Instance>,
         /// Describes the uploaded edits that the volumes of its current tasks have not received.
         pub skipped_edits: Vec<String>,
+        /// Whether any of those edits is more than a deletion. Older masters omit it.
+        pub has_stale_files: Option<bool>,
         /// Newest first.
         pub versions: Vec<Version>,
         /// Newest first.

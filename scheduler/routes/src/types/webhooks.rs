@@ -5,7 +5,7 @@
 #[serde(deny_unknown_fields)]
 pub struct SetWebhook {
     pub url: String,
-    /// Among `run-failed`, `run-missed`, `run-skipped`, `deployment-failed` and `run-succeeded`; all but the last by default.
+    /// Such as `run-failed`. By default all but `run-succeeded`, `condition-opened` and `condition-ended`.
     #[serde(default)]
     pub kinds: Vec<String>,
     /// Names of jobs and ids of services, each of which may end with `*`; all by default.

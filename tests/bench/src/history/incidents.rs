@@ -35,6 +35,7 @@ pub(super) fn failure(at: Time) -> Vec<u8> {
         state: TaskState::Failed,
         reason: None,
         message,
+        cause: None,
         at,
     };
     entry(at, |service| Event::FailureRecorded { service, failure: Arc::new(failure) })

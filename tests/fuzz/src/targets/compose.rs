@@ -1,7 +1,7 @@
 //! Compose files: YAML, interpolation, short syntaxes and translation. A NUL byte starts the `.env` file.
 
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../../cli/src/verbs/definitions/file.rs"]
+#[path = "../../../../cli/client/src/verbs/definitions/file.rs"]
 mod file;
 
 use compose::{Project, Target};

@@ -1,7 +1,7 @@
 //! Ids, roles, addresses, ingress routes, tokens and HTTP headers. Every parser receives the whole input.
 
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../../cli/src/client/address.rs"]
+#[path = "../../../../cli/client/src/client/address.rs"]
 mod address;
 
 use identity::token::Bearer;

@@ -15,7 +15,7 @@ mod rates;
 #[path = "../../../../master/src/config/removal.rs"]
 mod removal;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../../cli/src/times.rs"]
+#[path = "../../../../cli/client/src/times.rs"]
 mod times;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../../master/src/config/weights.rs"]

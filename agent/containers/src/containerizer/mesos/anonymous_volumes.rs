@@ -8,7 +8,7 @@ use std::sync::PoisonError;
 use agent_model::volume::{DiskSource, Volume};
 use agent_shim::container::image_root::{self, Backend};
 use agent_shim::container::spec::Spec;
-use agent_sys::file::Durability;
+use durable_file::Durability;
 use task_secrets::Content;
 use tokio::task::block_in_place;
 

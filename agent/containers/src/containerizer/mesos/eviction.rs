@@ -6,12 +6,13 @@ use std::sync::PoisonError;
 
 use agent_model::exit::Limitation;
 use agent_shim::container::filesystem::FileSystem;
+use agent_sys::du::DiskUsage;
 use task_usage::Layers;
 
 use super::MesosContainerizer;
+use crate::isolators::disk::scanner::{DeletedFiles, Freshness, Writer};
 use crate::isolators::disk_gate::DiskGate;
 use crate::isolators::reservations::NO_WRITES;
-use crate::isolators::unlinked_bytes;
 
 /// Where a running container writes, apart from its sandbox.
 #[derive(Debug)]
@@ -20,8 +21,6 @@ pub struct Footprint {
     pub layers: Vec<PathBuf>,
     /// The sources of the mounts that it can fill.
     pub mounts: Vec<PathBuf>,
-    /// The size of the files that it has deleted and holds open.
-    pub unlinked_bytes: u64,
     /// The layers of its images from registries.
     pub pulled: Layers,
 }
@@ -53,6 +52,21 @@ impl MesosContainerizer {
         &self.parts.isolation.disk_gate
     }
 
+    /// Measures directories, with the files that these containers have deleted there or in their sandboxes and hold open. Blocks.
+    pub fn disk_usage(
+        &self,
+        directories: Vec<PathBuf>,
+        containers: &[String],
+        freshness: Freshness,
+    ) -> DiskUsage {
+        let read = |id: &String| Writer::read(self.parts.launcher.directory(id));
+        let writers: Vec<_> = containers.iter().filter_map(read).collect();
+        let sandboxes = writers.iter().filter_map(|writer| writer.sandbox.as_ref());
+        let places = directories.iter().chain(sandboxes).cloned().collect();
+        let deleted = DeletedFiles::within(places, writers.iter().collect());
+        self.parts.isolation.disk_scanner.measure(directories, &deleted, freshness).usage
+    }
+
     /// Inspects a container that has started. Blocks.
     pub fn footprint(&self, container_id: &str) -> Option<Footprint> {
         let directory = self.parts.launcher.directory(container_id);
@@ -63,8 +77,6 @@ impl MesosContainerizer {
         let writer = file_system.filter(|_| !spec.limits.contains(&NO_WRITES));
         let sources = writer.into_iter().flat_map(FileSystem::writable_sources);
         let mounts = sources.map(Path::to_path_buf).collect();
-        let own = [layers.clone(), vec![spec.directory.clone()]].concat();
-        let unlinked_bytes = unlinked_bytes(&directory, file_system, &own);
-        Some(Footprint { layers, mounts, unlinked_bytes, pulled: self.disk_gate().layers(&spec) })
+        Some(Footprint { layers, mounts, pulled: self.disk_gate().layers(&spec) })
     }
 }

@@ -12,6 +12,7 @@ use agent_sys::impersonate::Credentials;
 use agent_sys::resolve;
 use nix::fcntl::{OFlag, ResolveFlag};
 use protocol::v1;
+use task_launch::SkippedEdits;
 use task_launch::{GroupVolume, Reference};
 use task_preparation::replica::KEPT_FILES;
 use task_secrets::Content;
@@ -104,7 +105,7 @@ impl Components {
 }
 
 /// Describes the edits that a container's volumes have not received, if there are any.
-pub(super) fn summarize_skipped_edits(edits: &[Skipped]) -> Option<String> {
+pub(super) fn summarize_skipped_edits(edits: &[Skipped]) -> Option<SkippedEdits> {
     let describe = |is_deletion: bool, problem: &str| {
         let selected = edits.iter().filter(|it| it.is_deletion == is_deletion);
         let paths: Vec<&str> = selected.map(|it| it.path.as_str()).collect();
@@ -115,12 +116,17 @@ pub(super) fn summarize_skipped_edits(edits: &[Skipped]) -> Option<String> {
     };
     let parts =
         [describe(false, "cannot deploy local edits over files"), describe(true, KEPT_FILES)];
-    parts.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
+    let summary =
+        parts.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))?;
+    Some(SkippedEdits { summary, has_stale_files: edits.iter().any(|edit| !edit.is_deletion) })
 }
 
 /// Starts the container's stderr with those edits.
 pub(super) fn report_skipped_edits(container: &Container, spec: &Spec) {
-    let Some(summary) = summarize_skipped_edits(&container.skipped_edits) else { return };
+    let Some(SkippedEdits { summary, .. }) = summarize_skipped_edits(&container.skipped_edits)
+    else {
+        return;
+    };
     tracing::warn!(
         container_id = container.id.as_str(),
         summary,

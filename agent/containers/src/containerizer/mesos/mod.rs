@@ -99,7 +99,7 @@ struct TrackedContainer {
     cancelled: CancellationToken,
     share: Allocation,
     image_digest: Option<String>,
-    skipped_edits: Option<String>,
+    skipped_edits: Option<task_launch::SkippedEdits>,
     /// Locked while a container that uses this container's networks is prepared.
     network_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -213,7 +213,7 @@ impl Containerizer for MesosContainerizer {
                 NestedPlan::Joined(nested_launch, spec) => Ok(this
                     .parts
                     .launcher
-                    .launch(&nested_launch.id, *spec, nested_launch.owner)
+                    .launch(&nested_launch.id, *spec, nested_launch.owner, cancelled)
                     .await?),
             }
         }
@@ -308,7 +308,7 @@ impl Containerizer for MesosContainerizer {
         isolators.flat_map(|isolator| isolator.networks(container_id)).collect()
     }
 
-    fn skipped_edits(&self, container_id: &str) -> Option<String> {
+    fn skipped_edits(&self, container_id: &str) -> Option<task_launch::SkippedEdits> {
         self.parts.containers().get(container_id)?.skipped_edits.clone()
     }
 

@@ -17,12 +17,12 @@ use agent_sys::disk_space::{self, BLOCK_BYTES, SpaceCheckedWriter};
 use agent_sys::file::proc_fd_path;
 use agent_sys::impersonate::{Credentials, as_user};
 use agent_sys::resolve;
-use agent_sys::tar_entries;
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use liblzma::read::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
 use nix::fcntl::{OFlag, ResolveFlag};
+use task_tools::tar_entries;
 use tokio_util::sync::CancellationToken;
 
 use self::zip_file::{CENTRAL_DIRECTORY_BYTES_MAX, unpack_zip};

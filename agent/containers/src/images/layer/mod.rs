@@ -13,9 +13,9 @@ use std::rc::Rc;
 use agent_model::error_text::error_chain;
 use agent_shim::container::image_root::DEVICES;
 use agent_sys::cancellable::Cancellable;
+use agent_sys::disk_space;
 use agent_sys::file::proc_fd_path;
 use agent_sys::root::Root;
-use agent_sys::{disk_space, tar_entries};
 pub(crate) use images::decompress;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag};
@@ -24,6 +24,7 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, linkat, unlinkat};
 use ring::digest::{Context, SHA256};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+use task_tools::tar_entries;
 use tokio_util::sync::CancellationToken;
 
 use super::implied;

@@ -1,4 +1,5 @@
-//! The `disk/*` isolators.
+//! The `disk/*` isolators, and the disk scanner.
 
 pub(crate) mod du;
+pub(crate) mod scanner;
 pub(crate) mod xfs;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use agent_model::launch::{IsolateError, Process};
 use agent_shim::runtime_directory::RuntimeDirectory;
-use agent_sys::file::{Durability, write_file};
+use durable_file::Durability;
 use modules::Module;
 use modules::api::{ContainerLogger, WriteRequest};
 use tokio::task::block_in_place;
@@ -155,7 +155,7 @@ impl Forwarder {
             && let Ok(json) = serde_json::to_vec(&self.tail.position)
         {
             // A lost checkpoint only repeats output.
-            let _ = write_file(&self.checkpoint, &json, Durability::Volatile);
+            let _ = durable_file::overwrite(&self.checkpoint, &json, Durability::Volatile);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use agent_sys::file::{Durability, write_file};
+use durable_file::Writer;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use task_secrets::rpc::Entry;
@@ -122,9 +122,7 @@ impl Record {
                 fs::remove_file(other.path())?;
             }
         }
-        let draft = records.join(".draft");
-        write_file(&draft, &serde_json::to_vec(self)?, Durability::Durable)?;
-        fs::rename(draft, path)
+        Writer::durable().draft(&records.join(".draft")).replace(path, &serde_json::to_vec(self)?)
     }
 
     /// Returns whether a checkout has uploaded a path. If it lacks another, that may be data that Git ignores.

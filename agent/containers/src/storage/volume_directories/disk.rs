@@ -7,12 +7,10 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use agent_model::volume::{DiskSource, Volume};
-use agent_sys::file::{Durability, open, proc_fd_path, write_file};
+use agent_sys::file::{open, proc_fd_path};
 use agent_sys::kernel;
 use agent_sys::mount_id::mount_of;
 use agent_sys::remove::remove;
-use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::mount::{MntFlags, umount2};
 use nix::unistd::geteuid;
 use uuid::Uuid;
@@ -129,17 +127,7 @@ impl Disk {
 
 /// Assigns the disk an id, unless a concurrent caller has.
 fn assign_id(place: &Path) -> io::Result<()> {
-    let id = Uuid::new_v4().to_string();
-    let draft = place.join(format!("{DISK}.{id}"));
-    write_file(&draft, id.as_bytes(), Durability::Durable)?;
-    let named = place.join(DISK);
-    match renameat2(AT_FDCWD, &draft, AT_FDCWD, &named, RenameFlags::RENAME_NOREPLACE) {
-        Ok(()) => {}
-        Err(Errno::EEXIST) => fs::remove_file(&draft)?,
-        // Some filesystems lack `RENAME_NOREPLACE`.
-        Err(_) => fs::rename(&draft, &named)?,
-    }
-    File::open(place)?.sync_all()
+    durable_file::create_once(&place.join(DISK), Uuid::new_v4().to_string().as_bytes())
 }
 
 /// Makes the agent the only writer of a MOUNT disk's root. Any other writer could replace the agent's directory.

@@ -2,7 +2,7 @@
 //!
 //! The masters destroy such a copy. After a restore of their journal, however, they cannot tell it from a complete one.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -101,7 +101,7 @@ impl VolumeDirectories {
 
     fn sync_parents(&self, mark: &Path) -> io::Result<()> {
         let mut parents = mark.ancestors().skip(1).take_while(|it| *it != self.work_dir);
-        parents.try_for_each(|it| File::open(it)?.sync_all())
+        parents.try_for_each(durable_file::sync_directory)
     }
 
     /// Returns whether a move or a restore has data for a volume.

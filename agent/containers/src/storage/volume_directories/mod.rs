@@ -18,8 +18,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_model::volume::{DiskSource, Volume, VolumeGenerations};
 use agent_sys::disk_queue::run_queued;
-use agent_sys::file::{Durability, write_file};
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use serde::{Deserialize, Serialize};
 use task_preparation::replica::is_anonymous;
@@ -451,13 +449,5 @@ fn read(work_dir: &Path) -> Option<VolumeMap> {
 
 /// Replaces a file durably, and keeps the old one's space for the next write, when the disk may be full.
 fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
-    let draft = path.with_extension("new");
-    write_file(&draft, content, Durability::Durable)?;
-    let exchange = RenameFlags::RENAME_EXCHANGE;
-    if renameat2(AT_FDCWD, &draft, AT_FDCWD, path, exchange).is_err() {
-        // There was no previous file, or the filesystem lacks `RENAME_EXCHANGE`.
-        fs::rename(&draft, path)?;
-        let _ = write_file(&draft, content, Durability::Volatile);
-    }
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    durable_file::replace_with_spare(path, &path.with_extension("new"), content)
 }

@@ -1,11 +1,11 @@
 //! Draws the debugger's screen.
 
+use cli_client::plain::plain;
 use crossterm::style::Stylize;
 use replay::{Listed, View, Watched};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::keys;
-use crate::plain::plain;
 use crate::verbs::replay::state::listing;
 
 /// The width of the watch pane.

@@ -4,7 +4,6 @@
 mod scan;
 #[cfg(test)]
 mod tests;
-pub(crate) mod unlinked;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -25,6 +24,7 @@ use protocol::v1;
 use protocol::v1::resource::disk_info::source::Type;
 
 use self::scan::Scan;
+use super::scanner::DiskScanner;
 use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::storage::volume_paths::VolumePath;
@@ -43,6 +43,7 @@ pub(crate) struct Disk {
     is_enforced: bool,
     /// Whether DOCKER containers are only measured.
     ignores_docker: bool,
+    scanner: Arc<DiskScanner>,
     containers: Arc<Mutex<HashMap<String, TrackedContainer>>>,
 }
 
@@ -133,8 +134,13 @@ impl Disk {
             interval,
             is_enforced,
             ignores_docker: false,
+            scanner: Arc::default(),
             containers: Arc::default(),
         }
+    }
+
+    pub(crate) fn with_scanner(self, scanner: Arc<DiskScanner>) -> Self {
+        Self { scanner, ..self }
     }
 
     pub(crate) fn ignoring_docker(self, ignores_docker: bool) -> Self {

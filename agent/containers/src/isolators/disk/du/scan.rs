@@ -1,4 +1,4 @@
-//! One disk usage scan of a container's directories.
+//! Selects the directories and files that count towards each of a container's quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,13 +7,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use agent_model::container_id;
-use agent_shim::container::filesystem::FileSystem;
-use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::du::{self, DiskUsage};
 
-use super::unlinked::{self, Deleted, Unlinked};
 use super::{Disk, Kind, TrackedContainer};
 use crate::isolators::descriptors;
+use crate::isolators::disk::scanner::{DeletedFiles, Freshness, Writer};
 use crate::isolators::filesystem::image_changes;
 use crate::storage::sandbox;
 
@@ -25,31 +23,13 @@ pub(super) struct Scan<'a> {
     writers: Vec<Writer>,
 }
 
-/// A container that may have written to a scanned directory.
-struct Writer {
-    id: String,
-    directory: RuntimeDirectory,
-    file_system: Option<FileSystem>,
-    deleted: Vec<Deleted>,
-}
-
 /// The directories and files that count towards one quota.
 pub(super) struct ScanResult<'a> {
     kind: Kind,
     /// The directory itself, followed by related directories that may not exist.
     directories: Vec<PathBuf>,
     writers: Vec<&'a Writer>,
-    /// Deleted files, read before any walk: during a walk, a descriptor may be reused for another file.
-    deleted: Unlinked,
-}
-
-impl Writer {
-    fn read(directory: RuntimeDirectory) -> Option<Self> {
-        let id = directory.0.file_name()?.to_str()?.to_owned();
-        let file_system = directory.read_spec().ok().and_then(|spec| spec.file_system);
-        let deleted = unlinked::held(&directory, file_system.as_ref());
-        Some(Self { id, directory, file_system, deleted })
-    }
+    deleted: DeletedFiles<'a>,
 }
 
 impl<'a> Scan<'a> {
@@ -81,12 +61,12 @@ impl<'a> Scan<'a> {
             _ => (self.sandbox.join(path), Vec::new()),
         };
         let directories = [vec![top], beside].concat();
-        let deleted = unlinked::within(writers.iter().flat_map(|it| &it.deleted), &directories);
+        let deleted = DeletedFiles::within(directories.clone(), writers.clone());
         ScanResult { kind, directories, writers, deleted }
     }
 
     pub(super) fn measure(&self, counted: ScanResult<'_>) -> io::Result<DiskUsage> {
-        let ScanResult { kind, mut directories, writers, mut deleted } = counted;
+        let ScanResult { kind, mut directories, writers, deleted } = counted;
         let mut ended = 0;
         if let Kind::Group = kind {
             // A terminated task no longer contributes its quota, and its writable layer is about to be removed.
@@ -97,23 +77,13 @@ impl<'a> Scan<'a> {
             // Measured before the walk, so that files removed meanwhile are not counted without being subtracted.
             ended = self.ended();
         }
-        let mut all = directories.iter().map(|it| du::measure(it));
-        let mut measured = all.next().transpose()?.unwrap_or_default();
+        let top = directories.first().cloned();
+        let mut found = self.disk.scanner.measure(directories, &deleted, Freshness::Current);
+        if let Some(error) = top.and_then(|top| found.errors.remove(&top)) {
+            return Err(error);
+        }
+        let mut measured = found.usage;
         measured.bytes = measured.bytes.saturating_sub(ended);
-        for more in all.flatten() {
-            measured.bytes += more.bytes;
-            measured.is_complete &= more.is_complete;
-        }
-        if !deleted.is_empty() {
-            // A file that was linked, closed or truncated meanwhile must not count in addition to what the walk found.
-            let held = |it: &&Writer| unlinked::held(&it.directory, it.file_system.as_ref());
-            let now: Vec<_> = writers.iter().flat_map(held).collect();
-            let still = unlinked::within(now.iter(), &directories);
-            for (file, bytes) in &mut deleted {
-                *bytes = still.get(file).map_or(0, |now| *now.min(bytes));
-            }
-        }
-        measured.bytes += deleted.values().sum::<u64>();
         if let Kind::Sandbox = kind {
             measured.bytes += own_file_bytes(&writers);
         }
@@ -152,7 +122,8 @@ impl<'a> Scan<'a> {
             let id = format!("{executor}{}{own}", container_id::SEPARATOR);
             if !self.disk.containers().contains_key(&id) {
                 // A directory that cannot be measured keeps its previous value, or is not subtracted.
-                let bytes = du::measure(&entry.path()).map_or(u64::MAX, |it| it.bytes);
+                let measured = self.disk.scanner.measure_tree(&entry.path(), Freshness::Current);
+                let bytes = measured.map_or(u64::MAX, |usage| usage.bytes);
                 let sum = found.entry(own.to_owned()).or_default();
                 *sum = sum.saturating_add(bytes);
             }

@@ -35,6 +35,7 @@ use agent_model::container_id;
 use agent_model::launch::IsolateError;
 use agent_model::layout::NETWORKS;
 use agent_shim::container::spec::Spec;
+use durable_file::Writer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use network::host::Member;
@@ -211,7 +212,8 @@ impl Networks {
             attached.push(joined);
         }
         let write = |file: &str, text: &str| {
-            write_atomically(&directory.join(file), text.as_bytes())
+            Writer::volatile()
+                .replace(&directory.join(file), text.as_bytes())
                 .map_err(|error| format!("cannot write {file}: {error}"))
         };
         write("resolv.conf", &resolver::format(&self.dns(&attached, container.is_docker())))?;
@@ -449,15 +451,8 @@ fn persist(directory: &Path, attachment: &Attachment) -> Result<(), String> {
     let file = directory.join(format!("{}.json", attachment.interface));
     serde_json::to_vec(attachment)
         .map_err(io::Error::other)
-        .and_then(|text| write_atomically(&file, &text))
+        .and_then(|text| Writer::volatile().replace(&file, &text))
         .map_err(|error| format!("cannot write {}: {error}", file.display()))
-}
-
-/// Replaces a file atomically, so that a crash never leaves it empty.
-fn write_atomically(file: &Path, content: &[u8]) -> io::Result<()> {
-    let draft = file.with_file_name("draft");
-    fs::write(&draft, content)?;
-    fs::rename(&draft, file)
 }
 
 /// Waits until no plugin runs for a container, including one that a killed agent started.

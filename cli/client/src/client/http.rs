@@ -1,0 +1,120 @@
+//! Sends HTTP/1.1 requests, one per connection, with timeouts.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Body, Incoming};
+use tokio::time::timeout;
+
+use super::address::Address;
+use super::trust;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a response's status line and headers.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the body of a non-streaming response.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of a buffered response body.
+const BODY_BYTES_MAX: usize = 512 << 20;
+
+/// A response whose body has not been read yet.
+pub(super) type HttpResponse = http::Response<Incoming>;
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpError {
+    #[error("cannot connect to {0}")]
+    Connect(Address, #[source] std::io::Error),
+    /// The peer closed the connection or does not use HTTP.
+    #[error("request to {0} failed")]
+    Exchange(Address, #[source] hyper::Error),
+    #[error("request to {0} timed out")]
+    Silent(Address),
+    /// The body is truncated or too large.
+    #[error("cannot read the response from {0}")]
+    Body(Address, #[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The path or a header is invalid.
+    #[error("cannot build the request to {0}")]
+    Request(Address, #[source] http::Error),
+}
+
+impl HttpError {
+    /// Returns whether the peer may have executed the request.
+    pub(super) fn is_undecided(&self) -> bool {
+        match self {
+            Self::Connect(..) | Self::Request(..) => false,
+            // A peer that does not respond with HTTP did not understand the request either.
+            Self::Exchange(_, error) => !error.is_parse(),
+            Self::Silent(_) | Self::Body(..) => true,
+        }
+    }
+}
+
+/// Sends a POST request.
+pub(super) async fn post(
+    address: &Address,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: Vec<u8>,
+) -> Result<HttpResponse, HttpError> {
+    request(address, (Method::POST, path), headers, body).await
+}
+
+/// Sends one request, with a timeout for the response head.
+pub(super) async fn request(
+    address: &Address,
+    (method, path): (Method, &str),
+    headers: &[(&str, &str)],
+    body: Vec<u8>,
+) -> Result<HttpResponse, HttpError> {
+    let exchange = exchange(address, (method, path), headers, Full::new(Bytes::from(body)));
+    timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| HttpError::Silent(address.clone()))?
+}
+
+/// Reads the complete body of a response.
+pub(super) async fn body(address: &Address, reply: HttpResponse) -> Result<Bytes, HttpError> {
+    let limited = Limited::new(reply.into_body(), BODY_BYTES_MAX).collect();
+    match timeout(BODY_TIMEOUT, limited).await {
+        Err(_) => Err(HttpError::Silent(address.clone())),
+        Ok(Err(error)) => Err(HttpError::Body(address.clone(), error)),
+        Ok(Ok(collected)) => Ok(collected.to_bytes()),
+    }
+}
+
+/// Sends one request, without a timeout for the response.
+pub(super) async fn exchange<B>(
+    address: &Address,
+    (method, path): (Method, &str),
+    headers: &[(&str, &str)],
+    body: B,
+) -> Result<HttpResponse, HttpError>
+where
+    B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+{
+    let mut request = http::Request::builder().method(method).uri(path);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    if let Some(reason) = trust::REASON.get() {
+        request = request.header(platform_state::audit::REASON_HEADER, reason);
+    }
+    if let Some(authorization) = trust::authorization(address) {
+        request = request.header(http::header::AUTHORIZATION, authorization);
+    }
+    let request = request
+        .header(http::header::HOST, address.as_str())
+        .body(body)
+        .map_err(|error| HttpError::Request(address.clone(), error))?;
+    let connector = trust::trust().map(|trust| trust.connector.clone());
+    let connect = http_client::connect(address.as_str(), address.hostname(), connector.as_ref());
+    let stream = timeout(CONNECT_TIMEOUT, connect)
+        .await
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .map_err(|error| HttpError::Connect(address.clone(), error))?;
+    http_client::send(stream, request)
+        .await
+        .map_err(|error| HttpError::Exchange(address.clone(), error))
+}

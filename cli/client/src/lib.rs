@@ -1,0 +1,28 @@
+//! The commands that reach a cluster over the network. They build for Linux and macOS.
+//!
+//! The `cli` crate adds the daemons and the commands that work on a host. [`standalone`] is the program without them.
+
+pub mod client;
+pub mod execute;
+pub mod exit;
+pub mod flags;
+pub mod host;
+pub mod interfaces;
+pub mod interrupt;
+pub mod logging;
+pub mod plain;
+pub mod resolve;
+pub mod say;
+mod ssh;
+pub mod standalone;
+pub mod table;
+pub mod times;
+pub mod verbs;
+
+use std::process::ExitCode;
+
+/// Prints the error that ended a command, and returns its exit code.
+pub fn report(error: &anyhow::Error) -> ExitCode {
+    say::say(&say::chain(error));
+    if client::is_undecided(error) { exit::UNDECIDED } else { exit::FAILED }.into()
+}

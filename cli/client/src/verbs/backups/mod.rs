@@ -1,0 +1,261 @@
+//! The commands for backups to a repository, for restores of volumes, and for their moves.
+
+pub(super) mod drain;
+mod report;
+pub mod restore;
+pub mod secrets;
+pub mod transfers;
+mod unkept;
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use backup::api::{self, Overview, Selection, Settings, Subject};
+use clap::{Args, Subcommand};
+
+use self::secrets::KeyFlag;
+use super::Masters;
+use crate::client::Leader;
+use crate::say::say;
+use crate::table;
+use crate::times::parse_duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Verb {
+    Enable(Enable),
+    /// Take no further backups. Those that exist can still be restored
+    Disable(Masters),
+    /// Back up the cluster and all volumes, or the volumes of a service or project, and wait for the result
+    Now(Scope),
+    /// Show the latest backup of everything, and the moves and restores. Exit with 1 if a backup is overdue
+    Status(Scope),
+    /// List the backups of volumes
+    #[command(visible_alias = "ls")]
+    List(Scope),
+    /// Restore one volume, such as one of a Mesos framework; see also `service restore`
+    RestoreVolume {
+        /// Its name, from `backup list`
+        name: String,
+        #[command(flatten)]
+        flags: restore::RestoreFlags,
+        #[command(flatten)]
+        masters: Masters,
+    },
+    /// Allow new volumes after `backup restore` or `quorum recover`. Start all hosts first
+    ///
+    /// Restored masters cannot know the hosts that joined after their backup, so they create no empty volume until this
+    /// command. Afterwards, an instance whose data is on such a host starts empty if that host is still absent.
+    ConfirmRestore(Masters),
+    /// Cancel a move or a restore. Its volumes stay as they are
+    Cancel {
+        /// Its number, from `backup status`
+        number: u64,
+        #[command(flatten)]
+        masters: Masters,
+    },
+}
+
+/// Back up the cluster and all volumes on a schedule, with restic. The first run prints the recovery key
+///
+/// The storage's credentials come from restic's environment variables, such as `AWS_ACCESS_KEY_ID`, and are stored encrypted.
+#[derive(Debug, Args)]
+pub(super) struct Enable {
+    /// A location of restic: s3:, sftp:, rest:, b2:, azure:, gs:, or a directory that all hosts have mounted
+    repository: String,
+
+    /// The time between backups. Default: 1days, or the current setting
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    every: Option<Duration>,
+
+    /// How long one backup of each day is retained. Default: 14days, or the current setting
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    keep: Option<Duration>,
+
+    #[command(flatten)]
+    key: KeyFlag,
+
+    #[command(flatten)]
+    masters: Masters,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Scope {
+    /// A service, project or namespace
+    #[arg(value_name = "PATH")]
+    path: Option<String>,
+
+    #[command(flatten)]
+    masters: Masters,
+}
+
+impl Verb {
+    pub(super) async fn run(self, json: bool) -> anyhow::Result<()> {
+        match self {
+            Self::Enable(it) => it.run(json).await.context("cannot enable backups"),
+            Self::Disable(masters) => {
+                masters
+                    .leader()
+                    .call(routes::DISABLE_BACKUPS)
+                    .await
+                    .context("cannot disable backups")?;
+                say("backups are off");
+                Ok(())
+            }
+            Self::ConfirmRestore(masters) => {
+                masters
+                    .leader()
+                    .call(routes::CONFIRM_RESTORE)
+                    .await
+                    .context("cannot confirm the restore")?;
+                say("new volumes do not wait for hosts that the masters do not know");
+                Ok(())
+            }
+            Self::Now(it) => it.back_up().await.context("cannot back up"),
+            Self::Status(it) => {
+                report::print(&it.status().await.context("cannot read the backups")?, json)
+            }
+            Self::List(it) => {
+                let overview = read(&it.masters.leader(), it.path.as_deref())
+                    .await
+                    .context("cannot list the backups")?;
+                Ok(table::print(&overview.backups, json)?)
+            }
+            Self::RestoreVolume { name, flags, masters } => {
+                let selection = Selection { volume: Some(name), ..Selection::default() };
+                flags
+                    .restore(&masters.leader(), selection)
+                    .await
+                    .context("cannot restore the volume")
+            }
+            Self::Cancel { number, masters } => masters
+                .leader()
+                .call(routes::CANCEL_TRANSFER.at(&number.to_string()))
+                .await
+                .context("cannot cancel the transfer"),
+        }
+    }
+}
+
+pub async fn read(leader: &Leader, path: Option<&str>) -> anyhow::Result<Overview> {
+    leader.call(path.into_iter().fold(routes::BACKUPS, |route, it| route.query("path", &it))).await
+}
+
+impl Scope {
+    async fn back_up(self) -> anyhow::Result<()> {
+        let leader = self.masters.leader();
+        Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
+        back_up(&leader, self.path).await.map(drop)
+    }
+
+    async fn status(self) -> anyhow::Result<Overview> {
+        let leader = self.masters.leader();
+        Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
+        read(&leader, self.path.as_deref()).await
+    }
+}
+
+impl Enable {
+    async fn run(self, json: bool) -> anyhow::Result<()> {
+        let (leader, given) = (self.masters.leader(), self.key.read()?);
+        let before = read(&leader, None).await?.repository;
+        Box::pin(unkept::warn(&leader, None)).await?;
+        let generated = (given.is_none() && before.is_none()).then(secrets::generate);
+        let milliseconds = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
+        let settings = Settings {
+            repository: self.repository,
+            key: given.or(generated.clone()),
+            environment: secrets::environment(),
+            interval_ms: self.every.map(milliseconds),
+            retention_ms: self.keep.map(milliseconds),
+        };
+        let result = leader.call(routes::ENABLE_BACKUPS.with(&settings)).await;
+        // A failed request may have created the repository, which only this key opens.
+        if let (Err(_), Some(key)) = (&result, &generated) {
+            say(&format!(
+                "if the repository was created, repeat this with MESOLITH_RECOVERY_KEY={key}"
+            ));
+        }
+        result?;
+        if generated.is_some() {
+            say(
+                "this is the recovery key. Store it outside the cluster: it is not shown again, and no backup opens without it",
+            );
+        }
+        match (json, &generated) {
+            (true, _) => table::print_object(&serde_json::json!({"recovery_key": generated}))?,
+            (false, Some(key)) => writeln!(io::stdout(), "{key}")?,
+            (false, None) => {}
+        }
+        if let Some(before) = before.filter(|it| it != settings.repository.trim_end_matches('/')) {
+            say(&format!(
+                "the backups in {before} stay there, and only `mesolith init --restore` and restic read them"
+            ));
+        }
+        say("backups are on; `mesolith backup status` shows them");
+        Ok(())
+    }
+}
+
+/// Backs up the volumes of a project before a release. A new project has none.
+pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()> {
+    unkept::check_group(leader, group).await?;
+    if !read(leader, Some(group)).await?.subjects.is_empty() {
+        let taken = super::details::time_ms(
+            back_up(leader, Some(group.to_owned())).await.context("cannot take the snapshot")?,
+        );
+        say(&format!(
+            "if this release fails and is rolled back, `mesolith compose restore --at {taken}` returns the data too"
+        ));
+    }
+    Ok(())
+}
+
+/// Waits for new backups of everything under a path, and returns the time of the last.
+async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
+    let selection = Selection { path, ..Selection::default() };
+    let since = Some(leader.call(routes::REQUEST_BACKUP.with(&selection)).await?.at_ms);
+    let mut shown = BTreeMap::new();
+    loop {
+        let Overview { mut subjects, is_enabled, .. } =
+            read(leader, selection.path.as_deref()).await?;
+        ensure!(is_enabled, "backups were turned off");
+        subjects.retain(|it| !it.is_excluded && it.name != api::VERIFICATION);
+        ensure!(!subjects.is_empty(), "its volumes have opted out of backups");
+        // The cluster's backup counts once it lists those of the volumes.
+        let newest = subjects.iter().filter_map(|it| it.last_ms).max().max(since);
+        let is_done = |it: &Subject| match it.name.as_str() {
+            // The journal is saved even if an image is not.
+            api::CLUSTER => it.last_ms >= newest && it.failure.is_none(),
+            _ => it.last_ms >= since,
+        };
+        let has_failed = |it: &Subject| {
+            !is_done(it)
+                && it.failure.is_some()
+                && (it.failed_ms >= since || it.failed_ms.is_none())
+        };
+        for subject in &subjects {
+            let progress =
+                if is_done(subject) { Some("saved") } else { subject.progress.as_deref() };
+            if let Some(progress) = progress.filter(|it| {
+                shown.insert(subject.name.clone(), (*it).to_owned()).as_deref() != Some(it)
+            }) {
+                say(&format!("{}: {progress}", subject.name));
+            }
+        }
+        if subjects.iter().all(|it| is_done(it) || has_failed(it)) {
+            let failed = subjects
+                .iter()
+                .filter(|it| has_failed(it))
+                .map(|it| format!("{}: {}", it.name, it.failure.as_deref().unwrap_or_default()));
+            match failed.collect::<Vec<_>>().as_slice() {
+                [] => return Ok(newest.unwrap_or_default()),
+                causes => bail!("{}", causes.join("; ")),
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

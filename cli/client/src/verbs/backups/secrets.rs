@@ -1,0 +1,44 @@
+//! The recovery key and the storage's credentials, as the user supplies them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use anyhow::Context;
+use backup::restic::is_credential;
+use clap::Args;
+
+const KEY_VARIABLE: &str = "MESOLITH_RECOVERY_KEY";
+
+#[derive(Debug, Args)]
+pub struct KeyFlag {
+    /// A file with the recovery key. Default: the variable `MESOLITH_RECOVERY_KEY`
+    #[arg(long, value_name = "PATH")]
+    key_file: Option<PathBuf>,
+}
+
+impl KeyFlag {
+    pub fn read(&self) -> anyhow::Result<Option<String>> {
+        let read = |it: &PathBuf| {
+            std::fs::read_to_string(it).with_context(|| format!("cannot read {}", it.display()))
+        };
+        let key = self
+            .key_file
+            .as_ref()
+            .map(read)
+            .transpose()?
+            .or_else(|| std::env::var(KEY_VARIABLE).ok());
+        Ok(key.map(|it| it.trim_start_matches('\u{feff}').trim().to_owned()))
+    }
+}
+
+/// Returns a key with 160 random bits.
+pub(super) fn generate() -> String {
+    rand::random::<[u32; 5]>().map(|it| format!("{it:08x}")).join("-")
+}
+
+/// Returns the variables with which restic authenticates.
+pub fn environment() -> BTreeMap<String, String> {
+    let all = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    all.filter(|(name, _)| is_credential(name)).collect()
+}

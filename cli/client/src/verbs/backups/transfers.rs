@@ -1,0 +1,57 @@
+//! Follows moves and restores.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use backup::api::Transfer;
+use tokio::time::{Instant, sleep};
+
+use super::{POLL_INTERVAL, read};
+use crate::client::Leader;
+use crate::say::say;
+
+/// How long all remaining transfers may lack a target before the command ends.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+
+/// Prints the progress until all have ended, and fails unless they have succeeded.
+pub async fn follow(leader: &Leader, started: &[Transfer]) -> anyhow::Result<()> {
+    let (mut shown, mut moved_at) = (BTreeMap::new(), Instant::now());
+    loop {
+        let all = read(leader, None)
+            .await
+            .context("the cluster continues; see `mesolith backup status`")?
+            .transfers;
+        let own: Vec<_> =
+            all.iter().filter(|it| started.iter().any(|own| own.number == it.number)).collect();
+        for transfer in own.iter().filter(|it| it.phase != "failed") {
+            let line = describe(transfer);
+            if shown.insert(transfer.number, line.clone()).as_ref() != Some(&line) {
+                say(&line);
+            }
+        }
+        if own.iter().any(|it| it.is_active() && it.phase != "waiting") {
+            moved_at = Instant::now();
+        } else if own.iter().all(|it| !it.is_active()) || moved_at.elapsed() > WAIT_MAX {
+            let open: Vec<_> =
+                own.iter().filter(|it| it.phase != "done").map(|it| describe(it)).collect();
+            let advice = if own.iter().any(|it| it.is_active()) {
+                ". A waiting one continues when a host suits it"
+            } else {
+                ""
+            };
+            match open.as_slice() {
+                [] if own.len() == started.len() => return Ok(()),
+                [] => bail!("the result is no longer known; see `mesolith service volumes`"),
+                open => bail!("{}{advice}", open.join("; ")),
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn describe(transfer: &Transfer) -> String {
+    let host = transfer.host.as_ref().map(|it| format!(" to {it}")).unwrap_or_default();
+    let detail = transfer.detail.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    format!("{}{host}: {}{detail}", transfer.volumes.join(", "), transfer.phase)
+}

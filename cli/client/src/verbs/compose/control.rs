@@ -1,0 +1,269 @@
+//! `mesolith compose stop`, `start`, `restart`, `kill` and `rollback`.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use routes::types::{ControlAction, ControlGroup, ServiceState};
+
+use super::project::ProjectFlags;
+use super::seeds::volumes_of;
+use super::up::Timeout;
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::backups::{restore, transfers};
+use crate::verbs::service::{DeployFlags, Submission};
+
+/// The services that a command acts on.
+#[derive(Debug, Args)]
+struct Selection {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    #[command(flatten)]
+    timeout: Timeout,
+}
+
+/// The flag of every command that stops containers.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct GracePeriod {
+    /// Time between the stop signal and SIGKILL, instead of that in the files
+    #[arg(long = "timeout", short = 't', value_name = "SECONDS", value_parser = crate::times::seconds)]
+    pub(super) seconds: Option<u32>,
+}
+
+impl Selection {
+    /// Returns the project's group, and the request for the selected services.
+    async fn request(
+        &self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+        action: ControlAction,
+    ) -> anyhow::Result<(String, ControlGroup)> {
+        let deployed = flags.deployed(leader).await?.select(&self.services)?;
+        let own = deployed.services.iter().filter(|it| {
+            let is_skipped =
+                it.step && action == ControlAction::Restart || deployed.is_orphan(&it.id);
+            it.state != ServiceState::Removing && !(is_skipped && self.services.is_empty())
+        });
+        let services: Vec<String> = own.map(|it| it.id.clone()).collect();
+        let needs_any = matches!(action, ControlAction::Start | ControlAction::Restart);
+        ensure!(!(needs_any && services.is_empty()), "none is deployed; run `mesolith compose up`");
+        for job in deployed.jobs.iter().filter(|_| !needs_any) {
+            say(&format!(
+                "warning: the job {} is not affected; see `mesolith job --help`",
+                job.name
+            ));
+        }
+        Ok((deployed.names.group(), ControlGroup { services, action, signal: None, timeout: None }))
+    }
+}
+
+/// Sends a request and waits for its deployment. Only a restart does not supersede a running one.
+pub(super) async fn control(
+    leader: &Leader,
+    group: &str,
+    body: &ControlGroup,
+    timeout: Timeout,
+) -> anyhow::Result<ExitCode> {
+    if body.services.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let flags = DeployFlags {
+        dry_run: false,
+        force: body.action != ControlAction::Restart,
+        wait: timeout.flags(),
+    };
+    flags.deploy(leader, &[Submission::new(routes::CONTROL_GROUP.at(group).with(body))]).await
+}
+
+/// Stop services, and keep their containers for `start`
+#[derive(Debug, Args)]
+pub(super) struct Stop {
+    #[command(flatten)]
+    selection: Selection,
+
+    #[command(flatten)]
+    grace: GracePeriod,
+}
+
+impl Stop {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (group, mut body) = self.selection.request(leader, flags, ControlAction::Stop).await?;
+        body.timeout = self.grace.seconds;
+        control(leader, &group, &body, self.selection.timeout).await
+    }
+}
+
+/// Start stopped services and their dependencies, without applying changes of the files
+#[derive(Debug, Args)]
+pub(super) struct Start {
+    #[command(flatten)]
+    selection: Selection,
+}
+
+impl Start {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (group, body) = self.selection.request(leader, flags, ControlAction::Start).await?;
+        control(leader, &group, &body, self.selection.timeout).await
+    }
+}
+
+/// Stop services at once, or send them another signal
+#[derive(Debug, Args)]
+pub(super) struct Kill {
+    #[command(flatten)]
+    selection: Selection,
+
+    /// Name or number of the signal; after any other than SIGKILL, the restart policy applies
+    #[arg(long, short, default_value = "SIGKILL")]
+    signal: String,
+}
+
+impl Kill {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (group, mut body) = self.selection.request(leader, flags, ControlAction::Kill).await?;
+        body.signal = Some(self.signal);
+        control(leader, &group, &body, self.selection.timeout).await
+    }
+}
+
+/// Restart services in their containers, without applying changes of the files
+///
+/// The replicas of a service restart one after another, or with --timeout all at once.
+#[derive(Debug, Args)]
+pub(super) struct Restart {
+    #[command(flatten)]
+    selection: Selection,
+
+    #[command(flatten)]
+    grace: GracePeriod,
+}
+
+impl Restart {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (group, body) = self.selection.request(leader, flags, ControlAction::Restart).await?;
+        let timeout = self.selection.timeout;
+        if volumes_of(&leader.call(routes::VOLUMES).await?, &group).has_older_masters {
+            say(
+                "warning: until all masters are upgraded, this creates new containers and anonymous volumes",
+            );
+            let submissions: Vec<_> = body
+                .services
+                .iter()
+                .map(|id| Submission::new(routes::RESTART_SERVICE.at(id)))
+                .collect();
+            let flags = DeployFlags { dry_run: false, force: false, wait: timeout.flags() };
+            return flags.deploy(leader, &submissions).await;
+        }
+        if self.grace.seconds.is_some() {
+            let stop = ControlGroup {
+                action: ControlAction::Stop,
+                timeout: self.grace.seconds,
+                ..body.clone()
+            };
+            let code = control(leader, &group, &stop, timeout).await?;
+            if code != ExitCode::SUCCESS {
+                return Ok(code);
+            }
+        }
+        control(leader, &group, &body, timeout).await
+    }
+}
+
+/// Undo the project's running deployment, or else its latest one, for all of its services
+///
+/// It restores removed services, and runs no step. Each further rollback goes one deployment further back.
+#[derive(Debug, Args)]
+pub(super) struct Rollback {
+    /// Show what would change and whether it fits, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Also return the volumes to the backup of `up --snapshot`. The project is stopped meanwhile
+    #[arg(long)]
+    with_data: bool,
+
+    #[command(flatten)]
+    timeout: Timeout,
+}
+
+impl Rollback {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let group = flags.names()?.0.group();
+        if !self.with_data {
+            return self.deploy(leader, &group).await;
+        }
+        let mut selection = backup::api::Selection {
+            path: Some(group.clone()),
+            before_release: true,
+            dry_run: true,
+            ..backup::api::Selection::default()
+        };
+        restore::start(leader, &selection).await?;
+        let predicted = Self { dry_run: true, ..self }.deploy(leader, &group).await?;
+        if self.dry_run || predicted != ExitCode::SUCCESS {
+            return Ok(predicted);
+        }
+        // Neither release may run on the other's data.
+        let all = Selection { services: Vec::new(), timeout: self.timeout };
+        let (_, stop) = all.request(leader, flags, ControlAction::Stop).await?;
+        let mut services = flags.deployed(leader).await?.services;
+        services.retain(|it| !it.step && stop.services.contains(&it.id));
+        // An earlier attempt leaves the whole project stopped.
+        let is_stopped = services.iter().all(|it| it.desired == 0);
+        if is_stopped {
+            say("the project is stopped, so all of its services start after the rollback");
+        }
+        let running = services.into_iter().filter(|it| is_stopped || it.desired > 0);
+        let mut running: Vec<String> = running.map(|it| it.id).collect();
+        ensure!(
+            control(leader, &group, &stop, self.timeout).await? == ExitCode::SUCCESS,
+            "the project has not stopped"
+        );
+        selection.dry_run = false;
+        let restored = async {
+            transfers::follow(
+                leader,
+                &leader.call(routes::RESTORE_VOLUMES.with(&selection)).await?.transfers,
+            )
+            .await
+        };
+        restored
+            .await
+            .context("the project stays stopped; run this again, or `mesolith compose start`")?;
+        let code = self.deploy(leader, &group).await?;
+        let (_, start) = all.request(leader, flags, ControlAction::Start).await?;
+        running.retain(|it| code == ExitCode::SUCCESS && start.services.contains(it));
+        let started =
+            control(leader, &group, &ControlGroup { services: running, ..start }, self.timeout)
+                .await?;
+        Ok(if code == ExitCode::SUCCESS { started } else { code })
+    }
+
+    async fn deploy(&self, leader: &Leader, group: &str) -> anyhow::Result<ExitCode> {
+        let flags = DeployFlags { dry_run: self.dry_run, force: false, wait: self.timeout.flags() };
+        flags.deploy(leader, &[Submission::new(routes::ROLL_BACK_GROUP.at(group))]).await
+    }
+}

@@ -1,0 +1,230 @@
+//! `mesolith compose exec` and `top`, and the running containers that they and `cp` enter.
+
+use std::io::{self, IsTerminal, Read, Seek};
+use std::num::NonZeroU32;
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use protocol::v1::Task;
+use protocol::v1::master::call::Type;
+use routes::types::InstanceState;
+use serde::Serialize;
+use task_tools::Tool;
+use task_tools::processes::Listed;
+
+use super::inspect::details;
+use super::project::ProjectFlags;
+use crate::client::{AgentTarget, Leader};
+use crate::exit;
+use crate::say::say;
+use crate::table::{self, JsonFlag, Row};
+use crate::verbs::task_console::Ends;
+use crate::verbs::task_exec::{ExecFlags, container_id};
+
+/// A running container of a service.
+pub(super) struct Replica {
+    service: String,
+    number: u32,
+    state: InstanceState,
+    task: Task,
+}
+
+/// The flag that selects one container of a service.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct Index {
+    /// Number of the container, from 1, if the service has several
+    #[arg(long, value_name = "NUMBER")]
+    index: Option<NonZeroU32>,
+}
+
+impl Index {
+    /// Returns the selected containers, of which there is at least one. Those that serve come first.
+    pub(super) async fn select(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+        service: &str,
+    ) -> anyhow::Result<Vec<Replica>> {
+        let mut all = running(leader, flags, &[service.to_owned()]).await?;
+        all.retain(|it| self.index.is_none_or(|index| index.get() == it.number));
+        all.sort_by_key(|it| {
+            (it.state != InstanceState::Serving, it.state == InstanceState::Disconnected)
+        });
+        ensure!(
+            !all.is_empty(),
+            "no such container of '{service}' is running; `mesolith compose run` starts a new one"
+        );
+        Ok(all)
+    }
+}
+
+async fn running(
+    leader: &Leader,
+    flags: &ProjectFlags,
+    wanted: &[String],
+) -> anyhow::Result<Vec<Replica>> {
+    let deployed = flags.deployed(leader).await?.select(wanted)?;
+    let (services, _) = details(leader, &deployed).await?;
+    let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().tasks;
+    let mut all = Vec::new();
+    for service in &services {
+        let name = deployed.names.of_service(&service.summary.id).unwrap_or_default();
+        for (position, instance) in (1_u32..).zip(&service.instances) {
+            let number = instance.replica.unwrap_or(position);
+            let own = instance.tasks.iter().find(|it| it.state.as_deref() == Some("TASK_RUNNING"));
+            let task = tasks.iter().find(|it| {
+                own.is_some_and(|own| own.id == it.task_id.value)
+                    && Some(&it.framework_id.value) == service.framework_id.as_ref()
+            });
+            all.extend(task.cloned().map(|task| Replica {
+                service: name.into(),
+                number,
+                state: instance.state,
+                task,
+            }));
+        }
+    }
+    all.sort_by(|one, other| (&one.service, one.number).cmp(&(&other.service, other.number)));
+    Ok(all)
+}
+
+impl Replica {
+    async fn exec(
+        &self,
+        leader: &Leader,
+        flags: &ExecFlags,
+        command: &[String],
+        ends: Ends,
+    ) -> anyhow::Result<u8> {
+        let container = container_id(&self.task).context("the task has no container")?;
+        let agent = AgentTarget::task(leader, &self.task).reach("access=exec").await?;
+        Box::pin(flags.exec((agent, container), command, ends)).await
+    }
+
+    /// Runs one of the agent's tools, and returns its exit code. It explains a failure on stderr.
+    pub(super) async fn run_tool(
+        &self,
+        leader: &Leader,
+        tool: &Tool,
+        user: Option<&str>,
+        ends: Ends,
+    ) -> anyhow::Result<u8> {
+        let interactive = matches!(tool, Tool::Extract(_));
+        let flags = ExecFlags {
+            interactive,
+            tool: Some(tool.clone()),
+            user: user.map(str::to_owned),
+            ..ExecFlags::default()
+        };
+        self.exec(leader, &flags, &[], ends).await
+    }
+
+    async fn processes(&self, leader: &Leader) -> anyhow::Result<Vec<Listed>> {
+        let (mut file, mut text) = (tempfile::tempfile()?, String::new());
+        let ends = Ends { output: file.try_clone()?, ..Ends::standard()? };
+        let code = self.run_tool(leader, &Tool::Processes, None, ends).await?;
+        ensure!(code == 0, "the listing exited with {code}");
+        file.rewind()?;
+        file.read_to_string(&mut text)?;
+        Ok(serde_json::from_str(&text)?)
+    }
+}
+
+/// Run a command in a running container of a service, as `service exec` does
+///
+/// It forwards stdin, and allocates a TTY if stdin and stdout are terminals.
+#[derive(Debug, Args)]
+pub(super) struct Exec {
+    #[command(flatten)]
+    flags: ExecFlags,
+
+    #[command(flatten)]
+    index: Index,
+
+    /// Do not allocate a TTY
+    #[arg(long, short = 'T', alias = "no-TTY")]
+    no_tty: bool,
+
+    /// Service of the Compose file, and then a shell command, or a program and its arguments
+    #[arg(required = true, num_args = 2.., value_names = ["SERVICE", "COMMAND"], trailing_var_arg = true)]
+    words: Vec<String>,
+}
+
+impl Exec {
+    pub(super) async fn run(
+        mut self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (service, command) = self.words.split_first().context("no service is named")?;
+        let replicas = self.index.select(leader, flags, service).await?;
+        (self.flags.interactive, self.flags.avoids_shell) = (true, true);
+        self.flags.tty |= !self.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal();
+        Ok(replicas[0].exec(leader, &self.flags, command, Ends::standard()?).await?.into())
+    }
+}
+
+/// List the processes of the running containers, with the ids that they have inside
+#[derive(Debug, Args)]
+pub(super) struct Top {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    #[command(flatten)]
+    json: JsonFlag,
+}
+
+#[derive(Serialize)]
+struct Line {
+    service: String,
+    index: u32,
+    #[serde(flatten)]
+    process: Listed,
+}
+
+impl Row for Line {
+    const HEADINGS: &'static [&'static str] =
+        &["SERVICE", "#", "USER", "PID", "PPID", "TIME", "RSS", "COMMAND"];
+
+    fn cells(&self) -> Vec<String> {
+        let Listed { pid, parent, user, cpu_seconds, resident_kb, command } = &self.process;
+        vec![
+            self.service.clone(),
+            self.index.to_string(),
+            user.clone(),
+            pid.to_string(),
+            parent.to_string(),
+            format!("{}:{:02}", cpu_seconds / 60, cpu_seconds % 60),
+            format!("{resident_kb}K"),
+            command.clone(),
+        ]
+    }
+}
+
+impl Top {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (mut lines, mut code) = (Vec::new(), ExitCode::SUCCESS);
+        for replica in running(leader, flags, &self.services).await? {
+            let (service, index) = (&replica.service, replica.number);
+            match replica.processes(leader).await {
+                Ok(all) => lines.extend(all.into_iter().map(|process| Line {
+                    service: service.clone(),
+                    index,
+                    process,
+                })),
+                Err(error) => {
+                    say(&format!("cannot list the processes of {service} {index}: {error:#}"));
+                    code = exit::FAILED.into();
+                }
+            }
+        }
+        table::print(&lines, self.json.is_set)?;
+        Ok(code)
+    }
+}

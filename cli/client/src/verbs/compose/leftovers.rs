@@ -1,0 +1,80 @@
+//! Names what a deployment has left out: edits that would overwrite data, and data that no instance has.
+
+use compose::{ANONYMOUS_SUFFIX, Workload};
+use routes::types::{Volume, VolumeState, Volumes};
+use task_launch::legacy;
+
+use crate::client::{Leader, ServiceError};
+use crate::plain::plain;
+use crate::say::say;
+
+/// Warns of the local edits that the volumes of these services have not received. Returns whether a container lacks
+/// the local version of a file.
+pub(super) async fn warn_of_skipped_edits(
+    leader: &Leader,
+    services: &[&Workload],
+) -> anyhow::Result<bool> {
+    let mut is_stale = false;
+    for it in services.iter().filter(|it| !it.seeds.is_empty() || !it.uploads.is_empty()) {
+        let service = match leader.call(routes::SERVICE.at(&it.id)).await {
+            Err(error) if ServiceError::is_not_found(&error) => continue,
+            found => found?,
+        };
+        for summary in &service.skipped_edits {
+            is_stale |= service.has_stale_files.unwrap_or_else(|| legacy::has_stale_files(summary));
+            let (name, summary) = (&it.name, plain(summary));
+            say(&format!(
+                "warning: {name}: {summary}; to deploy one, delete its file in the container and restart"
+            ));
+        }
+    }
+    Ok(is_stale)
+}
+
+/// Warns of the volumes with data that these services of a group do not mount: former anonymous ones, and namesakes.
+pub(super) async fn warn_of_unused_data(
+    leader: &Leader,
+    group: &str,
+    ids: &[&str],
+) -> anyhow::Result<()> {
+    let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
+    for volume in volumes.iter().filter(|it| it.state == VolumeState::Retained) {
+        if let Some(id) = owner(volume).filter(|id| ids.contains(&id.as_str())) {
+            let (group, name) = (&volume.service, &volume.name);
+            say(&format!(
+                "warning: an earlier container of {id} has left data; `mesolith service export-volume {group} FILE \
+                 --volume {name}` saves it, and `mesolith service wipe {group} {name}` destroys it"
+            ));
+        }
+    }
+    for volume in volumes.iter().filter(|it| it.service == group && it.retained) {
+        if let Some(used) = namesake(&volumes, volume).filter(|it| !it.retained) {
+            say(&format!(
+                "warning: the services mount the volume '{}' on {}, but {} has another of that name; to switch, run \
+                 `mesolith compose down`, export what you need of the mounted one, and destroy it with \
+                 `mesolith service wipe {group} {}`",
+                volume.name,
+                plain(&used.host),
+                plain(&volume.host),
+                used.instance
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns another existing group volume with the same name, which an agent can bring back after a restore.
+pub(super) fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Volume> {
+    let exists =
+        |it: &Volume| it.shared && !matches!(it.state, VolumeState::Lost | VolumeState::Destroying);
+    all.iter().filter(|it| exists(it) && exists(volume)).find(|it| {
+        (&it.service, &it.name) == (&volume.service, &volume.name) && it.instance != volume.instance
+    })
+}
+
+/// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
+pub(super) fn owner(volume: &Volume) -> Option<String> {
+    let end = format!("-{:.8}{ANONYMOUS_SUFFIX}", volume.instance);
+    let (service, _number) = volume.name.strip_suffix(&end)?.rsplit_once('-')?;
+    Some(format!("{}/{service}", volume.service))
+}

@@ -1,0 +1,148 @@
+//! Stores the user's Docker logins as secrets, for the agents that pull a project's images.
+
+use std::collections::BTreeMap;
+use std::env::var_os;
+use std::io::{ErrorKind, Write};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, anyhow};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use compose::Names;
+use docker_options::image_reference::Reference;
+use images::registry_auth::{Login, Logins};
+use platform_state::images::REGISTRY;
+use routes::types::Secrets;
+use scheduler_core::template::Image;
+use serde_json::{Value, json};
+
+use crate::client::Leader;
+use crate::say::say;
+
+const DOCKER_HUB: &str = "docker.io";
+
+/// Gives each image the project's secret for its registry, if there is one. With `stores`, it first sets those secrets
+/// to the user's logins.
+pub(super) async fn add(
+    leader: &Leader,
+    names: &Names,
+    images: Vec<&mut Image>,
+    stores: bool,
+) -> anyhow::Result<()> {
+    let mut registries: BTreeMap<String, Vec<&mut Image>> = BTreeMap::new();
+    for image in images {
+        if let Some(registry) = registry_of(&image.name) {
+            registries.entry(registry).or_default().push(image);
+        }
+    }
+    if registries.is_empty() {
+        return Ok(());
+    }
+    let Secrets { secrets } = leader.call(routes::SECRETS).await?;
+    let configs = if stores { configs() } else { Vec::new() };
+    for (registry, images) in registries {
+        let host = registry.replace(|it: char| it != '.' && !it.is_ascii_alphanumeric(), "-");
+        let name = format!("{}/registry.{host}", names.group().trim_start_matches('/'));
+        let exists = secrets.iter().any(|it| it.name == name);
+        match configs.iter().find_map(|it| login(it, &registry)) {
+            Some(login) => {
+                let value = json!({"auths": {&registry: entry(login)}}).to_string();
+                leader
+                    .call(
+                        routes::SET_SECRET
+                            .at(&name)
+                            .query("deploy", &false)
+                            .with_bytes(value.into()),
+                    )
+                    .await
+                    .context("cannot store your Docker login")?;
+                if !exists {
+                    say(&format!("stored your login for {registry} as the secret {name}"));
+                }
+            }
+            None if exists => {}
+            None => continue,
+        }
+        for image in images {
+            image.pull_secret = Some(name.clone());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the registry of an image, unless it is pushed. A login also lifts Docker Hub's limit on public images.
+fn registry_of(name: &str) -> Option<String> {
+    let Reference { registry, .. } = Reference::parse(name)?;
+    match registry.as_deref() {
+        None | Some(DOCKER_HUB | "index.docker.io" | "registry-1.docker.io") => {
+            Some(DOCKER_HUB.into())
+        }
+        Some(REGISTRY) => None,
+        Some(_) => registry,
+    }
+}
+
+/// Reads the configuration of Docker, and then that of podman and buildah.
+fn configs() -> Vec<Logins> {
+    let below =
+        |variable: &str, path: &str| var_os(variable).map(|it| PathBuf::from(it).join(path));
+    let docker =
+        below("DOCKER_CONFIG", "config.json").or_else(|| below("HOME", ".docker/config.json"));
+    let own = var_os("REGISTRY_AUTH_FILE").map(PathBuf::from);
+    let podman = own.or_else(|| below("XDG_RUNTIME_DIR", "containers/auth.json"));
+    let read = |path: PathBuf| {
+        let parsed = match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return None,
+            text => text.map_err(|it| it.to_string()).and_then(|it| Logins::parse(&it)),
+        };
+        parsed
+            .inspect_err(|cause| {
+                say(&format!("warning: cannot read the logins in {}: {cause}", path.display()));
+            })
+            .ok()
+    };
+    [docker, podman, below("HOME", ".config/containers/auth.json")]
+        .into_iter()
+        .flatten()
+        .filter_map(read)
+        .collect()
+}
+
+fn login(config: &Logins, registry: &str) -> Option<Login> {
+    let of_helper = config.helper(registry).and_then(|(helper, server)| {
+        let program = format!("docker-credential-{helper}");
+        run_helper(&program, &server)
+            .inspect_err(|error| say(&format!("warning: cannot run {program}: {error}")))
+            .ok()?
+    });
+    of_helper.or_else(|| config.find(registry).cloned())
+}
+
+fn run_helper(program: &str, server: &str) -> anyhow::Result<Option<Login>> {
+    let mut child =
+        Command::new(program).arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    // A helper need not read it.
+    let _ = child.stdin.take().map(|mut it| it.write_all(server.as_bytes()));
+    let output = child.wait_with_output()?;
+    let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    match (found["Username"].as_str(), found["Secret"].as_str().filter(|it| !it.is_empty())) {
+        (Some("<token>"), Some(secret)) => Ok(Some(Login::IdentityToken(secret.into()))),
+        (Some(user), Some(secret)) => Ok(Some(Login::Password(format!("{user}:{secret}")))),
+        _ if output.status.success()
+            || String::from_utf8_lossy(&output.stdout).contains("not found") =>
+        {
+            Ok(None)
+        }
+        _ => Err(anyhow!("{}", output.status)),
+    }
+}
+
+/// Returns an entry of `auths` in Docker's configuration.
+fn entry(login: Login) -> Value {
+    match login {
+        Login::Password(pair) => json!({"auth": BASE64_STANDARD.encode(pair)}),
+        Login::IdentityToken(token) => json!({"identitytoken": token}),
+        Login::RegistryToken(token) => json!({"registrytoken": token}),
+    }
+}

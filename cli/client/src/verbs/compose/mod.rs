@@ -1,0 +1,133 @@
+//! `mesolith compose`: runs a Compose file on the cluster.
+
+mod attach;
+mod config;
+mod control;
+mod copy;
+mod down;
+mod earlier_logs;
+mod exec;
+mod homes;
+mod images;
+mod inspect;
+mod leftovers;
+mod list;
+mod logins;
+mod older_masters;
+mod project;
+mod pulled;
+mod record_jobs;
+mod records;
+mod recreate;
+mod run;
+mod seeds;
+mod stack;
+mod up;
+mod waits;
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+
+use self::project::ProjectFlags;
+use super::{Masters, block_on};
+
+const EXAMPLES: &str = "\
+A project is a group of services. Without -f, the nearest compose.yaml is used, with its
+compose.override.yaml. Commands other than up, run, build, pull and config also work with only -p.
+
+Examples:
+  mesolith compose up -d
+  mesolith compose -f compose.yaml -f production.yaml up --dry-run
+  mesolith compose logs -f web
+  mesolith compose rollback
+  mesolith compose down";
+
+/// Run the application of a Compose file
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Compose {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(flatten)]
+    project: ProjectFlags,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    Up(up::Up),
+    Down(down::Down),
+    Ps(inspect::Ps),
+    Logs(inspect::Logs),
+    Exec(exec::Exec),
+    Run(run::Run),
+    Stop(control::Stop),
+    Start(control::Start),
+    Restart(control::Restart),
+    Kill(control::Kill),
+    Rollback(control::Rollback),
+    /// Replace the project's volumes by a backup, on another host if theirs is lost
+    Restore(super::backups::restore::RestoreFlags),
+    Config(config::Config),
+    Build(images::Build),
+    Pull(images::Pull),
+    Cp(copy::Cp),
+    Ls(list::Ls),
+    Top(exec::Top),
+}
+
+impl Compose {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let (leader, project) = (&self.masters.leader(), &self.project);
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Up(verb) => {
+                    verb.run(leader, project).await.context("cannot deploy the project")
+                }
+                Verb::Down(verb) => {
+                    verb.run(leader, project).await.context("cannot remove the project")
+                }
+                Verb::Ps(verb) => {
+                    verb.run(leader, project).await.context("cannot list the services")
+                }
+                Verb::Logs(verb) => verb.run(leader, project).await.context("cannot read the logs"),
+                Verb::Exec(verb) => {
+                    verb.run(leader, project).await.context("cannot run the command")
+                }
+                Verb::Run(verb) => {
+                    Box::pin(verb.run(leader, project)).await.context("cannot run the command")
+                }
+                Verb::Stop(verb) => {
+                    verb.run(leader, project).await.context("cannot stop the services")
+                }
+                Verb::Start(verb) => {
+                    verb.run(leader, project).await.context("cannot start the services")
+                }
+                Verb::Kill(verb) => {
+                    verb.run(leader, project).await.context("cannot signal the services")
+                }
+                Verb::Restart(verb) => {
+                    verb.run(leader, project).await.context("cannot restart the services")
+                }
+                Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
+                Verb::Restore(flags) => flags
+                    .run(leader, project.names()?.0.group())
+                    .await
+                    .context("cannot restore the volumes"),
+                Verb::Config(verb) => verb.run(project).context("cannot load the project"),
+                Verb::Pull(verb) => verb.run(leader, project).await,
+                Verb::Cp(verb) => verb.run(leader, project).await.context("cannot copy the files"),
+                Verb::Ls(verb) => verb.run(leader, project).await.context("cannot list projects"),
+                Verb::Top(verb) => verb.run(leader, project).await.context("cannot list processes"),
+                Verb::Build(verb) => {
+                    verb.run(leader, project).await.context("cannot build the images")
+                }
+            }
+        }))
+    }
+}

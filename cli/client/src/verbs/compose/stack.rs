@@ -1,0 +1,224 @@
+//! A translated project with the content of its files and secrets, and the requests that deploy it.
+
+use std::fs::File;
+use std::io::Read;
+use std::process::ExitCode;
+
+use anyhow::bail;
+use compose::{Definition, Project, Secret, Source, Target, Workload};
+use routes::types::{InvalidField, JobChanges, Plan, Secrets};
+use serde_json::json;
+
+use super::images::{self, Policy};
+use super::project::warn;
+use super::seeds::{add_files, read_existing};
+use crate::client::{Leader, ServiceError};
+use crate::say::say;
+use crate::verbs::definitions::files::Files;
+use crate::verbs::service::{DeployFlags, Submission, WaitFlags};
+
+const SECRET_BYTES_MAX: u64 = platform_state::secrets::VALUE_BYTES_MAX as u64;
+
+pub(super) struct Stack {
+    group: String,
+    /// The services of the files that are not selected.
+    shares_with: Vec<String>,
+    /// The id of the service whose own command `run` starts.
+    pub(super) copy_of: Option<String>,
+    /// Each comes after those that it needs.
+    pub(super) workloads: Vec<Workload>,
+    files: Files,
+    pub(super) secrets: Vec<(String, Vec<u8>)>,
+    /// Further query parameters of the deployment.
+    pub(super) parameters: Vec<(&'static str, String)>,
+    pub(super) has_older_masters: bool,
+}
+
+impl Stack {
+    /// Translates a project, reads what it mounts, and provides its images. It prints all diagnostics.
+    pub(super) async fn prepare(
+        leader: &Leader,
+        project: &Project,
+        mut target: Target,
+        policy: Policy,
+    ) -> anyhow::Result<Self> {
+        let names = compose::Names::new(target.namespace.as_deref(), &project.name);
+        target.existing = Box::pin(read_existing(leader, names.clone())).await?;
+        let application = match project.translate(&target) {
+            Ok(application) => application,
+            Err(mut errors) if errors.len() == 1 => return Err(errors.remove(0).into()),
+            Err(errors) => {
+                for it in &errors {
+                    say(&format!("error: {it}"));
+                }
+                bail!("it has {} errors", errors.len());
+            }
+        };
+        warn(&application.warnings);
+        application.notes.iter().for_each(|it| say(&it.to_string()));
+        let (mut workloads, mut files) = (application.workloads, Files::default());
+        workloads.iter_mut().try_for_each(|it| add_files(it, &target.existing, &mut files))?;
+        let secrets =
+            application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
+        let namespace = target.namespace.as_deref();
+        Box::pin(images::resolve(leader, project, namespace, &mut workloads, policy)).await?;
+        let others = project.service_names.iter().map(|name| names.service(name));
+        let others = others.filter(|id| workloads.iter().all(|selected| selected.id != *id));
+        let (group, shares_with) = (names.group(), others.collect());
+        let copy = target.one_off.filter(|run| run.command.is_empty() && run.entrypoint.is_none());
+        let copy_of = copy.map(|run| names.service(&run.service));
+        Ok(Self {
+            group,
+            shares_with,
+            copy_of,
+            workloads,
+            files,
+            secrets,
+            parameters: Vec::new(),
+            has_older_masters: target.existing.has_older_masters,
+        })
+    }
+
+    pub(super) fn services(&self) -> Vec<&Workload> {
+        self.workloads.iter().filter(|it| it.kind.is_service()).collect()
+    }
+
+    pub(super) fn jobs(&self) -> Vec<&Workload> {
+        self.workloads.iter().filter(|it| !it.kind.is_service()).collect()
+    }
+
+    fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
+        let body = json!({"services": definitions(services), "remove": remove});
+        let change = routes::DEFINE_GROUP
+            .at(&self.group)
+            .query("origin", &"compose")
+            .with_bytes(body.to_string().into());
+        let change =
+            self.parameters.iter().fold(change, |change, (key, value)| change.query(key, value));
+        Submission::new(
+            self.shares_with.iter().fold(change, |change, id| change.query("sharesWith", id)),
+        )
+    }
+
+    /// Validates the deployment of some services and the removal of others, and returns what it would do.
+    pub(super) async fn plan(
+        &self,
+        leader: &Leader,
+        services: &[&Workload],
+        remove: &[String],
+    ) -> anyhow::Result<Plan> {
+        // A member of a namespace may not send a change that names no service.
+        if services.is_empty() && remove.is_empty() {
+            return Ok(Plan::default());
+        }
+        let plan = self.submission(services, remove).check(leader, true).await;
+        plan.map_err(|error| locate(error, "services", services))
+    }
+
+    /// Validates all workloads before anything is stored. The master rejects the mount of a secret that does not exist
+    /// yet, so such mounts are left out.
+    pub(super) async fn validate(
+        &self,
+        leader: &Leader,
+        remove: &[String],
+    ) -> anyhow::Result<(Plan, JobChanges)> {
+        let mut absent: Vec<_> = self.secrets.iter().map(|(name, _)| name.clone()).collect();
+        if !absent.is_empty() {
+            let Secrets { secrets } = leader.call(routes::SECRETS).await?;
+            absent.retain(|name| secrets.iter().all(|it| it.name != *name));
+        }
+        let workloads: Vec<_> =
+            self.workloads.iter().map(|workload| workload.without_secrets(&absent)).collect();
+        let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
+            workloads.iter().partition(|it| it.kind.is_service());
+        let plan = self.plan(leader, &services, remove).await?;
+        for service in &plan.services {
+            for warning in &service.warnings {
+                crate::say::say(&format!("warning: {}: {warning}", service.id));
+            }
+        }
+        Ok((plan, self.define_jobs(leader, &jobs, true).await?))
+    }
+
+    /// Deploys all services and waits. It supersedes a running deployment of the same services.
+    pub(super) async fn deploy(
+        &self,
+        leader: &Leader,
+        remove: &[String],
+        wait: WaitFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let flags = DeployFlags { dry_run: false, force: true, wait };
+        flags.deploy(leader, &[self.submission(&self.services(), remove)]).await
+    }
+
+    /// Uploads the files and stores the secrets that differ. No service changes until it is deployed.
+    pub(super) async fn store(&self, leader: &Leader) -> anyhow::Result<()> {
+        self.files.upload(leader).await?;
+        for (name, value) in &self.secrets {
+            leader
+                .call(routes::SET_SECRET.at(name).query("deploy", &false).with_bytes(value.clone()))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Creates or replaces jobs, or only validates that.
+    pub(super) async fn define_jobs(
+        &self,
+        leader: &Leader,
+        jobs: &[&Workload],
+        is_dry_run: bool,
+    ) -> anyhow::Result<JobChanges> {
+        if jobs.is_empty() {
+            return Ok(JobChanges::default());
+        }
+        let body = json!({"jobs": definitions(jobs)}).to_string();
+        let mut change = routes::DEFINE_JOBS
+            .query("dryRun", &is_dry_run)
+            .query("origin", &"compose")
+            .with_bytes(body.into());
+        if let Some(id) = &self.copy_of {
+            change = change.query("copyOf", id);
+        }
+        leader.call(change).await.map_err(|error| locate(error, "jobs", jobs))
+    }
+}
+
+pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()> {
+    leader.call(routes::DELETE_JOB.at(name)).await.map(drop)
+}
+
+fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Definition> {
+    workloads.iter().map(|it| &it.definition).collect()
+}
+
+/// Replaces the positions in a request, which the master's error names, with places in the Compose file.
+fn locate(error: anyhow::Error, list: &str, workloads: &[&Workload]) -> anyhow::Error {
+    ServiceError::reword(error, |detail: &InvalidField| {
+        let (index, field) = detail.path.strip_prefix(&format!("/{list}("))?.split_once(")/")?;
+        Some(
+            workloads
+                .get(index.parse::<usize>().ok()?)?
+                .report(field, &detail.errors.join(", "))
+                .to_string(),
+        )
+    })
+}
+
+fn read_secret(Secret { name, source, place }: Secret) -> anyhow::Result<(String, Vec<u8>)> {
+    let mut value = Vec::new();
+    match source {
+        Source::Content(text) => value = text.into_bytes(),
+        Source::Path(path) => {
+            let read = File::open(&path)
+                .and_then(|it| it.take(SECRET_BYTES_MAX + 1).read_to_end(&mut value));
+            read.map_err(|error| place.report(format!("cannot read {path}: {error}")))?;
+        }
+    }
+    if value.len() as u64 > SECRET_BYTES_MAX {
+        return Err(place
+            .report(format!("the secret exceeds {} KiB", SECRET_BYTES_MAX >> 10))
+            .into());
+    }
+    Ok((name, value))
+}

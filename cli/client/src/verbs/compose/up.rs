@@ -1,0 +1,242 @@
+//! `mesolith compose up`: deploys what has changed.
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+use compose::{Names, Target, Workload};
+use routes::types::{JobAction, JobChanges, Plan, ServiceState};
+
+use super::homes;
+use super::images::{BuildFlags, Policy};
+use super::inspect::Logs;
+use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
+use super::older_masters::check_writers;
+use super::project::{Deployed, ProjectFlags};
+use super::recreate::RecreateFlags;
+use super::stack::{Stack, delete_job};
+use super::waits::{await_removal, wait_until_healthy};
+use crate::client::Leader;
+use crate::plain::plain;
+use crate::say::say;
+use crate::verbs::backups::snapshot;
+use crate::verbs::ingress::report::announce;
+use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
+
+/// Deploy the services that have changed, and then follow the logs
+///
+/// It waits for the deployment, and supersedes a running one. After Ctrl-C, the deployment continues.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(super) struct Up {
+    /// Only these services and their dependencies
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    /// Leave their dependencies as they are
+    #[arg(long)]
+    no_deps: bool,
+
+    /// Number of instances of a service, instead of that in the files; repeatable
+    #[arg(long, value_name = "SERVICE=NUMBER", value_parser = scale)]
+    scale: Vec<(String, u32)>,
+
+    /// Exit after the deployment, instead of following the logs
+    #[arg(long, short)]
+    detach: bool,
+
+    /// Like --detach, but also wait until the unchanged services are healthy
+    #[arg(long)]
+    wait: bool,
+
+    #[command(flatten)]
+    timeout: Timeout,
+
+    #[command(flatten)]
+    images: BuildFlags,
+
+    #[command(flatten)]
+    recreate: RecreateFlags,
+
+    /// Create the external volumes that the project lacks; `down -v` keeps them
+    #[arg(long)]
+    create_external: bool,
+
+    /// Exit with 0 although a local edit was not deployed over a file that a service has written
+    #[arg(long)]
+    allow_skipped_edits: bool,
+
+    /// Back up the project's volumes first, for `rollback --with-data`
+    #[arg(long)]
+    snapshot: bool,
+
+    /// Show what would change and whether it fits, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Remove the project's services and jobs that the files lack; their volumes are retained
+    #[arg(long)]
+    remove_orphans: bool,
+}
+
+/// The flag of every command that waits for a deployment.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct Timeout {
+    /// Exit with 1, and leave the deployment running, once its instances have failed or found no agent for this long
+    #[arg(long, value_name = "SECONDS", default_value_t = 180, value_parser = crate::times::seconds)]
+    wait_timeout: u32,
+}
+
+fn scale(text: &str) -> Result<(String, u32), &'static str> {
+    let parsed = text.split_once('=').and_then(|(name, it)| Some((name.into(), it.parse().ok()?)));
+    parsed.ok_or("expected SERVICE=NUMBER")
+}
+
+impl Timeout {
+    pub(super) fn duration(self) -> Duration {
+        Duration::from_secs(self.wait_timeout.into())
+    }
+
+    pub(super) fn flags(self) -> WaitFlags {
+        WaitFlags::for_project(self.duration())
+    }
+}
+
+fn warn_of_missing_instances(deployed: &Deployed) {
+    for it in deployed.services.iter().filter(|it| it.serving + it.completed < it.desired) {
+        say(&format!("warning: {} is {}; see `mesolith service show {0}`", it.id, it.state));
+    }
+}
+
+impl Up {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let project = flags.load(&self.services)?;
+        let target = Target {
+            namespace: flags.namespace.clone(),
+            services: self.services.clone(),
+            skips_dependencies: self.no_deps,
+            creates_external: self.create_external,
+            scales: self.scale.clone(),
+            ..Target::default()
+        };
+        let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
+        let stack = Stack::prepare(leader, &project, target, policy).await?;
+        let stack = self.recreate.apply(stack, &self.services)?;
+        let names = Names::new(flags.namespace.as_deref(), &project.name);
+        let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
+        let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
+        let (services, jobs) = (stack.services(), stack.jobs());
+        let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
+        check_writers(leader, &stack, &deployed, &old_services).await?;
+        ensure_allowed(&plan.services, &changes.jobs)?;
+        if self.dry_run {
+            print_plan(&stack, &plan, &changes, &old_jobs)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        if self.snapshot {
+            Box::pin(snapshot(leader, &deployed.names.group())).await?;
+        }
+        stack.store(leader).await?;
+        if !stack.secrets.is_empty() {
+            plan = stack.plan(leader, &services, &old_services).await?;
+            changes = stack.define_jobs(leader, &jobs, true).await?;
+        }
+        let changes_jobs = changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
+        if !plan.services.is_empty() {
+            homes::record(leader, &deployed.names, &old_services).await?;
+            let code = stack.deploy(leader, &old_services, self.timeout.flags()).await?;
+            if code != ExitCode::SUCCESS {
+                return Ok(code);
+            }
+        } else if !changes_jobs && old_jobs.is_empty() {
+            say("no changes");
+            warn_of_missing_instances(&deployed);
+        }
+        // A release that is rolled back must not replace the scheduled jobs.
+        if changes_jobs {
+            stack.define_jobs(leader, &jobs, false).await?;
+        }
+        for name in old_jobs {
+            delete_job(leader, &name).await?;
+        }
+        self.settle(leader, &deployed, &services).await?;
+        let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
+        homes::forget(leader, &deployed.names, &ids).await?;
+        let is_stale = warn_of_skipped_edits(leader, &services).await?;
+        warn_of_unused_data(leader, &deployed.names.group(), &ids).await?;
+        for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
+            announce(leader, &it.id).await;
+        }
+        if is_stale && !self.allow_skipped_edits {
+            bail!(
+                "the services run, but without some local edits; --allow-skipped-edits accepts that"
+            );
+        }
+        if !self.wait && !self.detach {
+            say("following the logs; Ctrl-C leaves the services running");
+            return Logs::follow(leader, deployed.names, &self.services).await;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Waits as the flags request: for the orphans that were already being removed, and until the services are healthy.
+    async fn settle(
+        &self,
+        leader: &Leader,
+        deployed: &Deployed,
+        services: &[&Workload],
+    ) -> anyhow::Result<()> {
+        if self.remove_orphans {
+            let leaving: Vec<_> = deployed.leaving().filter(|it| deployed.is_orphan(it)).collect();
+            await_removal(leader, &leaving, self.timeout.duration()).await?;
+        }
+        if self.wait {
+            wait_until_healthy(leader, services, self.timeout.duration()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the services and the jobs to remove: those that have changed their kind, and on request the orphans.
+    fn obsolete(&self, stack: &Stack, deployed: &Deployed) -> (Vec<String>, Vec<String>) {
+        let names = &deployed.names;
+        let is_obsolete = |id: &String| {
+            let is_renamed = |it: &Workload| {
+                it.id != *id && [names.service(&it.name), names.job(&it.name)].contains(id)
+            };
+            if deployed.is_orphan(id) && !self.remove_orphans {
+                say(&format!("warning: the files lack {id}; --remove-orphans removes it"));
+            }
+            stack.workloads.iter().any(is_renamed) || self.remove_orphans && deployed.is_orphan(id)
+        };
+        let services = deployed.services.iter().filter(|it| it.state != ServiceState::Removing);
+        (
+            services.map(|it| it.id.clone()).filter(is_obsolete).collect(),
+            deployed.jobs.iter().map(|it| it.name.clone()).filter(is_obsolete).collect(),
+        )
+    }
+}
+
+fn print_plan(
+    stack: &Stack,
+    plan: &Plan,
+    changes: &JobChanges,
+    old_jobs: &[String],
+) -> anyhow::Result<()> {
+    print_prediction(plan)?;
+    let jobs = changes.jobs.iter().map(|it| format!("job {}: {}", it.name, it.action));
+    let removed = old_jobs.iter().map(|it| format!("job {it}: removed"));
+    let secrets = stack
+        .secrets
+        .iter()
+        .map(|(it, _)| format!("secret {it}: a new value restarts its services"));
+    jobs.chain(removed)
+        .chain(secrets)
+        .try_for_each(|it| writeln!(io::stdout(), "{}", plain(&it)))?;
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! What `service run` and `job run` share: a container and its placement from flags, and their description.
+
+use std::collections::BTreeSet;
+
+use anyhow::anyhow;
+use scheduler_core::template::{
+    Command, Container, Image, Placement, Resources, Rule, Runtime, Template, Variable,
+};
+
+/// Builds a container that runs a shell command, or else the image's entrypoint.
+pub(crate) fn container(
+    command: &[String],
+    image: Option<&str>,
+    environment: &[(String, String)],
+) -> Container {
+    let text = super::shell_text::join(command);
+    let image =
+        image.map(|name| Image { name: name.into(), runtime: Runtime::Docker, ..Image::default() });
+    let variable = |(name, value): &(String, String)| (name.clone(), Variable::Text(value.clone()));
+    Container {
+        command: if text.trim().is_empty() { Command::default() } else { Command::Shell(text) },
+        image: image.map(Box::new),
+        environment: environment.iter().map(variable).collect(),
+        ..Container::default()
+    }
+}
+
+/// Builds a placement from the values of `--role`, `--priority` and `--constraint`.
+pub(crate) fn placement(
+    role: Option<&str>,
+    priority: i32,
+    constraints: &[String],
+) -> anyhow::Result<Placement> {
+    let parse = |text: &String| {
+        Rule::of_parts(&text.splitn(3, ':').collect::<Vec<_>>())
+            .map_err(|_| anyhow!("invalid --constraint {text}: expected FIELD:OPERATOR[:VALUE]"))
+    };
+    let constraints = constraints.iter().map(parse).collect::<anyhow::Result<_>>()?;
+    Ok(Placement { role: role.map(Into::into), priority, constraints, ..Placement::default() })
+}
+
+/// The parts of a template that `show` prints. They are empty for a pod.
+#[derive(Debug, Default)]
+pub(crate) struct Outline {
+    pub(crate) command: String,
+    pub(crate) image: String,
+    pub(crate) resources: String,
+    pub(crate) secrets: String,
+    /// The paths of the uploaded files and directories.
+    pub(crate) files: String,
+}
+
+impl Outline {
+    /// `unit` is what the resources belong to, such as "task".
+    pub(crate) fn of(template: &Template, unit: &str) -> Self {
+        let Some(container) = template.containers.first().filter(|_| template.pod.is_none()) else {
+            return Self::default();
+        };
+        let Resources { cpus, mem, .. } = container.resources;
+        let uploaded = container.mounts.iter().filter(|it| it.is_uploaded());
+        Self {
+            secrets: Vec::from_iter(container.secrets().collect::<BTreeSet<_>>()).join(", "),
+            files: uploaded.map(|it| it.path.as_str()).collect::<Vec<_>>().join(", "),
+            command: match &container.command {
+                Command::Shell(text) => text.clone(),
+                Command::Exec { program, arguments, .. } => {
+                    format!("{program} {}", arguments.join(" "))
+                }
+                Command::Entrypoint(arguments) => arguments.join(" "),
+            },
+            image: container.image.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+            resources: format!("{:?} CPUs, {:?} MB per {unit}", f64::from(cpus), f64::from(mem)),
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! `mesolith job fetch`: copies the result files of a run from its sandboxes.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use clap::Args;
+use futures::StreamExt;
+use routes::types::{Attempt, RunDetail, RunState};
+
+use super::target::{attempts, find, read_run, select};
+use crate::client::{AgentTarget, Download, Leader};
+use crate::exit;
+use crate::say::{chain, say};
+
+const CONCURRENT_INDEXES: usize = 4;
+/// Where a container with an image has its sandbox by default.
+const SANDBOX: &str = "/mnt/mesos/sandbox/";
+
+/// Copy the files that the successful tasks of a run have written to their sandboxes
+///
+/// Each index of an array gets a subdirectory. Exits with 1 if the files of any index are missing.
+#[derive(Debug, Args)]
+pub(super) struct Fetch {
+    /// Job name
+    #[arg(value_name = "JOB")]
+    name: String,
+
+    /// Files or directories, relative to the sandbox [default: all but stdout and stderr]
+    #[arg(value_name = "PATH", value_parser = relative)]
+    paths: Vec<String>,
+
+    /// Local directory, in which files of the same names are replaced [default: JOB-RUN]
+    #[arg(long, short, value_name = "DIR")]
+    output: Option<PathBuf>,
+
+    /// Number of the run [default: the latest that has started]
+    #[arg(long, value_name = "NUMBER")]
+    run: Option<u64>,
+
+    /// Only the last attempt of this index, even if it has not succeeded
+    #[arg(long, value_name = "NUMBER")]
+    index: Option<u32>,
+}
+
+impl Fetch {
+    pub(super) async fn run(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let number = select(&find(leader, &self.name).await?, self.run)?;
+        let runs = &self.read_repeated(leader, number).await?;
+        // Each index has its last attempt, and the position of that attempt's run.
+        let mut last = BTreeMap::<u32, (Attempt, usize)>::new();
+        for position in (0..runs.len()).rev() {
+            let all = attempts(leader, (&self.name, runs[position].run.number), self.index).await?;
+            last.extend(all.into_iter().map(|attempt| (attempt.index, (attempt, position))));
+        }
+        ensure!(!last.is_empty(), "run {number} has launched no such task");
+        last.retain(|_, (attempt, _)| {
+            self.index.is_some() || attempt.state.as_deref() == Some("TASK_FINISHED")
+        });
+        let expected = self.expected_indexes(&runs[0], last.len() as u32);
+        let copies = last.into_values().map(|(attempt, position)| async move {
+            (attempt.index, self.copy(leader, (&runs[position], &attempt), number).await)
+        });
+        let mut copies = futures::stream::iter(copies).buffered(CONCURRENT_INDEXES);
+        let (mut files, mut indexes) = (0, 0);
+        while let Some((index, copied)) = copies.next().await {
+            match copied {
+                Ok(count) => (files, indexes) = (files + count, indexes + 1),
+                Err(error) => say(&format!("cannot fetch index {index}: {}", chain(&error))),
+            }
+        }
+        say(&format!(
+            "copied {files} files from {indexes} of {expected} indexes to {}",
+            self.directory(number).display()
+        ));
+        Ok(if indexes == expected { ExitCode::SUCCESS } else { exit::FAILED.into() })
+    }
+
+    /// Reads a run, and then the retained runs that it repeats, latest first.
+    async fn read_repeated(&self, leader: &Leader, number: u64) -> anyhow::Result<Vec<RunDetail>> {
+        let mut runs = vec![read_run(leader, &self.name, number).await?];
+        while let Some(earlier) = runs[runs.len() - 1].run.repeats {
+            match read_run(leader, &self.name, earlier).await {
+                Ok(detail) => runs.push(detail),
+                Err(error) => {
+                    say(&format!("cannot read the repeated run {earlier}: {}", chain(&error)));
+                    break;
+                }
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Returns the number of indexes that must have results. The ranks that were killed after their leader have none.
+    fn expected_indexes(&self, detail: &RunDetail, finished: u32) -> u32 {
+        let ends_with_leader = detail.spec.as_ref().is_some_and(|spec| spec.end_with_leader);
+        if self.index.is_some() {
+            1
+        } else if ends_with_leader && detail.run.state == RunState::Succeeded {
+            finished.max(1)
+        } else {
+            detail.run.count
+        }
+    }
+
+    fn directory(&self, run: u64) -> PathBuf {
+        self.output.clone().unwrap_or_else(|| format!("{}-{run}", self.name).into())
+    }
+
+    async fn copy(
+        &self,
+        leader: &Leader,
+        (detail, attempt): (&RunDetail, &Attempt),
+        number: u64,
+    ) -> anyhow::Result<u64> {
+        let ids = (detail.framework_id.as_deref().unwrap_or_default(), attempt.task_id.as_str());
+        let sandbox =
+            Download::open(&AgentTarget::on_agent(leader, ids, &attempt.agent_id), ids).await?;
+        let mut to = self.directory(number);
+        if detail.run.count > 1 {
+            to.push(attempt.index.to_string());
+        }
+        // The mount point of an uploaded file is empty, and must not replace the original.
+        let mut skipped = vec!["stdout", "stderr"];
+        for container in detail.spec.iter().flat_map(|spec| &spec.template.containers) {
+            skipped.extend(container.mounts.iter().map(|mount| in_sandbox(&mount.path)));
+        }
+        if self.paths.is_empty() {
+            return sandbox.copy("", &to, &skipped).await;
+        }
+        let mut count = 0;
+        for path in &self.paths {
+            ensure!(
+                !skipped[2..].contains(&path.as_str()),
+                "{path} was mounted, and is not in the sandbox"
+            );
+            count += sandbox.copy(path, &to, &skipped).await?;
+        }
+        Ok(count)
+    }
+}
+
+/// Returns a mount's path as a listing of the sandbox spells it.
+fn in_sandbox(path: &str) -> &str {
+    path.strip_prefix(SANDBOX).unwrap_or(path).trim_end_matches('/')
+}
+
+fn relative(text: &str) -> Result<String, &'static str> {
+    let parts: Vec<&str> = text.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+    if text.starts_with('/') || parts.contains(&"..") {
+        return Err(
+            "expected a path relative to the sandbox, without '..'; a task's other files are not kept",
+        );
+    }
+    Ok(parts.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn mount_points_are_relative_to_the_sandbox() {
+        let paths = ["in.csv", "/mnt/mesos/sandbox/in.csv", "out/", "/data"];
+        assert_eq!(paths.map(super::in_sandbox), ["in.csv", "in.csv", "out", "/data"]);
+    }
+}

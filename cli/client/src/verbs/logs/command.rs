@@ -1,0 +1,111 @@
+//! `mesolith logs`: prints the lines of all tasks that a workload has had.
+
+use std::io;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use event_log::Unknown;
+use task_logs::api::Stream;
+
+use super::flags::LineFlags;
+use super::printer::Layout;
+use super::reader::{POLL_INTERVAL, Reader};
+use crate::client::{Leader, ServiceError};
+use crate::resolve::workload;
+use crate::verbs::connection::{Masters, block_on};
+
+/// Following outlasts an outage of the masters of this length.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+const EXAMPLES: &str = "\
+Examples:
+  mesolith logs shop/web --since 12h --grep ERROR
+  mesolith logs shop --follow --tail 20
+  mesolith logs shop/web --failed-requests --timestamps";
+
+/// Print the output of a service, job or application, or its requests
+///
+/// It includes replaced instances and removed workloads. The exit status is 125 if lines may be missing, as on an
+/// unreachable host.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Logs {
+    /// A service, job, application or namespace. A leading slash excludes jobs
+    name: String,
+
+    /// Keep printing, including the lines of new instances
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Print only the last LINES lines
+    #[arg(long, short = 'n', value_name = "LINES")]
+    tail: Option<u64>,
+
+    #[command(flatten)]
+    lines: LineFlags,
+
+    /// Print the ingress's access log instead
+    #[arg(long)]
+    requests: bool,
+
+    /// Print the ingress's requests with a status of 5xx instead, with their causes
+    #[arg(long, conflicts_with = "requests")]
+    failed_requests: bool,
+
+    #[command(flatten)]
+    masters: Masters,
+}
+
+impl Logs {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let leader = self.masters.leader();
+        let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
+        match block_on(Box::pin(self.print(&leader))) {
+            Err(error) if error.downcast_ref().is_some_and(is_closed) => Ok(ExitCode::SUCCESS),
+            result => result.context("cannot read the logs"),
+        }
+    }
+
+    async fn print(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let mut reader = Reader::new(&self.lines, Layout::Prefixes, self.tail, self.follow);
+        let path = self.name.trim_matches('/');
+        ensure!(!path.is_empty(), "expected a name such as web or shop/web");
+        reader.query.workloads = workload::patterns(&self.name);
+        reader.query.streams.extend(self.requests.then_some(Stream::Access));
+        reader
+            .query
+            .streams
+            .extend((self.requests || self.failed_requests).then_some(Stream::Error));
+        let printed = reader.print_all(leader).await;
+        match &printed {
+            Ok(code) if !reader.is_known && *code == ExitCode::SUCCESS => {
+                if let Some(unknown) =
+                    workload::unknown_in(leader, &self.name, &reader.query).await?
+                {
+                    return Err(unknown.into());
+                }
+            }
+            // A member may have left out its namespace.
+            Err(error) if ServiceError::is_denied(error) && !path.contains('/') => {
+                if let Ok(Some(unknown)) =
+                    workload::unknown_in(leader, &self.name, &reader.query).await
+                {
+                    let place = "among those that you may view".into();
+                    return Err(Unknown { place, ..unknown }.into());
+                }
+            }
+            _ => {}
+        }
+        let code = printed?;
+        if !self.follow {
+            return Ok(code);
+        }
+        let patient = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            reader.print_all(&patient).await?;
+        }
+    }
+}

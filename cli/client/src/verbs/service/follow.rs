@@ -1,0 +1,245 @@
+//! Follows deployments, and prints their progress and the output of their failed tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use routes::types::{
+    Deployment, DeploymentProgress, DeploymentState, Failure, ReasonCode, ServiceState,
+    ServiceSummary,
+};
+
+use super::delays::Delays;
+use crate::client::{Leader, ServiceError};
+use crate::exit;
+use crate::plain::plain;
+use crate::say::say;
+use crate::verbs::logs::{Listed, TaskOutput};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the masters may be unreachable while a deployment is followed.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The number of lines that are printed of each stream of a failed task.
+const OUTPUT_LINES: u64 = 20;
+/// The number of services whose failed task is printed while their deployment runs.
+const OUTPUTS_MAX: usize = 5;
+/// The agent of a failed task may be dead.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(10);
+
+const HIDDEN: &str =
+    "the change was accepted; its services are now removed, or the ACLs do not let you view them";
+
+/// The flags of every command that waits for a deployment.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct WaitFlags {
+    /// Print the deployment's id and exit, instead of waiting for it
+    #[arg(long, short)]
+    detach: bool,
+
+    /// Exit with 1, and leave the deployment running, once its instances have failed or found no agent for this long
+    #[arg(long, value_name = "DURATION", default_value = "10mins", value_parser = protocol::duration_text::parse)]
+    timeout: Duration,
+
+    #[arg(skip)]
+    is_for_project: bool,
+}
+
+/// Why a deployment is no longer followed.
+enum End {
+    Ended(Box<Deployment>),
+    AwaitsPromotion,
+    TimedOut,
+    /// The ACLs hide the deployment, as they do once its services are removed.
+    Hidden,
+}
+
+impl WaitFlags {
+    pub(crate) fn for_project(timeout: Duration) -> Self {
+        Self { detach: false, timeout, is_for_project: true }
+    }
+
+    pub(crate) async fn follow_all(
+        self,
+        leader: &Leader,
+        deployments: &[String],
+    ) -> anyhow::Result<ExitCode> {
+        let leader = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
+        let mut code = ExitCode::SUCCESS;
+        for id in deployments {
+            if self.detach {
+                writeln!(io::stdout(), "{}", plain(id))?;
+                continue;
+            }
+            match self.follow(&leader, id).await? {
+                End::AwaitsPromotion => {}
+                End::Hidden => say(HIDDEN),
+                End::Ended(it) if it.state == DeploymentState::Succeeded => {}
+                End::Ended(it) => {
+                    code = exit::FAILED.into();
+                    if let Some(rollback) =
+                        it.successor.as_ref().filter(|_| it.state == DeploymentState::Failed)
+                    {
+                        say("rolling back");
+                        self.follow(&leader, rollback).await?;
+                    }
+                }
+                End::TimedOut => code = exit::FAILED.into(),
+            }
+        }
+        Ok(code)
+    }
+
+    async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
+        let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
+        let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
+        let mut delays = Delays::default();
+        loop {
+            let DeploymentProgress { deployment, pending } =
+                match leader.call(routes::DEPLOYMENT.at(id)).await {
+                    Err(error) if ServiceError::is_not_found(&error) => return Ok(End::Hidden),
+                    progress => progress?,
+                };
+            if deployment.state != DeploymentState::Running {
+                conclude(leader, &deployment, &printed).await;
+                return Ok(End::Ended(Box::new(deployment)));
+            }
+            let pending: Vec<_> = pending.into_iter().filter(|it| !it.queued).collect();
+            for service in &pending {
+                let line = progress(service, &deployment);
+                // A crash loop passes through the same states again and again.
+                if shown.entry(service.id.clone()).or_default().insert(line.clone()) {
+                    say(&line);
+                }
+                if service.unhealthy > 0
+                    && explained.len() < OUTPUTS_MAX
+                    && explained.insert(service.id.clone())
+                {
+                    print_failed_check(leader, &service.id).await;
+                }
+                let has_failed = failure(service, &deployment).is_some();
+                if has_failed && printed.len() < OUTPUTS_MAX && printed.insert(service.id.clone()) {
+                    print_output(leader, &service.id, &deployment).await;
+                }
+            }
+            if let Some(cause) = delays.explain(leader, &pending).await {
+                say(&format!("deployment {id} cannot continue, and keeps waiting: {cause}"));
+                return Ok(End::TimedOut);
+            }
+            let is_paused = |it: &ServiceSummary| {
+                it.state == ServiceState::Canary && it.waiting + it.staged == 0
+            };
+            if let Some(ServiceSummary { id, .. }) =
+                pending.first().filter(|_| pending.iter().all(is_paused))
+            {
+                say(&format!(
+                    "continue with `mesolith service promote {id}`, or undo with `mesolith service rollback {id}`"
+                ));
+                return Ok(End::AwaitsPromotion);
+            }
+            // The services that are no longer pending have finished.
+            let updated = pending.iter().map(|it| it.updated).sum::<usize>();
+            let reached = (shown.len().saturating_sub(pending.len()), updated);
+            let is_stuck = |it: &ServiceSummary| {
+                let is_held = self.is_for_project && it.stopping > 0 && it.reason.is_some();
+                is_held || it.waiting + it.unhealthy > 0 || failure(it, &deployment).is_some()
+            };
+            if reached > best || !pending.iter().any(is_stuck) {
+                (progress_at, best) = (Instant::now(), best.max(reached));
+            } else if progress_at.elapsed() >= self.timeout {
+                let verb = if self.is_for_project { "compose" } else { "service" };
+                say(&format!(
+                    "deployment {id} makes no progress, and keeps running; undo it with `mesolith {verb} rollback`"
+                ));
+                return Ok(End::TimedOut);
+            }
+            tokio::time::sleep(POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50)).await;
+        }
+    }
+}
+
+/// Prints the outcome of a deployment, after the output of the task that failed it unless that is `printed`.
+async fn conclude(leader: &Leader, deployment: &Deployment, printed: &BTreeSet<String>) {
+    // Masters up to release 0.3.0 do not name the service.
+    let first = deployment.actions.first().filter(|_| deployment.cause.is_some());
+    let culprit = deployment.failed_service.as_ref().or(first.map(|action| &action.service));
+    if let Some(service) = culprit.filter(|service| !printed.contains(*service)) {
+        print_output(leader, service, deployment).await;
+    }
+    let cause = deployment.cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    say(&if deployment.actions.is_empty() {
+        "no changes".into()
+    } else {
+        format!("deployment {} {}{cause}", deployment.id, deployment.state)
+    });
+}
+
+/// Returns the last failure of a service, if it is of the version that is deployed.
+fn failure<'a>(service: &'a ServiceSummary, deployment: &Deployment) -> Option<&'a Failure> {
+    service.last_failure.as_ref().filter(|it| it.version == deployment.version)
+}
+
+/// Prints why a health check of a service fails, if it still does.
+async fn print_failed_check(leader: &Leader, id: &str) {
+    let service = leader.call(routes::SERVICE.at(id)).await;
+    let mut tasks = service.into_iter().flat_map(|it| it.instances).flat_map(|it| it.tasks);
+    if let Some(cause) = tasks.find_map(|it| it.cause) {
+        say(&format!("{id}: {cause}"));
+    }
+}
+
+/// Prints the end of the output of a service's failed task. An error does not change the deployment's result.
+async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
+    let print = async {
+        let service = leader.call(routes::SERVICE.at(id)).await?;
+        // A task that the master rejected has no sandbox.
+        if let Some(failure) =
+            failure(&service.summary, deployment).filter(|it| it.state != "TASK_ERROR")
+        {
+            let framework = service.framework_id.as_deref().unwrap_or_default();
+            let task = Listed { id: failure.task_id.clone(), has_ended: true, agent: None };
+            TaskOutput::print_once(leader, framework, &[task], Some(OUTPUT_LINES)).await?;
+        }
+        anyhow::Ok(())
+    };
+    let result = tokio::time::timeout(OUTPUT_TIMEOUT, print).await;
+    if let Err(error) = result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        say(&format!("cannot read the output of the failed task of {id}: {error:#}"));
+    }
+}
+
+fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
+    let (id, desired) = (&service.id, service.desired);
+    let mut line = if service.state == ServiceState::Removing {
+        format!("{id}: removing")
+    } else if service.step {
+        format!("{id}: {}/{desired} completed, {} running", service.completed, service.running)
+    } else {
+        format!("{id}: {} of {desired} ready", service.updated)
+    };
+    // Old instances serve, and so do new ones that have not been ready for long enough.
+    let serving = if service.serving > service.updated { service.serving } else { 0 };
+    let counts = [
+        (if service.step { 0 } else { service.completed }, "exited"),
+        (if service.state == ServiceState::Removing { 0 } else { serving }, "serving"),
+        (service.staged, "starting"),
+        (service.unhealthy, "unhealthy"),
+        (service.stopping, "stopping"),
+        (service.waiting, "waiting"),
+    ];
+    for (count, state) in counts.into_iter().filter(|(count, _)| *count > 0) {
+        let _ = write!(line, ", {count} {state}");
+    }
+    // The remaining delay would print a line per poll.
+    if let Some(reason) = &service.reason
+        && !ReasonCode::is_backoff(service.reason_code, reason)
+    {
+        let _ = write!(line, "; {reason}");
+    }
+    if let Some(failure) = failure(service, deployment) {
+        let _ = write!(line, "; last failure: {}", failure.message);
+    }
+    line
+}

@@ -1,0 +1,78 @@
+//! `mesolith why`: the incidents of a period, with their causes and evidence.
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use event_log::incidents::{LIMIT_DEFAULT, LIMIT_MAX, Report};
+use event_log::{Time, moment_text};
+
+use super::connection::{Masters, block_on};
+use crate::client::Leader;
+use crate::table;
+
+const EXAMPLES: &str = "\
+Examples:
+  mesolith why                        # the last 12 hours of everything that you may view
+  mesolith why shop/web --since 3d    # also after it was deleted
+  mesolith why node-3 --since 02:00 --until 04:00
+  mesolith why --json | jq '.incidents[] | select(.cause == null)'";
+
+/// Explain what went wrong, and list who changed or accessed what
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Why {
+    #[command(flatten)]
+    masters: Masters,
+
+    /// A service, job, application, namespace or host [default: all]
+    name: Option<String>,
+
+    #[command(flatten)]
+    period: Period,
+
+    #[command(flatten)]
+    json: table::JsonFlag,
+}
+
+#[derive(Debug, Args)]
+pub struct Period {
+    /// List incidents from this age or UTC time on, such as 3d or 02:00 [default: 12 hours, or all of a DIR]
+    #[arg(long, value_name = "TIME", value_parser = crate::times::since)]
+    pub since: Option<u64>,
+
+    /// List incidents up to this age or UTC time [default: now]
+    #[arg(long, value_name = "TIME", value_parser = crate::times::until)]
+    pub until: Option<u64>,
+
+    /// Maximum number of incidents, and of actions
+    #[arg(long, value_name = "COUNT", default_value_t = LIMIT_DEFAULT,
+          value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=LIMIT_MAX as u64))]
+    pub limit: usize,
+}
+
+impl Period {
+    pub async fn fetch(&self, leader: &Leader, name: Option<&str>) -> anyhow::Result<Report> {
+        let parameters = [
+            ("name", name.unwrap_or_default().to_owned()),
+            ("since", self.since.map(|it| it.to_string()).unwrap_or_default()),
+            ("at", self.until.map(|it| moment_text(Time(it))).unwrap_or_default()),
+            ("limit", self.limit.to_string()),
+        ];
+        match leader.query("incidents", &parameters).await {
+            Err(error) if error.to_string().contains("unknown endpoint") => {
+                anyhow::bail!("the master lacks this feature; upgrade it")
+            }
+            report => report,
+        }
+    }
+}
+
+impl Why {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let report = block_on(self.period.fetch(&self.masters.leader(), self.name.as_deref()))
+            .context("cannot list incidents")?;
+        table::print_report(&report, self.json.is_set)?;
+        Ok(ExitCode::SUCCESS)
+    }
+}

@@ -1,0 +1,9 @@
+//! The files in a sandbox that mark gaps in its `stdout` and `stderr`.
+
+/// The empty file which shows that output could not be written.
+pub const DROP_MARKER: &str = ".output-dropped";
+
+/// Returns the name of the empty file which shows that rotation has deleted a part of the stream `name`.
+pub fn truncation_marker(name: &str) -> String {
+    format!(".{name}-truncated")
+}

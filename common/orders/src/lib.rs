@@ -1,0 +1,44 @@
+//! What the built-in scheduler and an agent send each other about tasks, beyond the messages of Mesos.
+//!
+//! Both kinds travel in the agent's session, in order with its launches and status updates. They are not journaled or
+//! checkpointed, and may be lost or repeated. The crate `agent-channel` encodes them.
+#![forbid(unsafe_code)]
+
+use bytes::Bytes;
+use task_preparation::{Verdict, replica};
+use task_slots::{Assignment, Removal, Report};
+
+/// A request of the scheduler. It is sent after the commit of the entry that decided it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Gives task slots their next indexes.
+    AssignSlots { framework: String, assignments: Vec<Assignment> },
+    /// Deletes the sandboxes of a removed job.
+    RemoveJob { framework: String, removal: Removal },
+    /// [Prepares](task_preparation) an encoded `LaunchGroup`.
+    Prepare { launch: Bytes },
+    /// Changes the containers that instances leave to their successors.
+    Replica(replica::Order),
+}
+
+/// An agent's message to the scheduler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// Requests [`Order::AssignSlots`].
+    SlotsProgressed { framework: String, reports: Vec<Report> },
+    /// Responds to [`Order::Prepare`].
+    Prepared { framework: String, verdict: Verdict },
+    /// Lists the data of deleted replicas.
+    DataUnclaimed { framework: String, data: replica::Unclaimed },
+}
+
+impl Notice {
+    /// Returns the id of the framework whose tasks it is about.
+    pub fn framework(&self) -> &str {
+        match self {
+            Self::SlotsProgressed { framework, .. }
+            | Self::Prepared { framework, .. }
+            | Self::DataUnclaimed { framework, .. } => framework,
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Converts an agent's reports.
+
+use network::links::Fault;
+use network::model::{Finding, Findings};
+
+use super::macros::{entries, fields, variants};
+use super::values::Convert;
+use crate::proto;
+use crate::reports::{Reports, fits};
+
+/// Converts each kind by itself, so that an oversized or invalid report does not affect the others.
+macro_rules! kinds {
+    ($($kind:ident),*) => {
+        pub(crate) fn write(reports: Reports) -> proto::Reports {
+            proto::Reports { $($kind: limited(stringify!($kind), reports.$kind.write())),* }
+        }
+
+        pub(crate) fn read(proto: proto::Reports) -> Reports {
+            Reports { $($kind: proto.$kind.and_then(Convert::read)),* }
+        }
+    };
+}
+
+kinds!(network, findings, links, ingress, volumes, memory, disk, log_shipping);
+
+fn limited<P: prost::Message>(kind: &str, report: Option<P>) -> Option<P> {
+    report.filter(|report| fits(kind, report.encoded_len()))
+}
+
+fields!(network::model::Status => NetworkStatus { range, subnet, address, public_key, mtu, error, warnings, blocked });
+fields!(network::model::HostPort => HostPort { number, is_udp });
+entries!(Findings => ProbeReport);
+variants!(Finding => Finding in finding {
+    Reachable, TunnelDown, TunnelLosesLargePackets(bytes), Refused, Failed(cause),
+} else Self::Failed("the agent reports an unknown result; upgrade the masters".into()));
+fields!(network::links::Report => LinkReport { address, is_complete, broken });
+variants!(Fault => LinkFault in link_fault { Tunnel(port), LargePackets(bytes), Port(address) });
+
+fields!(ingress::report::Report => IngressReport { version, busy, traffic, connections, ports, problems });
+fields!(ingress::config::Version => IngressVersion { term, serial });
+fields!(ingress::report::Tally => Tally { epoch, traffic });
+fields!(ingress::report::Traffic => Traffic { responses, latencies, latency_sum_us });
+
+entries!(backup::orders::Report => VolumeReport);
+variants!(backup::orders::Status => VolumeStatus in volume_status { Running(progress), Done(snapshot), Failed(cause) });
+
+entries!(task_usage::Report => UsageReport);
+fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers });
+
+impl Convert<proto::ProbeResult> for Option<Vec<Finding>> {
+    fn write(self) -> proto::ProbeResult {
+        proto::ProbeResult {
+            is_complete: self.is_some(),
+            findings: self.unwrap_or_default().write(),
+        }
+    }
+
+    fn read(proto: proto::ProbeResult) -> Option<Self> {
+        Some(proto.is_complete.then_some(Convert::read(proto.findings)?))
+    }
+}
+
+impl Convert<proto::LinkFaults> for Vec<Fault> {
+    fn write(self) -> proto::LinkFaults {
+        proto::LinkFaults { faults: self.write() }
+    }
+
+    fn read(proto: proto::LinkFaults) -> Option<Self> {
+        Some(proto.faults.into_iter().filter_map(Fault::read).collect())
+    }
+}
+
+impl Convert<proto::LogShippingReport> for String {
+    fn write(self) -> proto::LogShippingReport {
+        proto::LogShippingReport { problem: self }
+    }
+
+    fn read(proto: proto::LogShippingReport) -> Option<Self> {
+        Some(proto.problem)
+    }
+}

@@ -1,0 +1,50 @@
+//! Converts the orders and notices of a session.
+
+use bytes::Bytes;
+use prost::Message;
+use protocol::agents::LaunchGroup;
+use task_preparation::replica;
+
+use super::macros::{fields, variants};
+use super::values::Convert;
+use crate::proto;
+
+variants!(task_orders::Order => Order in order {
+    AssignSlots { framework, assignments },
+    RemoveJob { framework, removal },
+    Prepare { launch },
+    Replica(order),
+});
+variants!(task_orders::Notice => Notice in notice {
+    SlotsProgressed { framework, reports },
+    Prepared { framework, verdict },
+    DataUnclaimed { framework, data },
+});
+
+fields!(task_slots::Assignment => SlotAssignment { task, position, indexes, next, recorded });
+variants!(task_slots::Next => SlotNext in slot_next { Wait, Exit, Close, Closed } else Self::Close);
+fields!(task_slots::Report => SlotReport { task, progress, earlier });
+fields!(task_slots::Progress => SlotProgress { position, elapsed_ms, queued, wanted, is_idle, is_closed });
+fields!(task_slots::Usage => IndexUsage { cpu_us, memory_kb });
+fields!(task_slots::Removal => Removal { job, at_ms });
+
+fields!(task_preparation::Verdict => Verdict { task, version, error });
+variants!(replica::Order => ReplicaOrder in replica_order {
+    Retain { framework, ids },
+    Adopt { framework, task, replica },
+    Signal { framework, task, number },
+});
+fields!(replica::ReplicaLaunch => ReplicaLaunch { status, role, volume, scratch });
+fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes });
+fields!(replica::Unclaimed => Unclaimed { volumes });
+
+/// The scheduler has no protobuf types, and holds a launch in its encoded form.
+impl Convert<Option<LaunchGroup>> for Bytes {
+    fn write(self) -> Option<LaunchGroup> {
+        LaunchGroup::decode(self).ok()
+    }
+
+    fn read(proto: Option<LaunchGroup>) -> Option<Self> {
+        Some(proto?.encode_to_vec().into())
+    }
+}

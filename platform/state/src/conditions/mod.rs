@@ -1,0 +1,12 @@
+//! The record of problems. A condition has an object, a code, a cause, a start and an end. Its events require feature level 7.
+
+mod codes;
+mod decide;
+mod event;
+mod model;
+
+pub use self::codes::{Audience, Code, Source};
+pub(crate) use self::decide::decide;
+pub use self::decide::{Command, OPEN_MAX};
+pub use self::event::Event;
+pub use self::model::{Condition, ENDED_MAX, Problem, State};

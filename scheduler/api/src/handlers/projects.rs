@@ -1,0 +1,59 @@
+//! The routes that read and change the records of a Compose project.
+
+use platform_state::projects::{Command, Home, Record};
+use routes::types::{ChangeProject, HostPaths, ProjectRecords};
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
+use scheduler_core::model::{Path, PathError};
+use scheduler_core::services;
+
+use super::Route;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::get(routes::PROJECT, show), Route::change(routes::CHANGE_PROJECT, change)]
+}
+
+fn group(context: Context<'_>, id: &str) -> Result<Path, Error> {
+    context.require_level_7("A project's record")?;
+    let group: Path =
+        id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))?;
+    if group.is_root() {
+        Err(Error::invalid("/id", "must not be the root group"))
+    } else {
+        Ok(group)
+    }
+}
+
+/// Shows a project that the principal may not view like one without records.
+fn show(context: Context<'_>, id: &str) -> Result<ProjectRecords, Error> {
+    let (group, mut records) = (group(context, id)?, ProjectRecords::default());
+    let stored = context.state.platform.projects.projects.get(group.as_str());
+    if let Some(project) = stored.filter(|_| context.may_view_project(group.as_str())) {
+        records.images.clone_from(&project.images);
+        for (service, Home { paths, hosts }) in project.homes.clone() {
+            records.homes.insert(service, HostPaths { paths, hosts });
+        }
+    }
+    Ok(records)
+}
+
+fn change(
+    reader: &mut Reader<'_>,
+    _: &Request,
+    id: &str,
+    body: ChangeProject,
+) -> Result<Intent, Error> {
+    let group = group(reader.context, id)?;
+    reader.context.authorize_path(&group)?;
+    let images = body.images.into_iter().map(|(name, digest)| Record::Image { name, digest });
+    let stored = |HostPaths { paths, hosts }| Home { paths, hosts };
+    let homes = body
+        .homes
+        .into_iter()
+        .map(|(service, home)| Record::Home { service, home: home.map(stored) });
+    Ok(intent(group.as_str(), images.chain(homes).collect()))
+}
+
+pub(crate) fn intent(project: &str, records: Vec<Record>) -> Intent {
+    let command = Command::ChangeProject { project: project.into(), records };
+    Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
+}

@@ -1,0 +1,83 @@
+//! The stored origin of a definition, across clients and feature levels.
+
+use routes::types::PROBLEM_JSON;
+use scheduler_core::model::{Origin, Service};
+use scheduler_core::testing::path;
+use serde_json::{Value, json};
+use statemachine::cluster::FeatureLevel;
+
+use super::Client;
+use crate::Api;
+
+const UP: &str = "PUT groups/shop?origin=compose";
+
+/// With a grace period, it has everything that a Compose service has.
+fn web(grace_period: Option<u32>) -> Value {
+    json!({"services": [{"id": "/shop/web", "template": {"network": "host", "containers": [{
+        "command": {"entrypoint": ["serve"]}, "image": {"name": "web", "runtime": "docker"},
+        "resources": {"cpus": 1, "mem": 128}, "limits": {}, "killGracePeriod": grace_period,
+    }]}}]})
+}
+
+fn stored(client: &Client) -> &Service {
+    &client.harness.state().services[&path("shop/web")]
+}
+
+/// Deploys at level 6, and then upgrades the cluster.
+fn upgraded(body: Value) -> Client {
+    let mut client = Client::new(Api::Workloads);
+    client.harness.host.world.state.cluster.feature_level = FeatureLevel::TYPED_LAUNCH;
+    client.apply(UP, body);
+    assert_eq!(stored(&client).current.spec.origin, None);
+    client.harness.host.world.state.cluster.feature_level = FeatureLevel::LATEST;
+    client
+}
+
+#[test]
+fn a_grace_period_does_not_make_a_typed_service_keep_its_containers() {
+    for route in ["PUT services", "PUT groups/shop"] {
+        for mut client in [Client::new(Api::Workloads), upgraded(web(None))] {
+            client.apply(route, web(Some(5)));
+            assert!(
+                !stored(&client).needs_replicas() && !stored(&client).current.spec.is_compose(),
+                "{route}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_project_of_release_0_3_keeps_its_containers() {
+    let mut fresh = Client::new(Api::Workloads);
+    fresh.become_older_cli("");
+    for mut client in [fresh, upgraded(web(Some(5)))] {
+        client.apply("PUT groups/shop", web(Some(6)));
+        assert!(stored(&client).needs_replicas());
+    }
+}
+
+#[test]
+fn no_client_makes_a_version_of_an_unchanged_definition() {
+    let mut fresh = Client::new(Api::Workloads);
+    fresh.apply(UP, web(Some(5)));
+    for mut client in [fresh, upgraded(web(Some(5)))] {
+        let before = (client.task_ids(), stored(&client).current.at);
+        client.apply(UP, web(Some(5)));
+        client.apply("PUT services", web(Some(5)));
+        for accept in ["", PROBLEM_JSON] {
+            client.become_older_cli(accept);
+            client.apply("PUT groups/shop", web(Some(5)));
+        }
+        assert_eq!((client.task_ids(), stored(&client).current.at), before);
+    }
+}
+
+#[test]
+fn an_update_stores_the_origin_and_a_typed_edit_keeps_it() {
+    let mut client = upgraded(web(Some(5)));
+    for (route, seconds) in [(UP, 6), ("PUT services?force=true", 7)] {
+        client.apply(route, web(Some(seconds)));
+        assert_eq!(stored(&client).current.spec.origin, Some(Origin::Compose));
+    }
+    assert_eq!(client.send("PUT services?origin=helm", web(None)).0, 400);
+}

@@ -1,0 +1,70 @@
+//! What is known about problems at one moment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::conditions::{Code, Problem};
+use protocol::redact::uri_passwords;
+use statemachine::Time;
+
+/// Further causes of one problem are dropped beyond this size.
+const JOINED_BYTES_MAX: usize = 4096;
+
+/// The result of checking one object for one code. An object without the problem has none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Present(Problem),
+    /// The report is missing, so the condition stays as it is recorded.
+    Unknown,
+    /// A worse problem of the object stands for it. An open condition stays open, because nothing has recovered.
+    Superseded,
+}
+
+/// The verdicts, by [`Problem::key`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    pub(super) verdicts: BTreeMap<Arc<str>, Verdict>,
+    /// The earliest time at which a verdict changes without a commit or a report.
+    pub(super) due: Option<Time>,
+}
+
+impl Findings {
+    /// Adds a problem, or another cause of one. Passwords in URLs are masked.
+    pub fn add(&mut self, mut problem: Problem) {
+        problem.cause = uri_passwords(&problem.cause).as_ref().into();
+        match self.verdicts.entry(problem.key()).or_insert(Verdict::Unknown) {
+            Verdict::Present(known)
+                if known.cause == problem.cause || known.cause.len() > JOINED_BYTES_MAX => {}
+            Verdict::Present(known) => {
+                known.cause = format!("{}; {}", known.cause, problem.cause).into()
+            }
+            verdict => *verdict = Verdict::Present(problem),
+        }
+    }
+
+    /// Adds the causes in an object's report. `None` stands for a missing report.
+    pub fn report(&mut self, code: Code, object: &str, causes: Option<Vec<String>>) {
+        let Some(causes) = causes else { return self.unknown(code, object) };
+        for cause in causes {
+            self.add(code.of(object, &cause));
+        }
+    }
+
+    /// Notes that an object cannot be checked.
+    pub fn unknown(&mut self, code: Code, object: &str) {
+        self.verdicts.entry(code.key(object)).or_insert(Verdict::Unknown);
+    }
+
+    /// Notes that an object has a worse problem than `code`.
+    pub fn supersede(&mut self, code: Code, object: &str) {
+        self.verdicts.entry(code.key(object)).or_insert(Verdict::Superseded);
+    }
+
+    /// Returns whether `now` has reached a deadline. If not, the recorder checks again then.
+    pub(super) fn has_passed(&mut self, deadline: Time, now: Time) -> bool {
+        if now < deadline {
+            self.due = Some(self.due.map_or(deadline, |due| due.min(deadline)));
+        }
+        now >= deadline
+    }
+}

@@ -1,0 +1,36 @@
+//! Finds the agents that are out of contact, or cannot run tasks.
+
+use platform_state::conditions::Code;
+use scheduler_core::{State, View};
+use statemachine::Connection;
+
+use super::findings::Findings;
+
+/// The time that agents have to register with a new leader.
+const REGISTRATION_MS: u64 = 15_000;
+
+pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
+    let expected_at = view.cluster.cluster.elected_at.after_ms(REGISTRATION_MS);
+    for agent in view.cluster.agents.values() {
+        let host = &*agent.description.hostname;
+        if let Some(fault) = state.faults.get(&agent.id) {
+            findings.add(
+                Code::AGENT_UNHEALTHY.of(host, &format!("{}: {}", fault.cause, fault.message)),
+            );
+        }
+        if agent.unreachable_since.is_some() {
+            let cause =
+                format!("agent {} did not reconnect in time", view.cluster.agent_text(agent.id));
+            findings.add(Code::AGENT_UNREACHABLE.of(host, &cause));
+            findings.supersede(Code::AGENT_DISCONNECTED, host);
+        } else if matches!(agent.connection, Connection::Awaited { .. })
+            && !findings.has_passed(expected_at, view.now)
+        {
+            findings.unknown(Code::AGENT_DISCONNECTED, host);
+        } else if !agent.connection.is_connected() {
+            findings.add(
+                Code::AGENT_DISCONNECTED.of(host, "the agent is out of contact with the masters"),
+            );
+        }
+    }
+}

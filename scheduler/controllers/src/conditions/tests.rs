@@ -1,0 +1,241 @@
+//! The recorder against the real state machines, with reports that flap, change and go missing.
+
+use platform_state::conditions::{Code, ENDED_MAX, State};
+use platform_state::webhooks::{Command, Kind, Subscription};
+use proptest::prelude::*;
+use scheduler_core::model::Scale;
+use scheduler_core::testing::{Harness, job_spec, spec};
+use scheduler_core::{Host, services};
+use statemachine::TaskState;
+use statemachine::cluster::FeatureLevel;
+
+use super::{Findings, Recorder, Survey};
+
+type Rig = crate::testing::Rig<Recorder>;
+
+const AGENT: &str = "cpus:4;mem:4096;disk:1000;ports:[31000-31100]";
+
+fn rig() -> Rig {
+    Rig::new(Harness::new(&[]))
+}
+
+fn reported(causes: Option<&[&str]>) -> Findings {
+    let mut findings = Findings::default();
+    findings.report(
+        Code::NETWORK_FAILING,
+        "a",
+        causes.map(|all| all.iter().map(ToString::to_string).collect()),
+    );
+    findings
+}
+
+/// Lets time pass, with only the rounds that the controller asks for.
+fn hold(rig: &mut Rig, reports: &Findings, seconds: u64) {
+    let mut left_ms = seconds * 1000;
+    rig.settle(reports);
+    while let Some(delay_ms) = rig.wake_in_ms.filter(|delay_ms| *delay_ms <= left_ms) {
+        rig.pass_ms(delay_ms);
+        rig.settle(reports);
+        left_ms -= delay_ms;
+    }
+    rig.pass_ms(left_ms);
+}
+
+fn recorded(rig: &Rig) -> &State {
+    &rig.harness.state().platform.conditions
+}
+
+fn events(rig: &Rig) -> usize {
+    rig.harness.host.events.iter().filter(|event| event.name().starts_with("Condition")).count()
+}
+
+fn current(rig: &Rig, reports: Option<&Findings>) -> Vec<String> {
+    let survey = Survey::new(rig.harness.state(), rig.harness.host.view(), reports);
+    survey.current().map(|(key, _)| key.to_string()).collect()
+}
+
+#[test]
+fn a_condition_has_the_times_of_its_problem_and_nothing_else_is_written() {
+    let (mut rig, failing, healthy) =
+        (rig(), reported(Some(&["http://u:secret@b failed"])), Findings::default());
+    hold(&mut rig, &failing, 9);
+    assert_eq!(current(&rig, Some(&failing)), ["network-failing a"]);
+    hold(&mut rig, &healthy, 100);
+    assert_eq!((events(&rig), rig.wake_in_ms), (0, None));
+
+    let start = rig.harness.host.view().now;
+    hold(&mut rig, &failing, 5000);
+    assert_eq!((events(&rig), rig.wake_in_ms), (1, None));
+    hold(&mut rig, &healthy, 5000);
+    assert_eq!((events(&rig), rig.wake_in_ms), (2, None));
+    let ended = &recorded(&rig).ended[0];
+    assert_eq!((ended.start, ended.end), (start, Some(start.after_ms(5_000_000))));
+    assert!(!ended.problem.cause.contains("secret"), "{ended:?}");
+}
+
+#[test]
+fn a_new_leader_without_reports_changes_nothing() {
+    let (mut rig, failing, missing) = (rig(), reported(Some(&["down"])), reported(None));
+    hold(&mut rig, &failing, 10);
+    rig.fail_over();
+    hold(&mut rig, &missing, 5000);
+    for reports in [Some(&missing), None] {
+        assert_eq!(current(&rig, reports), ["network-failing a"]);
+    }
+    hold(&mut rig, &failing, 5000);
+    assert_eq!(events(&rig), 1);
+}
+
+#[test]
+fn a_problem_that_flaps_quickly_is_one_condition() {
+    let mut rig = rig();
+    for _ in 0..100 {
+        hold(&mut rig, &reported(Some(&["down"])), 2);
+        hold(&mut rig, &Findings::default(), 5);
+    }
+    assert_eq!((events(&rig), recorded(&rig).open.len()), (1, 1));
+}
+
+#[test]
+fn a_cause_that_changes_all_day_is_recorded_a_dozen_times() {
+    let mut rig = rig();
+    for minute in 0..1440 {
+        hold(&mut rig, &reported(Some(&[&format!("{minute} {}", "é".repeat(1000))])), 60);
+    }
+    assert_eq!(events(&rig), 12);
+}
+
+#[test]
+fn many_problems_are_recorded_at_a_limited_rate_and_the_history_is_bounded() {
+    let (mut rig, mut reports) = (rig(), Findings::default());
+    for number in 0..510 {
+        reports.add(Code::NETWORK_FAILING.of(&number.to_string(), "down"));
+        reports.add(Code::LINK_FAILING.of(&number.to_string(), "down").owned_by("shop"));
+    }
+    hold(&mut rig, &reports, 13);
+    assert_eq!(events(&rig), 1003);
+    hold(&mut rig, &reports, 2000);
+    assert_eq!((events(&rig), current(&rig, Some(&reports)).len()), (1010, 1020));
+    hold(&mut rig, &Findings::default(), 100);
+    assert_eq!((recorded(&rig).open.len(), recorded(&rig).ended.len()), (0, ENDED_MAX));
+}
+
+fn webhook(name: &str, kinds: &[Kind]) -> Command {
+    let subscription = Subscription {
+        url: "https://hooks.test/".into(),
+        kinds: kinds.iter().copied().collect(),
+        workloads: Vec::new(),
+    };
+    Command::SetWebhook { webhook: name.into(), subscription }
+}
+
+fn allow_webhooks(rig: &mut Rig) {
+    rig.request(Command::ChangeWebhookHosts {
+        allowed: vec!["hooks.test".into()],
+        revoked: Vec::new(),
+    });
+}
+
+#[test]
+fn level_6_shows_problems_and_stores_nothing_about_them() {
+    let (mut rig, failing) =
+        (Rig::new(Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[])), reported(Some(&["down"])));
+    hold(&mut rig, &failing, 100);
+    assert_eq!((events(&rig), current(&rig, Some(&failing)).len()), (0, 1));
+    allow_webhooks(&mut rig);
+    let command = services::Command::Platform(webhook("ops", &[Kind::ConditionEnded]).into());
+    assert!(
+        rig.harness
+            .request(&command)
+            .expect_err("a new kind")
+            .to_string()
+            .contains("feature level 7")
+    );
+}
+
+#[test]
+fn webhooks_receive_only_the_conditions_that_they_select_and_may_view() {
+    let (mut rig, mut reports) = (rig(), reported(Some(&["down"])));
+    reports.add(Code::REQUESTS_FAILING.of("/shop/web", "502"));
+    allow_webhooks(&mut rig);
+    rig.request(webhook("released", &[]));
+    for name in ["ops", "shop.ops", "blog.ops"] {
+        rig.request(webhook(name, &[Kind::ConditionOpened, Kind::ConditionEnded]));
+    }
+    hold(&mut rig, &reports, 10);
+    hold(&mut rig, &Findings::default(), 100);
+    let queued = |name: &str| rig.harness.state().platform.webhooks.webhooks[name].pending.len();
+    assert_eq!(["released", "ops", "shop.ops", "blog.ops"].map(queued), [0, 4, 2, 0]);
+}
+
+#[test]
+fn a_service_has_a_problem_only_while_something_is_in_its_way() {
+    let mut rig = rig();
+    rig.harness.deploy("web", spec(1), Scale::Count(2));
+    assert_eq!(current(&rig, None), ["service-down /web"]);
+    rig.harness.add_agent(AGENT, &[]);
+    rig.harness.run(10, |_| {});
+    rig.harness.deploy("web", spec(2), Scale::Count(2));
+    for _ in 0..30 {
+        rig.harness.run(1, |_| {});
+        assert_eq!(current(&rig, None), [""; 0]);
+    }
+    for (instance, expected) in
+        rig.harness.instances("web").iter().zip(["service-degraded /web", "service-down /web"])
+    {
+        rig.harness.report(&instance.tasks[0].id, TaskState::Failed, None);
+        hold(&mut rig, &Findings::default(), 45);
+        assert_eq!(current(&rig, None), [expected]);
+    }
+    assert!(recorded(&rig).ended.is_empty(), "nothing has recovered");
+}
+
+#[test]
+fn a_failed_run_is_a_problem_of_its_job() {
+    let mut rig = Rig::new(Harness::new(&[AGENT]));
+    rig.harness.start_job("report", job_spec());
+    assert_eq!(current(&rig, None), [""; 0]);
+    for _ in 0..10 {
+        for task in rig.harness.job_tasks("report") {
+            rig.harness.report(&task, TaskState::Failed, None);
+        }
+        rig.pass_ms(60_000);
+    }
+    assert_eq!(current(&rig, None), ["job-failed report"]);
+}
+
+#[test]
+fn the_manual_lists_every_code() {
+    let page = include_str!("../../../../docs/operate/conditions.md");
+    for Code { name, kind, .. } in Code::ALL {
+        assert!(page.contains(&format!("| `{name}` | {kind} |")), "{name}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// Every outage of 10 s lies within a condition, whatever the pattern and the failovers.
+    #[test]
+    fn flapping_is_recorded_completely_in_few_events(
+        periods in prop::collection::vec((1..40_u64, prop_oneof![1..100_u64, 1..1200_u64], any::<bool>()), 1..100),
+    ) {
+        let (mut rig, mut outages, mut seconds) = (rig(), Vec::new(), 0);
+        for (down, up, fails_over) in periods {
+            let start = rig.harness.host.view().now;
+            hold(&mut rig, &reported(Some(&["down"])), down);
+            outages.extend((down >= 10).then_some((start, start.after_ms(down * 1000))));
+            if fails_over {
+                rig.fail_over();
+            }
+            hold(&mut rig, &Findings::default(), up);
+            seconds += down + up;
+        }
+        hold(&mut rig, &Findings::default(), 960);
+        prop_assert!(recorded(&rig).open.is_empty());
+        for (start, end) in outages {
+            prop_assert!(recorded(&rig).ended.iter().any(|condition| condition.start <= start && Some(end) <= condition.end));
+        }
+        prop_assert!(events(&rig) as u64 <= 12 + seconds / 360, "{} events in {seconds} s", events(&rig));
+    }
+}

@@ -1,0 +1,127 @@
+//! Turns the network on, gives a subnet to each agent that can join, and releases those of the agents that are gone.
+
+use std::convert::Infallible;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use ipnet::Ipv4Net;
+use platform_state::network::{Command, Settings};
+use scheduler_core::State;
+use scheduler_core::services::{self, Rejection};
+use statemachine::AgentId;
+
+use super::{Backoff, Round, settings_of};
+use crate::Controller;
+
+/// The length of a `WireGuard` key in base64.
+const KEY_BYTES: usize = 44;
+
+/// The controller.
+#[derive(Debug, Default)]
+pub struct Subnets {
+    backoff: Backoff,
+}
+
+/// The leader's flag, and the agents that can join.
+#[derive(Debug, Default)]
+pub struct Reports {
+    pub activation: Activation,
+    pub tunnels: Vec<Tunnel>,
+}
+
+/// When the leader turns on the network of a cluster that is not managed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Activation {
+    #[default]
+    Never,
+    /// Once a definition names the network.
+    OnDemand,
+    AtOnce,
+}
+
+/// An agent's report about the end of its tunnel.
+#[derive(Clone, Debug)]
+pub struct Tunnel {
+    pub agent: AgentId,
+    /// The range that the report is about.
+    pub range: Ipv4Net,
+    pub address: Ipv4Addr,
+    pub public_key: Option<String>,
+    /// The subnet that its kernel is configured with.
+    pub subnet: Option<Ipv4Net>,
+}
+
+impl Controller for Subnets {
+    type Reports = Reports;
+    type Order = Infallible;
+    type Outcome = Infallible;
+    /// A rejection to log.
+    type Output = Option<String>;
+    const NAME: &str = "subnets";
+    const PAUSE_MS: u64 = 100;
+
+    fn step(&mut self, round: &mut Round<'_>, reports: &Reports) -> Option<String> {
+        if !self.backoff.has_ended(round) {
+            return self.backoff.rejection.take();
+        }
+        let (network, agents) = (&round.state.platform.network, &round.view.cluster.agents);
+        let Some(settings) = network.settings else {
+            if round.view.has_workloads_level() && is_wanted(round.state, reports.activation) {
+                round.commit(Command::Configure { settings: Settings::default() });
+            }
+            return None;
+        };
+        for agent in network.hosts.keys().filter(|agent| !agents.contains_key(*agent)) {
+            round.commit(Command::ReleaseSubnet { agent: *agent });
+        }
+        for tunnel in &reports.tunnels {
+            if tunnel.range == settings.range && agents.contains_key(&tunnel.agent) {
+                join(round, tunnel);
+            }
+        }
+        None
+    }
+
+    fn rejected(
+        &mut self,
+        _: &services::Command,
+        rejection: &Rejection,
+    ) -> Option<services::Command> {
+        self.backoff.rejection = Some(rejection.to_string());
+        None
+    }
+}
+
+fn is_wanted(state: &State, activation: Activation) -> bool {
+    let is_used = || {
+        state.services.values().any(|service| settings_of(service).is_some())
+            || state.jobs.values().any(|job| job.spec.task.template.network.cluster().is_some())
+    };
+    state.platform.nodes.is_managed()
+        || activation == Activation::AtOnce
+        || activation == Activation::OnDemand && is_used()
+}
+
+fn join(round: &mut Round<'_>, tunnel: &Tunnel) {
+    let (hosts, agents) = (&round.state.platform.network.hosts, &round.view.cluster.agents);
+    let Tunnel { agent, address, subnet: preferred, .. } = *tunnel;
+    let public_key = tunnel.public_key.as_deref().filter(|key| key.len() == KEY_BYTES);
+    if hosts
+        .get(&agent)
+        .is_some_and(|host| host.address == address && host.public_key.as_deref() == public_key)
+    {
+        return;
+    }
+    // A host that registers as a new agent replaces its former self.
+    for (id, _) in hosts.iter().filter(|(id, host)| host.address == address && **id != agent) {
+        if agents.get(id).is_some_and(|former| !former.connection.is_connected()) {
+            round.commit(Command::ReleaseSubnet { agent: *id });
+        }
+    }
+    round.commit(Command::AssignSubnet {
+        agent,
+        address,
+        public_key: public_key.map(Arc::from),
+        preferred,
+    });
+}

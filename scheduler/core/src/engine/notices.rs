@@ -1,0 +1,31 @@
+//! Receives the notices of agents. The next step acts on them.
+
+use statemachine::{AgentId, Session};
+use task_orders::Notice;
+
+use super::Scheduler;
+
+impl Scheduler {
+    /// Notes a message that arrived in an agent's session, if it is about this scheduler's tasks.
+    pub fn receive(
+        &mut self,
+        cluster: &statemachine::State,
+        agent: AgentId,
+        session: Session,
+        notice: Notice,
+    ) {
+        if self.framework(cluster).is_none_or(|own| *own.wire_id != *notice.framework()) {
+            return;
+        }
+        match notice {
+            Notice::SlotsProgressed { reports, .. } => {
+                let known = self.reports.entry(agent).or_default();
+                known.extend(reports.into_iter().map(|report| (report.task.clone(), report)));
+            }
+            Notice::Prepared { verdict, .. } => {
+                self.receive_verdict(agent, session, verdict);
+            }
+            Notice::DataUnclaimed { data, .. } => drop(self.agenda.unclaimed.insert(agent, data)),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The cause of a task's end follows from the codes of its update, whatever the message says.
+
+use std::sync::Arc;
+
+use statemachine::cluster::FeatureLevel;
+use statemachine::task::Update;
+use statemachine::{Reason, Source, Status, TaskId, TaskState, UpdateId};
+
+use super::AGENT;
+use crate::model::{EndCause, Failure, Scale};
+use crate::testing::{Harness, path, spec};
+
+/// The source, reason and message of a failure, as agents report them.
+const UPDATES: [(Source, Option<Reason>, &str, EndCause); 4] = [
+    (Source::Executor, None, "Command exited with status 1", EndCause::Exited),
+    (
+        Source::Agent,
+        Some(Reason(8)),
+        "Memory limit exceeded: Requested: 32MB",
+        EndCause::OutOfMemory,
+    ),
+    (
+        Source::Agent,
+        Some(Reason(12)),
+        "The host rebooted, or the agent's runtime directory changed",
+        EndCause::Lost,
+    ),
+    (Source::Agent, Some(Reason(21)), "Failed to launch container: no image", EndCause::Other),
+];
+
+fn fail(
+    level: FeatureLevel,
+    source: Source,
+    reason: Option<Reason>,
+    message: &str,
+) -> Arc<Failure> {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.host.world.state.cluster.feature_level = level;
+    harness.deploy("web", spec(1), Scale::Count(1));
+    harness.run(2, |_| ());
+    let id: TaskId = harness.instances("web")[0].tasks[0].id.clone();
+    let (cluster, state) = (harness.cluster(), TaskState::Failed);
+    let task = harness.state().task(cluster, &id).expect("it is launched");
+    let base = Status::by_master(state, Reason(0), message, harness.host.world.now);
+    let update = Update {
+        agent: task.agent,
+        session: cluster.agents[&task.agent].session().unwrap_or_default(),
+        framework: cluster.frameworks[&task.key.framework].wire_id.clone(),
+        task: id,
+        executor: None,
+        status: Arc::new(Status { source, reason, update: Some(UpdateId([1; 16])), ..base }),
+        latest: state,
+    };
+    harness.call(update);
+    harness.state().services[&path("web")].last_failure.clone().expect("a failure")
+}
+
+#[test]
+fn no_message_changes_the_stored_cause() {
+    for (source, reason, _, expected) in UPDATES {
+        for (_, _, message, _) in UPDATES {
+            assert_eq!(
+                fail(FeatureLevel::LATEST, source, reason, message).cause(),
+                expected,
+                "{message}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_record_of_level_6_has_its_cause_only_in_the_message() {
+    for (source, reason, message, expected) in UPDATES {
+        let failure = fail(FeatureLevel::TYPED_LAUNCH, source, reason, message);
+        assert_eq!((failure.cause, failure.cause()), (None, expected));
+    }
+}

@@ -1,0 +1,72 @@
+"""The logs, usage samples and backups in the fixture of a managed host."""
+
+import json
+import time
+from pathlib import Path
+
+from daemons import cli, wait
+from managed import Host, Hosts
+
+from released.shapes import differences
+
+# The journal has the repository's path, so that must be the same in every run.
+REPOSITORY = "/mnt"
+LOGS = ["logs", "--timestamps", "team/shop"]
+
+
+def bind(host: Host, source: Path, target: Path | str, mode: str) -> None:
+    """Gives only the host's later commands a bind mount."""
+    host.enter += ["unshare", "--mount", "sh", "-c", f'mount -o bind,{mode} "$0" "$1" && shift && exec "$@"', source, target]
+
+
+def mount_repository(host: Host) -> None:
+    (host.hosts.directory / "repository").mkdir(exist_ok=True)
+    bind(host, host.hosts.directory / "repository", REPOSITORY, "rw")
+
+
+def get(hosts: Hosts, path: str) -> dict:
+    status, text = hosts.request("GET", path)
+    assert status == 200, (path, text)
+    return json.loads(text)
+
+
+def record(hosts: Hosts) -> dict:
+    key = hosts.cli("backup", "enable", REPOSITORY, "--keep=3650days").strip()
+    hosts.cli("backup", "now", timeout=300)
+    # The journal in the repository must know of the volumes' backups.
+    hosts.cli("backup", "now", timeout=300)
+    until = (int(time.time()) // 60 + 1) * 60
+    wait("the end of the period", lambda: time.time() > until + 30, 120)
+    query = f"/api/usage?since={(until - 600) * 1000}&until={until * 1000}&points=10"
+    recorded = {"key": key, "logs": hosts.cli(*LOGS).splitlines(), "query": query, "usage": get(hosts, query)["series"]}
+    recorded["backups"] = get(hosts, "/api/backups")["backups"]
+    assert all(recorded.values()), recorded
+    return recorded
+
+
+def prepare(host: Host) -> None:
+    """Keeps the agent from deleting logs and samples for their age."""
+    mount_repository(host)
+    for file in host.work_dir.glob("agent/workload_logs/**/*"):
+        file.touch()
+    bind(host, host.work_dir / "agent/usage", host.work_dir / "agent/usage", "ro")
+
+
+def check(hosts: Hosts, recorded: dict) -> None:
+    found = {"logs": hosts.cli(*LOGS).splitlines(), "usage": get(hosts, recorded["query"])["series"]}
+    lost = list(differences(found, {name: recorded[name] for name in found}))
+    assert not lost, lost
+
+
+def check_repository(mesolith: str, fixture: Path, recorded: dict) -> None:
+    """A new host restores the cluster and its volumes from the repository alone."""
+    with Hosts(mesolith, 1) as hosts:
+        [host] = hosts
+        cli("tar", "-xf", fixture, "-C", hosts.directory, "repository")
+        (hosts.directory / "key").write_text(recorded["key"])
+        host.init(f"--restore={hosts.directory}/repository", f"--key-file={hosts.directory}/key", "--rehearsal")
+        wait("the volumes", lambda: "all volumes are restored" in host.log())
+        rows = {file.read_text() for file in host.work_dir.glob("agent/volumes/roles/team/*/rows")}
+        assert rows == {"seed\norder\n", "seed\n1\n2\n"}, rows
+        known = {backup["snapshot"] for backup in get(hosts, "/api/backups")["backups"]}
+        assert recorded["backups"][0]["snapshot"] in known, known

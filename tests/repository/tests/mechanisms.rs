@@ -1,0 +1,51 @@
+//! Durable writes and disk scans have one implementation each.
+
+use crate::tree::{check, files, lines, root, shown};
+
+/// Lists the production files outside `exempt` whose code, without comments and unit tests, matches.
+fn sources_where(exempt: &[&str], matches: fn(&str) -> bool) -> Vec<String> {
+    let mut found = Vec::new();
+    for path in files(&root(), &[".rs"]) {
+        let name = shown(&path);
+        let is_test =
+            name.split(['/', '.']).any(|part| ["tests", "testing", "proptests"].contains(&part));
+        let code = lines(&path).into_iter().take_while(|line| line != "mod tests {");
+        let code: String = code.filter(|line| !line.trim_start().starts_with("//")).collect();
+        if !is_test && !exempt.iter().any(|prefix| name.starts_with(prefix)) && matches(&code) {
+            found.push(name);
+        }
+    }
+    found
+}
+
+fn syncs_and_renames(code: &str) -> bool {
+    let has_any = |calls: &[&str]| calls.iter().any(|call| code.contains(call));
+    has_any(&["sync_all", "sync_data", "fsync(", "fdatasync(", "syncfs("])
+        && has_any(&["fs::rename", "renameat", ".persist(", ".persist_noclobber("])
+}
+
+#[test]
+fn only_one_crate_combines_a_sync_and_a_rename() {
+    let exempt = [
+        "common/durable/",
+        // These replace no file. They move many entries into a volume, through descriptors.
+        "agent/containers/src/storage/seed.rs",
+        "agent/containers/src/volume_archive/import.rs",
+    ];
+    check("write files with the crate durable-file", &sources_where(&exempt, syncs_and_renames));
+    let all = sources_where(&[], syncs_and_renames);
+    for prefix in exempt {
+        assert!(all.iter().any(|name| name.starts_with(prefix)), "{prefix} needs no exemption");
+    }
+}
+
+#[test]
+fn only_the_disk_scanner_measures_workloads() {
+    // These measure a directory once: an image's layer, and the copy of a Docker configuration.
+    let exempt = [
+        "agent/containers/src/isolators/disk_gate.rs",
+        "agent/containers/src/containerizer/mesos/docker_config.rs",
+    ];
+    let found = sources_where(&exempt, |code| code.contains("du::measure"));
+    assert_eq!(found, ["agent/containers/src/isolators/disk/scanner/mod.rs"]);
+}
