@@ -167,9 +167,9 @@ async fn metrics_have_mesos_names_and_are_documented() {
             "{name} is not in docs/reference/metrics.md"
         );
     }
-    // These exist only for a task outcome that has occurred, an agent that is unhealthy, or a route.
+    // These exist only for a task outcome that has occurred, a problem, a route or backups.
     let is_conditional = |name: &str| {
-        ["master/task_", "master/agent/", "ingress/", "backups/"]
+        ["master/task_", "master/agent/", "ingress/", "backups/", "conditions/"]
             .iter()
             .any(|it| name.starts_with(it))
     };
