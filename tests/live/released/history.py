@@ -40,7 +40,7 @@ def record(hosts: Hosts) -> dict:
     query = f"/api/usage?since={(until - 600) * 1000}&until={until * 1000}&points=10"
     recorded = {"key": key, "logs": hosts.cli(*LOGS).splitlines(), "query": query, "usage": get(hosts, query)["series"]}
     recorded["backups"] = get(hosts, "/api/backups")["backups"]
-    assert all(recorded.values()), recorded
+    assert all(recorded.values()) and any(series["samples"][-1]["memoryBytes"] for series in recorded["usage"]), recorded
     return recorded
 
 
@@ -53,8 +53,8 @@ def prepare(host: Host) -> None:
 
 
 def check(hosts: Hosts, recorded: dict) -> None:
-    found = {"logs": hosts.cli(*LOGS).splitlines(), "usage": get(hosts, recorded["query"])["series"]}
-    lost = list(differences(found, {name: recorded[name] for name in found}))
+    assert [line for line in hosts.cli(*LOGS).splitlines() if line in recorded["logs"]] == recorded["logs"]
+    lost = list(differences(get(hosts, recorded["query"])["series"], recorded["usage"]))
     assert not lost, lost
 
 

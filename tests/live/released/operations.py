@@ -15,10 +15,10 @@ from web.pebble import Pebble
 from released.application import Application
 from released.untouched import SERVICE
 
-# While the directory `held` exists, an upload names its repository there and waits.
+# An upload waits while `held` has a directory with the name of its repository.
 RESTIC = """#!/bin/sh
 case " $* " in *" backup "*)
-  while touch "{held}/${{RESTIC_REPOSITORY##*/}}" 2>/dev/null; do sleep 0.5; done
+  while touch "{held}/${{RESTIC_REPOSITORY##*/}}/waiting" 2>/dev/null; do sleep 0.5; done
 esac
 exec {restic} "$@"
 """
@@ -90,12 +90,12 @@ class Operations:
         return {backup["snapshot"] for backup in self.call("GET", "/api/backups")["backups"]}
 
     @contextlib.contextmanager
-    def backup_in_progress(self) -> Iterator[None]:
-        """Stalls the uploads of the journal and of a volume during the block. The backup must then complete without another request."""
-        held = self.hosts.directory / "held"
-        held.mkdir()
+    def backup_in_progress(self, repository: str) -> Iterator[None]:
+        """Stalls the uploads to "cluster" or "volumes" during the block. The backup must then complete without another request."""
+        held = self.hosts.directory / "held" / repository
+        held.mkdir(parents=True)
         requested = wait("the request", lambda: self.call("POST", "/api/backups/requests", {}))["atMs"]
-        wait("the uploads", lambda: (held / "cluster").exists() and (held / "volumes").exists())
+        wait("the upload", (held / "waiting").exists)
         yield
         shutil.rmtree(held.rename(held.with_name("released")))
 

@@ -2,13 +2,16 @@
 The later one also has logs, usage samples and a backup repository, from which the cluster is then restored.
 
 Each fixture was recorded with a clock in the past, so its certificates have always expired, apart from the CAs. Its keys protect
-nothing else. To record another release, run `faketime 2025-01-01 python -m scenarios.stored_host BINARY ARCHIVE` in tests/live.
+nothing else. To record another release, run this in tests/live, where the time gives the usage samples a summary:
+`faketime --exclude-monotonic '2025-01-01 00:04' python -m scenarios.stored_host BINARY ARCHIVE`.
 """
 
 import json
+import select
 import shutil
 import signal
 import sys
+import time
 from datetime import UTC, datetime
 from pathlib import Path
 from random import Random
@@ -122,4 +125,6 @@ def record(mesolith: str, archive: str) -> None:
 
 
 if __name__ == "__main__":
+    # Python's own sleep fails under these options of faketime. Without them, the agent records no usage.
+    time.sleep = lambda seconds: select.select([], [], [], seconds)
     record(*sys.argv[1:])

@@ -85,7 +85,7 @@ class Upgrade:
 
     def upgrade_masters(self) -> None:
         first, second, third = self.masters
-        with self.during_backup():
+        with self.during_backup("volumes"):
             self.restart(third)
             self.lead(third)
         self.check("a new leader with released followers")
@@ -97,7 +97,7 @@ class Upgrade:
         self.application.check_instances()
         self.processes["worker"] = processes()["worker"]
         assert wait("the quorum", self.quorum)["feature_level"] == self.level
-        with self.during_backup():
+        with self.during_backup("cluster"):
             self.restart(second, first)
             wait("the feature level to rise", lambda: self.quorum().get("feature_level", 0) > self.level)
         self.check("the masters are upgraded")
@@ -105,7 +105,7 @@ class Upgrade:
             self.untouched.check_guards()
 
     def upgrade_agents(self) -> None:
-        with self.during_backup():
+        with self.during_backup("volumes"):
             self.restart(*self.agents)
         self.has_old_agents = False
         self.check("the agents are upgraded")
