@@ -85,12 +85,12 @@ class Site:
         return [(host.work_dir / "agent/feed.json").read_text() for host in self.agents]
 
     def check_volumes(self, stores_orders: bool) -> None:
-        hosts, held = self.hosts, self.hosts.directory / "held"
+        hosts, held = self.hosts, self.hosts.directory / "held/volumes"
         hosts.cli("backup", "enable", hosts.directory / "repository")
         hosts.cli("backup", "now")
-        held.mkdir()
+        held.mkdir(parents=True)
         hosts.request("POST", "/api/backups/requests", {})
-        wait("the upload", (held / "volumes").exists)
+        wait("the upload", (held / "waiting").exists)
         # This change has the agents write their files during the backup.
         hosts.cli("log-shipping", "--off")
         wait("the files", lambda: not any("syslog" in text for text in self.stored_feeds()))
