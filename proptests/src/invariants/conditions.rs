@@ -54,7 +54,11 @@ pub fn mismatch(state: &scheduler_core::State, cluster: &statemachine::State) ->
     // An agent that was replaced leaves its former id behind.
     let absent = || cluster.agents.values().filter(|agent| agent.session().is_none());
     let may_remain = |problem: &Problem| match &*problem.kind {
-        "host" => absent().any(|agent| agent.description.hostname == problem.object),
+        "host" => absent().any(|agent| {
+            agent.description.hostname == problem.object
+                && agent.unreachable_since.is_some()
+                    == (*problem.code == *Code::AGENT_UNREACHABLE.name)
+        }),
         "cluster" => state.is_restore_unconfirmed,
         "group" | "backup" => absent().next().is_some() || !platform.backups.failures.is_empty(),
         "certificate" => {

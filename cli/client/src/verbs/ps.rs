@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use platform_state::conditions::Code;
 use serde::Serialize;
 
 use super::task_list::TaskFilter;
@@ -64,7 +65,10 @@ impl Ps {
         let conditions =
             conditions::current(&self.filter.listing.leader()).await.unwrap_or_default();
         let mut by_object = BTreeMap::new();
-        for condition in &conditions {
+        // No running task is on an unreachable agent, which may be a former one of its host.
+        for condition in
+            conditions.iter().filter(|condition| condition.code != Code::AGENT_UNREACHABLE.name)
+        {
             by_object.entry((condition.kind.as_str(), &condition.object)).or_insert(condition);
         }
         let line = |task: TaskRow| {

@@ -1,5 +1,7 @@
 //! Finds the agents that are out of contact, or cannot run tasks.
 
+use std::collections::BTreeSet;
+
 use platform_state::conditions::Code;
 use scheduler_core::{State, View};
 use statemachine::Connection;
@@ -11,26 +13,37 @@ const REGISTRATION_MS: u64 = 15_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     let expected_at = view.cluster.cluster.elected_at.after_ms(REGISTRATION_MS);
+    let mut lost = BTreeSet::new();
     for agent in view.cluster.agents.values() {
         let host = &*agent.description.hostname;
+        let cause =
+            |predicate: &str| format!("agent {} {predicate}", view.cluster.agent_text(agent.id));
+        if agent.unreachable_since.is_some() {
+            findings.add(Code::AGENT_UNREACHABLE.of(host, &cause("did not reconnect in time")));
+            lost.insert(host);
+            continue;
+        }
         if let Some(fault) = state.faults.get(&agent.id) {
             findings.add(
                 Code::AGENT_UNHEALTHY.of(host, &format!("{}: {}", fault.cause, fault.message)),
             );
         }
-        if agent.unreachable_since.is_some() {
-            let cause =
-                format!("agent {} did not reconnect in time", view.cluster.agent_text(agent.id));
-            findings.add(Code::AGENT_UNREACHABLE.of(host, &cause));
-            findings.supersede(Code::AGENT_DISCONNECTED, host);
-        } else if matches!(agent.connection, Connection::Awaited { .. })
+        if matches!(agent.connection, Connection::Awaited { .. })
             && !findings.has_passed(expected_at, view.now)
         {
             findings.unknown(Code::AGENT_DISCONNECTED, host);
         } else if !agent.connection.is_connected() {
             findings.add(
-                Code::AGENT_DISCONNECTED.of(host, "the agent is out of contact with the masters"),
+                Code::AGENT_DISCONNECTED.of(host, &cause("is out of contact with the masters")),
             );
         }
+    }
+    // A host that has returned as a new agent has recovered, although its former id stays unreachable.
+    for agent in view.cluster.agents.values().filter(|agent| agent.connection.is_connected()) {
+        lost.remove(&*agent.description.hostname);
+    }
+    for host in lost {
+        findings.supersede(Code::AGENT_DISCONNECTED, host);
+        findings.supersede(Code::AGENT_UNHEALTHY, host);
     }
 }
