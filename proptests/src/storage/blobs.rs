@@ -70,7 +70,7 @@ impl Stores {
         let is_short = |blob: &&String| {
             self.describe(blob).map_or(saved.contains_key(blob.as_str()), |it| it.is_short)
         };
-        self.pushed.iter().find(is_short).map(|blob| format!("{blob} has too few copies"))
+        state.images.blobs().iter().find(is_short).map(|blob| format!("{blob} has too few copies"))
     }
 }
 
