@@ -42,6 +42,7 @@ pub(crate) async fn handle(
     agent_channel::rpc::session_server(dialect).streaming(service, request).await
 }
 
+#[expect(clippy::too_many_lines, reason = "the checks of a registration, in their required order")]
 async fn open(
     master: Arc<Master>,
     dialect: Dialect,

@@ -46,6 +46,7 @@ impl Agent {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
     pub(super) fn execute(&mut self, effect: Effect, env: &mut Environment) {
         match effect {
             Effect::Greet(_, hello) => {
