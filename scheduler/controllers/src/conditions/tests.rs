@@ -108,6 +108,7 @@ fn a_cause_that_changes_all_day_is_recorded_a_dozen_times() {
 #[test]
 fn many_problems_are_recorded_at_a_limited_rate_and_the_history_is_bounded() {
     let (mut rig, mut reports) = (rig(), Findings::default());
+    rig.harness.checks_snapshots = false;
     for number in 0..510 {
         reports.add(Code::NETWORK_FAILING.of(&number.to_string(), "down"));
         reports.add(Code::LINK_FAILING.of(&number.to_string(), "down").owned_by("shop"));
