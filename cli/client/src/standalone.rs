@@ -18,8 +18,8 @@ const ABSENT: [&str; 8] =
 const ABSENT_FROM_AGENT: [&str; 2] = ["load-images", "stop-containers"];
 
 const NOTES: &str = "\
-This is the client-only build. Start with `mesolith login`. The daemons, and commands such as `init`,
-`join`, `local` and `replay`, need the whole binary on Linux.";
+This is the client-only build. Start with `mesolith login`. The daemons, and commands such as
+`init`, `join`, `local` and `replay`, need the whole binary on Linux.";
 
 /// The client of Mesolith, a cluster manager compatible with Apache Mesos
 #[derive(Debug, Parser)]
