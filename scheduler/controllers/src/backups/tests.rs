@@ -1,10 +1,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::Sealed;
 use platform_state::backups::{
     self, Command, DELETION, Phase, Policy, REPOSITORY, Source, Transfer,
 };
+use platform_state::{Sealed, nodes};
 use scheduler_core::services;
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::units::units;
@@ -204,6 +204,10 @@ fn a_snapshot_in_the_previous_repository_is_not_recorded() {
 #[test]
 fn a_restored_cluster_takes_no_backup_before_its_recovery() {
     let mut site = Site { is_recovering: true, ..Site::at_level(FeatureLevel::LATEST) };
+    let (certificate, chain, key) = ("ca".into(), "".into(), policy("/a").secrets.clone());
+    let authority =
+        nodes::Authority { generation: 1, certificate, chain, key, lifetime_ms: 24 * HOUR_MS };
+    site.rig.request(nodes::Command::InstallAuthority { authority });
     let invalid = Arc::new(Policy { interval_ms: 1, ..Policy::clone(&policy("/b")) });
     for policy in [invalid, policy("/b")] {
         assert_eq!(site.agent_order(), None);
