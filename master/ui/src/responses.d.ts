@@ -108,6 +108,7 @@ export type Container = {
   ports?: Array<Port>;
   postStart?: Array<Hook>;
   preStop?: Array<Hook>;
+  printsDigest?: boolean;
   readinessChecks?: Array<ReadinessCheck>;
   resources: Resources;
   tty?: boolean;
@@ -254,6 +255,7 @@ export type HostOverview = {
   problems: Array<string>;
   subnet: string | null;
 };
+export type HostPaths = { hosts: Array<string>; paths: Array<string>; };
 export type Identity = {
   administrator: boolean;
   groups: Array<string>;
@@ -571,6 +573,7 @@ export type Probe = { command: Command; }
   | { tcp: { from?: Vantage; ipv6?: boolean; port: PortReference; }; }
   | { image: { retries?: number | null; }; };
 export type Problem = { code: ErrorCode; deployments: Array<Lock>; details: Array<InvalidField>; message: string; };
+export type ProjectRecords = { homes: Record<string, HostPaths>; images: Record<string, string>; };
 export type Proxy = { connections: number; hostname: string; ports: Array<number>; problems: Array<string>; };
 export type PublishedPort = { loopback?: boolean; port: number; protocol?: Transport; target: number; };
 export type Pushed = { hosts: number; missing: Array<string>; };
@@ -744,6 +747,7 @@ export type Service = {
   evacuating: number;
   frameworkId: string | null;
   hasDocument: boolean;
+  hasStaleFiles: boolean | null;
   id: string;
   image: string | null;
   instances: Array<Instance>;

@@ -2,9 +2,9 @@
 
 use routes::types::PROBLEM_JSON;
 use scheduler_core::model::{Origin, Service};
-use scheduler_core::testing::path;
+use scheduler_core::testing::{Harness, path};
 use serde_json::{Value, json};
-use statemachine::cluster::FeatureLevel;
+use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 
 use super::Client;
 use crate::Api;
@@ -26,10 +26,11 @@ fn stored(client: &Client) -> &Service {
 /// Deploys at level 6, and then upgrades the cluster.
 fn upgraded(body: Value) -> Client {
     let mut client = Client::new(Api::Workloads);
-    client.harness.host.world.state.cluster.feature_level = FeatureLevel::TYPED_LAUNCH;
+    client.harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[super::AGENT; 2]);
     client.apply(UP, body);
     assert_eq!(stored(&client).current.spec.origin, None);
-    client.harness.host.world.state.cluster.feature_level = FeatureLevel::LATEST;
+    let term_start = client.harness.cluster().cluster.events;
+    client.harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start });
     client
 }
 

@@ -2,6 +2,7 @@
 
 use routes::types::PROBLEM_JSON;
 use scheduler_admission::json::Fields;
+use scheduler_core::testing::Harness;
 use serde_json::{Value, json};
 use statemachine::cluster::FeatureLevel;
 
@@ -73,7 +74,7 @@ fn only_a_docker_job_prints_its_digest_and_older_clis_see_no_such_key() {
 #[test]
 fn level_6_stores_none_of_it() {
     let mut client = Client::new(Api::Workloads);
-    client.harness.host.world.state.cluster.feature_level = FeatureLevel::TYPED_LAUNCH;
+    client.harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[super::AGENT; 2]);
     for (line, body) in [
         ("GET projects/shop", Value::Null),
         ("POST projects/shop", records()),

@@ -34,8 +34,7 @@ fn fail(
     reason: Option<Reason>,
     message: &str,
 ) -> Arc<Failure> {
-    let mut harness = Harness::new(&[AGENT]);
-    harness.host.world.state.cluster.feature_level = level;
+    let mut harness = Harness::at_level(level, &[AGENT]);
     harness.deploy("web", spec(1), Scale::Count(1));
     harness.run(2, |_| ());
     let id: TaskId = harness.instances("web")[0].tasks[0].id.clone();
