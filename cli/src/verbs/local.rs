@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use cli_client::client::{Address, Leader};
 use cli_client::execute::{self, Work};
 use cli_client::exit;
 use cli_client::interrupt::Interrupts;
@@ -94,11 +95,7 @@ impl Local {
         outcome
     }
 
-    async fn work(
-        &self,
-        cluster: &mut Cluster,
-        masters: &[cli_client::client::Address],
-    ) -> anyhow::Result<ExitCode> {
+    async fn work(&self, cluster: &mut Cluster, masters: &[Address]) -> anyhow::Result<ExitCode> {
         let report = cluster.ready().await?;
         // With a command, stdout is reserved for its output.
         match (self.json, self.command.is_empty()) {
@@ -123,7 +120,7 @@ impl Local {
         }
         let work = Work::default();
         tokio::select! {
-            code = execute::run(cli_client::client::Leader::among(masters), &work, &self.command) => code.context("cannot execute the command"),
+            code = execute::run(Leader::among(masters), &work, &self.command) => code.context("cannot execute the command"),
             never = cluster.watch() => match never {},
         }
     }
