@@ -10,7 +10,7 @@ const FOLDERS: &str = "statemachine protocol common journal platform scheduler r
 /// Returns the top-level folder of a package in the output of `cargo tree`, or `None` for a third party's.
 fn folder_of(line: &str) -> Option<&str> {
     let start = line.find("(/")? + 1;
-    let path = Path::new(line[start..].strip_suffix(')')?);
+    let path = Path::new(line[start..].trim_end_matches(" (*)").strip_suffix(')')?);
     path.strip_prefix(root()).ok()?.iter().next()?.to_str()
 }
 

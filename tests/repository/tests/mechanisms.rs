@@ -28,7 +28,8 @@ fn syncs_and_renames(code: &str) -> bool {
 fn only_one_crate_combines_a_sync_and_a_rename() {
     let exempt = [
         "common/durable/",
-        // These replace no file. They move many entries into a volume, through descriptors.
+        // These move many entries into a volume that containers can change, so they work on descriptors and sync once.
+        "agent/containers/src/storage/merge/mod.rs",
         "agent/containers/src/storage/seed.rs",
         "agent/containers/src/volume_archive/import.rs",
     ];
