@@ -25,7 +25,7 @@ exec {restic} "$@"
 PUBLIC_NAME = "shop.example.org"
 # Commands of the released CLI, and a part of their output.
 READS = {
-    "status": "host1",
+    "status": "3 reachable",
     "node list": "host5",
     "agent list": "host5",
     "quorum show": "leader",
