@@ -18,7 +18,8 @@ routes! {
     /// Show a service with its instances and versions
     SERVICE = GET "services/{id}", () => Service, Member, LARGE, Safe;
     /// Create or replace services
-    DEFINE_SERVICES = PUT "services" [force, forceUnsatisfiable, sharesWith, origin], DefineServices => Started | Plan, Member, LARGE, Replayed;
+    DEFINE_SERVICES = PUT "services" [force, forceUnsatisfiable, sharesWith, origin],
+        DefineServices => Started | Plan, Member, LARGE, Replayed;
     /// Stop and delete a service
     DELETE_SERVICE = DELETE "services/{id}" [force, destroyVolumes], () => Started | Plan, Member, LARGE, Replayed;
     /// Change the number of instances
