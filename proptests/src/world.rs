@@ -168,7 +168,7 @@ impl World {
         self.quorum_operator.tick(&mut self.quorum, env);
         remedies::confirm_restore(&self.agents, &self.quorum, env);
         env.platform.tick(&mut env.oracle, &env.network, env.now, env.healed);
-        storage::tick(&self.agents, env);
+        storage::tick(self.agents.iter().filter_map(Agent::session), env);
         if env.healed {
             storage::operator::tick(&self.quorum, env);
             let is_leaving = self.schedulers.iter().all(|it| it.leaving);

@@ -149,6 +149,12 @@ impl AsRef<logs::State> for State {
     }
 }
 
+impl AsRef<projects::State> for State {
+    fn as_ref(&self) -> &projects::State {
+        &self.projects
+    }
+}
+
 impl AsRef<webhooks::State> for State {
     fn as_ref(&self) -> &webhooks::State {
         &self.webhooks

@@ -11,9 +11,8 @@ use futures::StreamExt;
 use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use master::testing::leader::LeaderLoop;
-use statemachine::AgentId;
+use statemachine::{AgentId, Session};
 
-use crate::client::Agent;
 use crate::environment::Environment;
 use crate::executor::lock;
 
@@ -58,8 +57,8 @@ impl Storage {
     }
 }
 
-/// Lets the connected agents work on their orders.
-pub fn tick(agents: &[Agent], env: &mut Environment) {
+/// Lets the agents with these sessions work on their orders.
+pub fn tick(sessions: impl Iterator<Item = Session>, env: &mut Environment) {
     let storage = env.storage.clone();
     let model = &mut *lock(&storage.0);
     let (platform, cluster) = (&env.oracle.services.state().platform, env.oracle.state());
@@ -68,7 +67,7 @@ pub fn tick(agents: &[Agent], env: &mut Environment) {
     if !platform.backups.is_used() && !platform.images.is_used {
         return;
     }
-    let sessions: Vec<_> = agents.iter().filter_map(Agent::session).collect();
+    let sessions: Vec<_> = sessions.collect();
     let connected = cluster
         .agents
         .values()

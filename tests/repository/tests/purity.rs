@@ -50,8 +50,6 @@ fn the_core_has_no_io_clock_or_randomness() {
 fn the_scheduler_has_no_io_clock_or_randomness() {
     check("scheduler-core", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
     check("scheduler-core", &crates_except(&["statemachine"]));
-    check("controllers", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
-    check("controllers", &crates_except(&["statemachine"]));
     check("docker-options", &["libc", "nix", "tokio", "protocol"]);
     check("scheduler-api", &crates_except(&["statemachine", "protocol"]));
 }
@@ -80,7 +78,9 @@ fn the_protocol_has_no_storage_or_cluster_logic() {
 
 /// The sources are checked too, because `protocol` brings in tokio and `std` has a clock and I/O.
 #[test]
-fn the_agent_core_has_no_io_clock_or_randomness() {
+fn the_agent_core_and_the_controllers_have_no_io_clock_or_randomness() {
+    check("controllers", &["nix", "rand", "redb"]);
+    check("controllers", &crates_except(&["statemachine", "protocol"]));
     check("agent-core", &["agent-sys", "agent-shim", "agent-containers", "nix", "rand", "redb"]);
     let forbidden = [
         "tokio",
@@ -93,7 +93,7 @@ fn the_agent_core_has_no_io_clock_or_randomness() {
         "std::process",
         "std::thread",
     ];
-    for folder in ["agent/core/src", "agent/model/src"] {
+    for folder in ["agent/core/src", "agent/model/src", "scheduler/controllers/src"] {
         let sources = tree::files(&tree::root().join(folder), &[".rs"]);
         for file in sources.iter().filter(|file| !tree::shown(file).contains("/tests")) {
             for line in tree::lines(file).iter().take_while(|line| *line != "mod tests {") {

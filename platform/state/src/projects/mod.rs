@@ -72,11 +72,11 @@ named! {
 }
 
 pub(crate) fn decide(
-    state: &crate::State,
+    state: &impl AsRef<State>,
     _: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let (all, Command::ChangeProject { project, records }) = (&state.projects.projects, command);
+    let (all, Command::ChangeProject { project, records }) = (&state.as_ref().projects, command);
     let mut changed = all.get(project).map(|known| Project::clone(known)).unwrap_or_default();
     let mut events = Vec::new();
     for record in records {
