@@ -35,7 +35,7 @@ READS = {
     "service volumes": "rows",
     "task list": "store",
     "secret list": "password",
-    "image list": "app:1",
+    "image list": "team/app",
     "ingress show": PUBLIC_NAME,
     "backup status": "rows",
     "backup list": "rows",
