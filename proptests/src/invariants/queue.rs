@@ -107,11 +107,17 @@ impl Queue {
             let spec = job.spec_of(run);
             let places = places(state, clusters, spec);
             let is_satisfiable = places.values().sum::<i64>() >= together(spec);
+            // A job that has tasks can first wait, before it takes its role past another.
+            let changed_at = self.changed_at.get(&Workload::Job(job.name.clone()));
+            let may_overshoot = spec.task.needs.role != launched.task.needs.role
+                && cpus_in_use(job) > 0
+                && changed_at.is_some_and(|changed| at.since_ms(*changed) < OVERSHOOT_DELAY_MS);
             if spec.task.priority < launched.task.priority
                 || spec.task.priority == launched.task.priority
                     && cpus_in_use(job) > state.jobs.get(name).map_or(0, |it| cpus_in_use(it))
                 || !places.contains_key(&agent)
                 || !is_satisfiable
+                || may_overshoot
                 || at.since_ms(run.due) < PATIENCE_MS && holds_another(state, job, agent)
             {
                 continue;

@@ -188,6 +188,7 @@ fn a_late_namesake_is_retained_apart_from_the_mounted_volume() {
     serving_on(&mut harness);
     let restore = harness.restore(&backup, true);
     reconnect(&mut harness, &restore, [0]);
+    harness.request(&crate::services::Command::ConfirmRestore).expect("accepted");
     harness.deploy("a/db", spec, Scale::Count(1));
     harness.run(15, |_| ());
     let mounted = unit(&harness).protected(AgentId(0));
