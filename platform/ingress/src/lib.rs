@@ -8,6 +8,7 @@
 //! - [`proxy`]: serves connections.
 //! - [`process`]: runs a proxy beside an agent, and replaces it without closing its sockets.
 #![forbid(unsafe_code)]
+#![cfg_attr(not(feature = "proxy"), allow(dead_code, reason = "clients use only the types"))]
 
 #[cfg(feature = "proxy")]
 pub mod acme;

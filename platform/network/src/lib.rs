@@ -3,6 +3,7 @@
 //! The leader describes the network in the [`feed`], with the types of [`model`]. Each agent reads it into a
 //! [`directory`], and its [`host::Member`] configures the [`kernel`] accordingly.
 #![forbid(unsafe_code)]
+#![cfg_attr(not(feature = "host"), allow(dead_code, reason = "clients use only the types"))]
 
 pub mod directory;
 pub mod explain;
