@@ -4,6 +4,7 @@ import contextlib
 import json
 import shutil
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -90,8 +91,8 @@ class Operations:
         return {backup["snapshot"] for backup in self.call("GET", "/api/backups")["backups"]}
 
     @contextlib.contextmanager
-    def backup_in_progress(self, repository: str) -> Iterator[None]:
-        """Stalls the uploads to "cluster" or "volumes" during the block. The backup must then complete without another request."""
+    def backup_in_progress(self, repository: str, restarts_agents: bool = False) -> Iterator[None]:
+        """Stalls the uploads to "cluster" or "volumes" during the block. They must then complete without another request."""
         held = self.hosts.directory / "held" / repository
         held.mkdir(parents=True)
         requested = wait("the request", lambda: self.call("POST", "/api/backups/requests", {}))["atMs"]
@@ -99,11 +100,23 @@ class Operations:
         yield
         shutil.rmtree(held.rename(held.with_name("released")))
 
-        def is_complete() -> bool:
+        def pending() -> list[dict]:
+            time.sleep(2)
             subjects = [it for it in self.call("GET", "/api/backups")["subjects"] if it["name"] != "(verification)"]
-            return len(subjects) > 2 and all(it["isExcluded"] or (it["lastMs"] or 0) >= requested for it in subjects)
+            return [it for it in subjects if not it["isExcluded"] and (it["lastMs"] or 0) < requested]
 
-        wait("the interrupted backup", is_complete, 300)
+        # An upload that had not begun fails while its agent is disconnected, and would be retried only after ten minutes.
+        def is_deferred(subject: dict) -> bool:
+            return restarts_agents and subject["failure"] == "its agent is not connected"
+
+        def has_resumed() -> bool:
+            backups = all(map(is_deferred, pending())) and self.call("GET", "/api/backups")["backups"]
+            return any(backup["volumes"] and backup["atMs"] >= requested for backup in backups or [])
+
+        wait("the interrupted backup", has_resumed, 300)
+        if pending():
+            self.call("POST", "/api/backups/requests", {})
+            wait("the deferred volumes", lambda: not pending(), 300)
 
     def check(self) -> None:
         assert wait("the certificate", self.served) == self.certificates and self.pebble.count("Added order") == 1

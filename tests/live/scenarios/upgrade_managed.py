@@ -39,7 +39,7 @@ class Upgrade:
         self.application.check_instances()
         self.untouched, self.has_old_agents = Untouched(self.application), True
         self.operations = Operations(self.application, self.agents) if level >= BACKUPS_LEVEL else None
-        self.during_backup = self.operations.backup_in_progress if self.operations else contextlib.nullcontext
+        self.during_backup = self.operations.backup_in_progress if self.operations else lambda *_, **__: contextlib.nullcontext()
         self.processes = processes()
         # From now on, a host starts with the new binary.
         hosts.mesolith = mesolith
@@ -105,7 +105,7 @@ class Upgrade:
             self.untouched.check_guards()
 
     def upgrade_agents(self) -> None:
-        with self.during_backup("volumes"):
+        with self.during_backup("volumes", restarts_agents=True):
             self.restart(*self.agents)
         self.has_old_agents = False
         self.check("the agents are upgraded")
