@@ -46,6 +46,7 @@ pub fn restore(world: &mut World) {
 }
 
 fn act(world: &mut World, action: Action) {
+    let World { quorum, env, .. } = world;
     match action {
         Action::CrashLeader { .. }
         | Action::CrashMaster { .. }
@@ -60,21 +61,11 @@ fn act(world: &mut World, action: Action) {
         | Action::RevertDisk { .. }
         | Action::FlipBits { .. } => to_master(world, action),
         Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
-        Action::ChangeService { pick, change } => {
-            world.deployer.change(pick, change, &world.quorum, &mut world.env);
-        }
-        Action::ChangeJob { pick, change } => {
-            job_owner::change(pick, change, &world.quorum, &mut world.env);
-        }
-        Action::ChangeProject { change } => {
-            world.project.change(change, &world.quorum, &mut world.env);
-        }
-        Action::Administer { subject } => {
-            administrator::change(subject, &world.quorum, &mut world.env);
-        }
-        Action::ChangeBackups { change } => {
-            crate::storage::operator::change(change, &world.quorum, &mut world.env)
-        }
+        Action::ChangeService { pick, change } => world.deployer.change(pick, change, quorum, env),
+        Action::ChangeJob { pick, change } => job_owner::change(pick, change, quorum, env),
+        Action::ChangeProject { change } => world.project.change(change, quorum, env),
+        Action::Administer { subject } => administrator::change(subject, quorum, env),
+        Action::ChangeBackups { change } => crate::storage::operator::change(change, quorum, env),
         Action::SetFlag { flag } => set_flag(world, flag),
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {

@@ -47,7 +47,7 @@ pub(crate) fn run(
         let (configs, received) = watch::channel(None);
         let count = move |counts| usage.count_requests(counts);
         let supervising = process::supervise(options, received, is_published, count, |report| {
-            feed.report(|all| &mut all.ingress, report)
+            feed.report(|all| &mut all.ingress, report);
         });
         tokio::join!(Box::pin(supervising), translate(&feed, configs));
     }

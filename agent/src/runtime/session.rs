@@ -228,7 +228,7 @@ impl Session {
                     failures.log(&master, "the master ignored the inventory");
                 }
                 Outcome::Unimplemented => {
-                    failures.log(&master, "the server has no service for agents")
+                    failures.log(&master, "the server has no service for agents");
                 }
                 Outcome::Failed(cause) => failures.log(&master, &cause),
             }
@@ -267,7 +267,7 @@ impl Session {
         let channel = rpc::session_channel(master, &self.options)
             .map_err(|error| Outcome::Failed(error_chain(&error)))?;
         for dialect in [Dialect::Typed, Dialect::Legacy] {
-            match self.register(master, channel.clone(), dialect, with_inventory).await {
+            match Box::pin(self.register(master, channel.clone(), dialect, with_inventory)).await {
                 Err(Outcome::Unimplemented) => {}
                 outcome => return outcome,
             }

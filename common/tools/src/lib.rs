@@ -38,7 +38,7 @@ impl Tool {
             Self::Archive(source) => source.write(&mut output)?,
             Self::Extract(destination) => destination.extract(&mut io::stdin())?,
             Self::Processes => {
-                serde_json::to_writer(&mut output, &processes::list(Path::new("/"))?)?
+                serde_json::to_writer(&mut output, &processes::list(Path::new("/"))?)?;
             }
         }
         output.flush()

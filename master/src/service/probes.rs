@@ -40,7 +40,7 @@ impl Adapter<Probes> for ProbeAdapter {
                     let _ = master
                         .inbox
                         .transact(term, 0, Caller::default(), |leader| {
-                            leader.report_silence(silent)
+                            leader.report_silence(silent);
                         })
                         .await;
                     Vec::new()

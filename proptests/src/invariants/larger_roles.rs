@@ -76,10 +76,10 @@ pub(super) fn must_bind(
         .collect();
     let held_tasks = if is_overdue || most.is_empty() { 0 } else { hold.tasks };
     let Amounts { cpus, mem, disk, gpus } = hold.amounts;
-    let held = [cpus, mem, disk, gpus].map(|amount| amount.0 * i64::from(held_tasks));
+    let awaited = [cpus, mem, disk, gpus].map(|amount| amount.0 * i64::from(held_tasks));
     clusters.iter().all(|cluster| {
         cluster.quotas.get(role).is_none_or(|quota| quota.guarantees.is_empty())
-            && share(cluster, role, &least) > share_with(cluster, &hold.role, &most, held)
+            && share(cluster, role, &least) > share_with(cluster, &hold.role, &most, awaited)
     })
 }
 

@@ -33,7 +33,7 @@ fn certificates(model: &Model, state: &State) -> Option<String> {
     let mut routes = services.flat_map(|service| &service.current.spec.template.routes);
     routes.find_map(|route| {
         let host = route.host.as_str();
-        let server = ingress.acme.as_ref().filter(|_| !host.starts_with('*'));
+        let acme = ingress.acme.as_ref().filter(|_| !host.starts_with('*'));
         let served = ingress.served(host).map(|(_, certificate)| certificate);
         let is_right =
             served.filter(|served| served.expires_at > model.date).is_some_and(|served| {
@@ -41,13 +41,13 @@ fn certificates(model: &Model, state: &State) -> Option<String> {
                     Issuer::Uploaded => true,
                     Issuer::Retired => false,
                     Issuer::Cluster => {
-                        server.is_none()
+                        acme.is_none()
                             && served.expires_at <= model.date.after_ms(SIGNED_VALIDITY_MS)
                     }
                     Issuer::Acme(directory) => {
-                        server.is_none_or(|server| {
-                            *server.directory == **directory && served.renew_at > model.date
-                        }) && model.server.has_issued(host, served)
+                        acme.is_none_or(|acme| {
+                            *acme.directory == **directory && served.renew_at > model.date
+                        }) && model.acme.has_issued(host, served)
                     }
                 }
             });

@@ -114,10 +114,10 @@ impl Adapter<Images> for ImageAdapter {
                     }
                 }
                 Order::Replicate(blob) if model.blobs.describe(&blob).is_some() => {
-                    model.blobs.spread(blob)
+                    model.blobs.spread(blob);
                 }
                 Order::Restore { blob, .. } if model.now >= model.repository.failing_until => {
-                    model.blobs.spread(blob)
+                    model.blobs.spread(blob);
                 }
                 Order::Survey(_) | Order::Replicate(_) | Order::Restore { .. } => {}
             }

@@ -56,10 +56,10 @@ pub fn change(change: BackupChange, quorum: &Quorum, env: &mut Environment) {
             send(Command::StartTransfers { transfers }, quorum, env);
         }
         BackupChange::Fail { seconds } => {
-            lock(&env.storage.0).repository.failing_until = until(seconds)
+            lock(&env.storage.0).repository.failing_until = until(seconds);
         }
         BackupChange::Stall { seconds } => {
-            lock(&env.storage.0).repository.stalled_until = until(seconds)
+            lock(&env.storage.0).repository.stalled_until = until(seconds);
         }
         BackupChange::HangVerification => lock(&env.storage.0).repository.hangs_verification = true,
     }

@@ -77,8 +77,7 @@ fn authorize_project(context: Context<'_>, group: &str) -> Result<(), Error> {
         return Ok(());
     }
     let namespace = context.state.platform.namespaces.namespace_of(group);
-    let role =
-        namespace.map_or_else(|| context.options.default_role.to_string(), ToString::to_string);
+    let role = namespace.map_or_else(|| context.options.default_role.clone(), ToString::to_string);
     rights.check(Action::RegisterFrameworks, Some(&role)).map_err(Error::Forbidden)?;
     rights.check(Action::RunTasks, Some(context.default_user())).map_err(Error::Forbidden)
 }

@@ -70,7 +70,7 @@ impl Controller for Secrets {
         match round.order("reseal", RESEAL_TIMEOUT_MS, || batch.clone()) {
             Status::Running => return,
             Status::Done(values) if !values.is_empty() => {
-                round.commit(Command::ResealValues { values })
+                round.commit(Command::ResealValues { values });
             }
             Status::Done(_) | Status::TimedOut => {}
         }

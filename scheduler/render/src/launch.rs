@@ -71,12 +71,8 @@ pub fn instance(
             container.image.is_some() && cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
         message.revision = has_revision.then_some(launch.version.changed_at.0);
         message.replica = instance.replica.map(|replica| {
-            Box::new(replica_launch(
-                cluster,
-                (launch.service, shared.spec),
-                instance.agent,
-                &replica,
-            ))
+            let definition = (launch.service, shared.spec);
+            Box::new(replica_launch(cluster, definition, instance.agent, &replica))
         });
         message.attach(message::form(cluster, &shared), &mut rendered, executor.as_mut());
         v1::TaskInfo {

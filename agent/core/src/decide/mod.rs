@@ -188,7 +188,7 @@ impl<'a> Transition<'a> {
             Input::Prepared { preparation, error } => self.prepared(preparation, error),
             Input::Replica(key, id, status, runs) => self.replica_changed(&key, &id, status, runs),
             Input::Unclaimed(framework, data) => {
-                self.notify(Notice::DataUnclaimed { framework, data })
+                self.notify(Notice::DataUnclaimed { framework, data });
             }
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
@@ -226,7 +226,7 @@ impl<'a> Transition<'a> {
     fn execute_order(&mut self, order: Order) {
         match order {
             Order::AssignSlots { framework, assignments } => {
-                self.assign_slots(&framework, assignments)
+                self.assign_slots(&framework, assignments);
             }
             Order::RemoveJob { framework, removal } => self.remove_job(&framework, removal),
             Order::Prepare { launch } => self.prepare(&launch),

@@ -87,7 +87,7 @@ impl Hosts {
                 self.0.extend(rows.filter(|(_, hostname)| !hostname.is_empty()));
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot read the hostnames of unregistered agents")
+                tracing::debug!(%error, "cannot read the hostnames of unregistered agents");
             }
         }
     }

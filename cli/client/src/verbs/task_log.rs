@@ -105,7 +105,7 @@ impl TaskLog {
             match output.take_failure() {
                 None => return Ok(()),
                 Some(error) if waits && error.is_transient() && began.elapsed() < AGENT_TIMEOUT => {
-                    sleep(POLL_INTERVAL).await
+                    sleep(POLL_INTERVAL).await;
                 }
                 Some(error) => return Err(error.into()),
             }

@@ -109,7 +109,7 @@ impl Rebuild {
     }
 
     /// Starts a rebuild, unless the current one covers the entry `lost`.
-    pub(super) fn detect(&self, start: StreamStart, lost: LogId, last: Option<LogId>) {
+    pub(super) fn detect(&self, start: StreamStart, lost: LogId, newest: Option<LogId>) {
         let mut pending = self.lock();
         let known = pending.map(|pending| pending.reversion);
         if known.is_some_and(|known| (start.term, lost) <= (known.term, known.floor)) {
@@ -126,7 +126,7 @@ impl Rebuild {
         *pending = Some(Pending { reversion, challenge: runtime::random() });
         tracing::error!(
             acknowledged = lost.index,
-            last = last.map(|entry| entry.index),
+            last = newest.map(|entry| entry.index),
             "this member was reverted: it lacks entries that it acknowledged, as after a boot from an older copy of \
              its disk; {}",
             if start.receipt.is_some() { "the leader will rebuild it" } else { OLD_LEADER }

@@ -64,10 +64,10 @@ impl Adapter<Certificates> for CertificateAdapter {
             match notice {
                 Notice::Obtained { host } => tracing::info!(%host, "obtained a certificate"),
                 Notice::OrderFailed { host, cause } => {
-                    tracing::warn!(%host, cause, "cannot obtain a certificate")
+                    tracing::warn!(%host, cause, "cannot obtain a certificate");
                 }
                 Notice::SigningFailed { host, cause } => {
-                    tracing::warn!(%host, cause, "cannot sign a certificate")
+                    tracing::warn!(%host, cause, "cannot sign a certificate");
                 }
             }
         }

@@ -48,7 +48,7 @@ pub(crate) fn decode_update(message: Bytes) -> Result<Update, DecodeError> {
     for (key, value) in set {
         match key.strip_prefix(PROBE_PREFIX) {
             Some(id) => {
-                change.started_probes.extend(value.decode().map(|probe| (id.to_owned(), probe)))
+                change.started_probes.extend(value.decode().map(|probe| (id.to_owned(), probe)));
             }
             None => drop(change.set.insert(key, value)),
         }

@@ -36,7 +36,7 @@ impl Findings {
             Verdict::Present(known)
                 if known.cause == problem.cause || known.cause.len() > JOINED_BYTES_MAX => {}
             Verdict::Present(known) => {
-                known.cause = format!("{}; {}", known.cause, problem.cause).into()
+                known.cause = format!("{}; {}", known.cause, problem.cause).into();
             }
             verdict => *verdict = Verdict::Present(problem),
         }

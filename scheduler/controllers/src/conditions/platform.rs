@@ -36,7 +36,7 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     match &state.platform.backups.policy {
         Some(policy) if policy.is_rehearsal => {}
         Some(policy) if !policy.is_paused => {
-            overdue(state, view, &parts, policy.interval_ms, findings)
+            overdue(state, view, &parts, policy.interval_ms, findings);
         }
         _ => unprotected(&parts, findings),
     }

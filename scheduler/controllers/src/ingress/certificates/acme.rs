@@ -166,7 +166,7 @@ impl Attempt {
                 Arc::make_mut(&mut self.acme).account = Some(account);
             }
             Ok(Product::Order(order)) if planted("OrderValidatedBeforeCommit") => {
-                self.ready = Some(order.into())
+                self.ready = Some(order.into());
             }
             Ok(Product::Account(account)) => {
                 round.commit(Command::RegisterAcmeAccount { acme, account });
@@ -175,7 +175,7 @@ impl Attempt {
                 return Some(fail(round, host, failure));
             }
             Ok(Product::Order(order)) => {
-                round.commit(Command::OrderCertificate { host, acme, order })
+                round.commit(Command::OrderCertificate { host, acme, order });
             }
             Ok(Product::Certificate(certificate)) => {
                 round.commit(Command::StoreCertificate { host: host.clone(), certificate });
