@@ -9,6 +9,7 @@ use scheduler_core::services;
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::units::units;
 use statemachine::AgentId;
+use statemachine::agent::{Cause, Disconnect};
 use statemachine::cluster::FeatureLevel;
 use statemachine::operation::{Operate, Request};
 use statemachine::testing::{reserved, resources, volume};
@@ -188,6 +189,20 @@ fn the_backup_of_a_silent_or_stalled_agent_fails() {
             site.settle();
             assert_eq!(site.state().failures.len(), failures);
         }
+    }
+}
+
+#[test]
+fn a_backup_waits_for_an_agent_that_restarts() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    site.work(|_| false);
+    site.rig.pass_ms(MINUTE_MS);
+    let session = site.rig.harness.cluster().agents[&AGENT].session().expect("it is connected");
+    site.rig.harness.call(Disconnect { agent: AGENT, session, cause: Cause::Closed });
+    for (passed_ms, failures) in [(0, 0), (29_999, 0), (1, 1)] {
+        site.rig.pass_ms(passed_ms);
+        site.settle();
+        assert_eq!(site.state().failures.len(), failures);
     }
 }
 

@@ -11,7 +11,7 @@ use statemachine::{AgentId, Time};
 use super::context::{Context, HOUR_MS, failure, success};
 use super::orders::{AgentOrder, AgentStatus};
 
-/// How long an agent may take to confirm an order, or to return after a change of the leader.
+/// How long an agent may take to confirm an order, or to return after a restart or a change of the leader.
 const SILENCE_MAX_MS: u64 = 30_000;
 /// The next attempt reuses what restic has uploaded by then.
 pub(super) const TIMEOUT_MS: u64 = 24 * HOUR_MS;
@@ -59,12 +59,13 @@ impl Attempts {
             reports.access.as_ref() == Ok(&attempt.access) && is_enabled && !is_held
         });
         self.has_waiting = false;
+        let absent = absent_agents(context);
         for Due { unit, agent, volumes } in due(context) {
             let is_transferred = state.running().any(|transfer| affects(transfer, agent, &volumes));
             match (&reports.access, context.connected(agent)) {
                 _ if is_transferred => show(context, &volumes, "waiting for its move or restore"),
                 (Err(cause), _) => fail(context, &volumes, now, cause),
-                (_, None) if context.round.has_uptime(SILENCE_MAX_MS) => {
+                (_, None) if absent.contains(&agent) => {
                     fail(context, &volumes, now, "its agent is not connected");
                 }
                 (Ok(access), Some(_)) if may_start && !self.running.contains_key(&agent) => {
@@ -86,6 +87,16 @@ impl Attempts {
         self.has_waiting |= !self.running.is_empty();
         self.running.retain(|agent, attempt| attempt.continues(context, *agent));
     }
+}
+
+/// Returns the agents with volumes that have been disconnected for [`SILENCE_MAX_MS`].
+fn absent_agents(context: &mut Context<'_, '_>) -> BTreeSet<AgentId> {
+    let parts = context.reports.units.iter().flat_map(|unit| &unit.parts);
+    let absent = parts.filter_map(|part| part.agent).filter(|agent| {
+        context.connected(*agent).is_none()
+            && context.round.has_lasted(format!("{} absent", agent.0), SILENCE_MAX_MS)
+    });
+    absent.collect()
 }
 
 /// Lists the volumes that need a backup, in the order in which they get one.
