@@ -27,7 +27,7 @@ async fn a_session_survives_unknown_messages_and_its_feed_ends_with_it() {
     for dialect in [Dialect::Typed, Dialect::Legacy] {
         let (sender, receiver) = mpsc::channel(8);
         let send = |message| {
-            sender.try_send(dialect.encode_to_leader(ToLeader::Base(message))).expect("a session")
+            sender.try_send(dialect.encode_to_leader(ToLeader::Base(message))).expect("a session");
         };
         send(from_agent::Message::Hello(hello("cpus:4;mem:1024")));
         let request = Request::<Encoded>::new(Box::pin(ReceiverStream::new(receiver)));

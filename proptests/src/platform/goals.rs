@@ -47,7 +47,7 @@ fn certificates(model: &Model, state: &State) -> Option<String> {
                     Issuer::Acme(directory) => {
                         acme.is_none_or(|acme| {
                             *acme.directory == **directory && served.renew_at > model.date
-                        }) && model.acme.has_issued(host, served)
+                        }) && model.server.has_issued(host, served)
                     }
                 }
             });
