@@ -7,8 +7,8 @@ import subprocess
 from hashlib import sha256
 from random import Random
 
-from data_loss.gate import RSYNC_CLIENT, Gate
 from daemons import require, wait
+from data_loss.gate import Gate
 from managed import Hosts
 
 from .backups import start_cluster
