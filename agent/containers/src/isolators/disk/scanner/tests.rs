@@ -84,7 +84,7 @@ fn a_walk_is_reused_only_on_request_and_while_it_is_recent() {
         scanner.measure_tree(work.path(), freshness).expect("measured").bytes >> 20
     };
     let set_end = |time| {
-        scanner.0.lock().expect("locked").latest.get_mut(work.path()).expect("a walk").0 = time
+        scanner.0.lock().expect("locked").latest.get_mut(work.path()).expect("a walk").0 = time;
     };
     assert_eq!(grow_and_measure("a", Freshness::Current), 1);
     set_end(Instant::now() + 100 * RECENT);
