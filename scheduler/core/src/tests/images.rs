@@ -144,7 +144,7 @@ fn adopt(harness: &mut Harness, fingerprint: u64, images: &[(u64, &str)]) -> Vec
     {
         task.payload = (revision.0 + offset).to_string().into();
         task.status =
-            Some(Arc::new(Status::by_master(TaskState::Running, Reason(0), *digest, revision)));
+            Some(Arc::new(Status::by_master(TaskState::Running, Reason(0), digest, revision)));
         tasks.push(id.clone());
     }
     harness.call(hello);
