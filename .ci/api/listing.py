@@ -173,6 +173,10 @@ def breaks(released: Listing, current: Listing) -> Iterator[str]:
             yield f"{entry}: removed"
             continue
         for line in sorted(lines - current[entry]):
+            # rustdoc lists `impl From<A> for B` under A too, but only while one crate defines both types.
+            header, _, target = line.rpartition(" for ")
+            if header.startswith("impl ") and header in current.get(f"type {target}", ()):
+                continue
             similar = [it for it in sorted(current[entry] - lines) if it.split()[0] == line.split()[0] != "impl"]
             yield f"{entry}\n    was: {line}\n    now: {similar[0] if similar else 'missing'}"
 
