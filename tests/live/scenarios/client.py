@@ -35,14 +35,16 @@ class Client:
     def start(self, *words: str, output) -> subprocess.Popen:
         return subprocess.Popen([self.binary, *words], env=self.environment, stdout=output, stderr=output)
 
-    def on_terminal(self, *words: str) -> list[str]:
-        """Returns the lines that a terminal receives, without the client's own."""
+    def on_terminal(self, *words: str, prompt: str = "") -> list[str]:
+        """Returns the lines that a terminal receives, without the client's own. The text `prompt` opens the gate of that name."""
         primary, secondary = pty.openpty()
         process, received = self.start(*words, output=secondary), b""
         os.close(secondary)
         with open(primary, "rb", buffering=0) as terminal, contextlib.suppress(OSError):
             while chunk := terminal.read(4096):
                 received += chunk
+                if prompt and prompt.encode() in received:
+                    (self.directory / prompt).touch()
         assert process.wait(TIMEOUT) == 0, received
         return task_lines(received.decode())
 
@@ -63,6 +65,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         client = Client(binary, cluster)
         replaced = check_commands(client, cluster)
         check_terminal(client)
+        check_unfinished_line(client)
         check_pipe(client, rng)
         check_array(client)
         assert replaced["task_id"] not in client.run("task", "list", "--all", "--json").stdout
@@ -97,6 +100,15 @@ def check_terminal(client: Client) -> None:
         lines = client.on_terminal(*words)
         assert lines == ["\x1b[31ma\x1b[0m", "b", r"\u{1b}[2Jc"], (words, lines)
     assert client.on_terminal("task", "log", "mixed-1.0", "--raw") == ["\x1b[31ma", "\x1b[2Jc", "b"]
+
+
+def check_unfinished_line(client: Client) -> None:
+    """A terminal receives the start of a line before its end, and only once."""
+    script = f"printf 'first\\nloading'; timeout {TIMEOUT} sh -c '{client.gate('loading')}' && echo ' done'"
+    client.run("job", "run", "slow", *SMALL, "--detach", "--", script)
+    wait("the stored line", lambda: "first" in client.run("logs", "slow").stdout)
+    assert client.on_terminal("task", "log", "slow-1.0") == ["first", "loading"]
+    assert client.on_terminal("job", "logs", "slow", "-f", prompt="loading") == ["first", "loading done"]
 
 
 def check_pipe(client: Client, rng: random.Random) -> None:

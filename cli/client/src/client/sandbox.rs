@@ -172,6 +172,25 @@ impl Sandbox {
         files.seek_tail("stderr", lines, &mut self.stderr.0).await
     }
 
+    /// Returns the offset and the bytes of what follows the last newline of a file, up to one chunk. `known` is an earlier offset.
+    pub(crate) async fn last_line(
+        &mut self,
+        name: &str,
+        known: u64,
+    ) -> Result<Option<(u64, Vec<u8>)>, OutputError> {
+        let Some(files) = self.locate().await? else { return Ok(None) };
+        let Some(Chunk { size, mut data, .. }) = files.read(name, known).await? else {
+            return Ok(None);
+        };
+        let mut offset = known;
+        if known + data.len() as u64 != size {
+            offset = size.saturating_sub(CHUNK_BYTES);
+            data = files.read(name, offset).await?.map(|chunk| chunk.data).unwrap_or_default();
+        }
+        let start = data.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
+        Ok(Some((offset + start as u64, data.split_off(start))))
+    }
+
     /// Returns whether [`Self::copy`] has anything to copy.
     pub(crate) async fn has_output(&mut self) -> Result<bool, OutputError> {
         let Some(files) = self.locate().await? else { return Ok(false) };

@@ -7,6 +7,7 @@ mod reader;
 mod sandboxes;
 mod shipping;
 mod tasks;
+mod unfinished;
 
 pub(crate) use self::command::Logs;
 pub(super) use self::flags::LineFlags;

@@ -30,12 +30,14 @@ pub(super) struct Printer {
     /// Whether stdout and stderr are terminals.
     terminals: [bool; 2],
     last_task: String,
+    /// The printed start of the last task's next line.
+    begun: Option<(Stream, String)>,
 }
 
 impl Printer {
     pub(super) fn new(flags: LineFlags, layout: Layout) -> Self {
         let terminals = [io::stdout().is_terminal(), io::stderr().is_terminal()];
-        Self { flags, layout, terminals, last_task: String::new() }
+        Self { flags, layout, terminals, last_task: String::new(), begun: None }
     }
 
     /// Names a task, unless the previous output was its own.
@@ -46,16 +48,46 @@ impl Printer {
         task.clone_into(&mut self.last_task);
     }
 
+    /// Prints the new part of a line that has not ended, if its stream is a terminal.
+    pub(super) fn begin_line(
+        &mut self,
+        task: &str,
+        stream: Stream,
+        line: String,
+    ) -> io::Result<()> {
+        if self.terminals[usize::from(stream == Stream::Stderr)] {
+            let printed = self.continue_line(task, stream, &line)?;
+            self.announce(task);
+            io::stdout().write_all(with_colors_only(&line[printed..]).as_bytes())?;
+            self.begun = Some((stream, line));
+        }
+        io::stdout().flush()
+    }
+
+    /// Returns how many bytes of `text` are already printed. Ends the begun line if `text` does not continue it.
+    fn continue_line(&mut self, task: &str, stream: Stream, text: &str) -> io::Result<usize> {
+        match self.begun.take() {
+            Some((own, start))
+                if own == stream && self.last_task == task && text.starts_with(&start) =>
+            {
+                Ok(start.len())
+            }
+            Some(_) => io::stdout().write_all(b"\n").map(|()| 0),
+            None => Ok(0),
+        }
+    }
+
     pub(super) fn print(&mut self, entries: &[Entry]) -> io::Result<()> {
         let mut stdout = io::BufWriter::with_capacity(BUFFER_BYTES, io::stdout());
         let has_streams = self.layout != Layout::Prefixes && !self.flags.json;
         for entry in entries {
+            let printed = self.continue_line(&entry.task, entry.stream, &entry.text)?;
             if has_streams && self.last_task != entry.task {
                 stdout.flush()?;
                 self.announce(&entry.task);
             }
             let is_error = has_streams && entry.stream == Stream::Stderr;
-            let text = self.format(entry, self.terminals[usize::from(is_error)])?;
+            let text = self.format(entry, printed, self.terminals[usize::from(is_error)])?;
             if is_error {
                 stdout.flush()?;
                 io::stderr().write_all(text.as_bytes())?;
@@ -66,7 +98,13 @@ impl Printer {
         stdout.flush()
     }
 
-    fn format(&self, entry: &Entry, is_terminal: bool) -> serde_json::Result<String> {
+    /// Formats an entry, without the `printed` bytes of its first line.
+    fn format(
+        &self,
+        entry: &Entry,
+        mut printed: usize,
+        is_terminal: bool,
+    ) -> serde_json::Result<String> {
         let Entry { time, stream, task, workload, host, .. } = entry;
         let time = UNIX_EPOCH + Duration::from_micros(TIME_MAX.min(*time));
         let (time, instance) = (humantime::format_rfc3339_micros(time), short_name(task));
@@ -89,6 +127,7 @@ impl Printer {
             prefix.extend([&*plain(if task.is_empty() { workload } else { &instance }), " | "]);
         }
         for line in entry.lines() {
+            let line = line.get(std::mem::take(&mut printed)..).unwrap_or_default();
             let escaped = is_terminal.then(|| with_colors_only(line.trim_end_matches('\r')));
             text.extend([prefix.as_str(), escaped.as_deref().unwrap_or(line), "\n"]);
         }

@@ -88,6 +88,11 @@ impl Sandboxes {
         Ok(())
     }
 
+    /// Removes an opened task, and returns its sandbox.
+    pub(super) fn take(&mut self, id: &str) -> Option<Sandbox> {
+        self.opened.remove(id).flatten()
+    }
+
     /// Returns whether an opened task has no sandbox any more.
     pub(super) async fn is_gone(&mut self, id: &str) -> bool {
         match self.opened.get_mut(id) {
@@ -98,7 +103,7 @@ impl Sandboxes {
 
     /// Closes a task whose lines came from the store. Only its sandbox shows whether a full disk has dropped any.
     pub(super) async fn close(&mut self, id: &str) {
-        if let Some(Some(mut sandbox)) = self.opened.remove(id) {
+        if let Some(mut sandbox) = self.take(id) {
             self.has_gap |= sandbox.check_drops().await.is_ok() && sandbox.has_gap();
         }
     }

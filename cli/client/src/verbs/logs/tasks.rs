@@ -15,6 +15,7 @@ use super::flags::LineFlags;
 use super::printer::Layout;
 use super::reader::Reader;
 use super::sandboxes::Listed;
+use super::unfinished::Unfinished;
 use crate::client::{Leader, OutputError, RouteError};
 use crate::exit;
 use crate::say::{chain, say};
@@ -32,13 +33,20 @@ pub(crate) struct TaskOutput {
     tail: Option<u64>,
     /// The followed queries. Tasks that appear later get a new one, because their first lines precede these cursors.
     queries: Vec<Query>,
+    unfinished: Option<Box<Unfinished>>,
 }
 
 impl TaskOutput {
     pub(crate) fn new(tail: Option<u64>, follows: bool) -> Self {
         let mut reader = Reader::new(&LineFlags::default(), Layout::Headings, tail, follows);
         reader.ignores_failures = true;
-        Self { reader, prefers_store: io::stdout().is_terminal(), tail, queries: Vec::new() }
+        Self {
+            reader,
+            prefers_store: io::stdout().is_terminal(),
+            tail,
+            queries: Vec::new(),
+            unfinished: None,
+        }
     }
 
     /// Prints one task without a heading, and leaves its errors to [`Self::take_failure`].
@@ -106,11 +114,39 @@ impl TaskOutput {
                 self.reader.is_raw.insert(id, true);
             }
         }
+        Box::pin(self.print_unfinished(leader, framework, tasks)).await?;
         self.tail = None;
         let Reader { sandboxes, printer, is_raw, .. } = &mut self.reader;
         let raw: Vec<_> =
             tasks.iter().filter(|task| is_raw.get(&task.id) == Some(&true)).cloned().collect();
         Box::pin(sandboxes.print(leader, framework, &raw, printer)).await
+    }
+
+    /// Prints the start of the current line, if only one task runs and its lines come from the store.
+    async fn print_unfinished(
+        &mut self,
+        leader: &Leader,
+        framework: &str,
+        tasks: &[Listed],
+    ) -> anyhow::Result<()> {
+        let Reader { sandboxes, printer, is_raw, follows, .. } = &mut self.reader;
+        let running: Vec<_> =
+            tasks.iter().filter(|task| !task.has_ended).take(2).cloned().collect();
+        let [Listed { id, .. }] = &running[..] else { return Ok(()) };
+        if !self.prefers_store || sandboxes.holds_partial_lines || is_raw.get(id) == Some(&true) {
+            return Ok(());
+        }
+        if self.unfinished.as_ref().is_none_or(|known| known.task != *id) {
+            sandboxes.open(leader, framework, &running).await?;
+            self.unfinished =
+                sandboxes.take(id).map(|sandbox| Box::new(Unfinished::new(id.clone(), sandbox)));
+        }
+        if let Some(unfinished) = &mut self.unfinished
+            && let Some((stream, line)) = unfinished.poll(*follows).await
+        {
+            printer.begin_line(id, stream, line)?;
+        }
+        Ok(())
     }
 
     /// Prints the stored lines of a task whose sandbox cannot be read, and returns whether it has any.
