@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use platform_state::backups::{Command, DELETION, REPOSITORY};
+use platform_state::backups::{Command, DELETION, REPOSITORY, Source};
 use scheduler_core::volumes::units::Part;
 use statemachine::Time;
 
@@ -41,6 +41,13 @@ impl Maintenance {
     pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, are_backups_done: bool) {
         let state = context.state;
         self.job.take_if(|job| job.repository != context.repository());
+        // A restore takes no lock, and a deletion rewrites the files that it reads.
+        if self.locks_repository()
+            && state.running().any(|transfer| matches!(transfer.source, Source::Backup { .. }))
+        {
+            self.job = None;
+            context.round.wake_in(0);
+        }
         if self.job.is_none() && are_backups_done && state.running().next().is_none() {
             self.job = Job::due(context);
         }

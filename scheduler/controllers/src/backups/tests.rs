@@ -131,17 +131,31 @@ fn a_snapshot_is_deleted_after_its_expiry_and_the_next_leader_retries() {
     assert!(site.state().expired.is_empty() && site.state().failures.is_empty());
 }
 
-#[test]
-fn a_restore_that_was_planned_before_the_expiry_is_rejected() {
-    let mut site = Site::deleting();
-    let backup = site.state().expired.values().next().expect("a backup").clone();
+/// Returns the command that restores the first of some backups.
+fn restore<'a>(mut all: impl Iterator<Item = &'a Arc<backups::Backup>>) -> Command {
+    let backup = all.next().expect("a backup");
     let source = Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes: 0 };
     let volumes = vec![(backup.volumes()[0].clone(), "data".into())];
     let transfers = vec![Transfer { at: backup.at, source, volumes, phase: Phase::Copying(AGENT) }];
-    let command = services::Command::Platform(Command::StartTransfers { transfers }.into());
+    Command::StartTransfers { transfers }
+}
+
+#[test]
+fn a_restore_that_was_planned_before_the_expiry_is_rejected() {
+    let mut site = Site::deleting();
+    let command = services::Command::Platform(restore(site.state().expired.values()).into());
     assert!(
         site.rig.harness.request(&command).expect_err("rejected").to_string().contains("expired")
     );
+}
+
+#[test]
+fn a_restore_interrupts_a_deletion() {
+    let mut site = Site::deleting();
+    let command = restore(site.state().catalog.values());
+    site.rig.request(command);
+    assert!(site.agent_order().is_some() && site.rig.orders.is_empty());
+    assert_eq!((site.state().expired.len(), site.state().failures.len()), (3, 0));
 }
 
 #[test]
