@@ -7,6 +7,7 @@ use scheduler_core::model::Scale;
 use scheduler_core::testing::{Harness, job_spec, spec};
 use scheduler_core::{Host, services};
 use statemachine::TaskState;
+use statemachine::agent::{Cause, Disconnect};
 use statemachine::cluster::FeatureLevel;
 
 use super::{Findings, Recorder, Survey};
@@ -239,4 +240,20 @@ proptest! {
         }
         prop_assert!(events(&rig) as u64 <= 12 + seconds / 360, "{} events in {seconds} s", events(&rig));
     }
+}
+
+#[test]
+fn a_service_on_a_disconnected_agent_names_its_host() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("web", spec(1), Scale::Count(1));
+    harness.run(3, |_| ());
+    let agent = harness.instances("web")[0].agent;
+    let session = harness.cluster().agents[&agent].session().expect("it is connected");
+    harness.call(Disconnect { agent, session, cause: Cause::Closed });
+    let mut findings = Findings::default();
+    super::workloads::check(harness.state(), harness.host.view(), &mut findings);
+    assert!(
+        format!("{findings:?}").contains("the agent on node-0 is disconnected"),
+        "{findings:?}"
+    );
 }

@@ -98,7 +98,18 @@ fn reason(state: &State, view: View<'_>, service: &Service, status: &Status) -> 
         status.reason(state, view)
     };
     let failed = || failure(service).map(|message| format!("an instance failed: {message}"));
-    reason.or_else(failed).unwrap_or_else(|| "its instances are not ready".into())
+    let disconnected = || {
+        let mut agents = service
+            .instances
+            .values()
+            .filter_map(|instance| view.cluster.agents.get(&instance.agent));
+        let host = &agents.find(|agent| agent.session().is_none())?.description.hostname;
+        Some(format!("the agent on {host} is disconnected"))
+    };
+    reason
+        .or_else(disconnected)
+        .or_else(failed)
+        .unwrap_or_else(|| "its instances are not ready".into())
 }
 
 fn of_job(job: &Job) -> Option<Problem> {
