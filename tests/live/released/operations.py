@@ -105,7 +105,7 @@ class Operations:
             subjects = [it for it in self.call("GET", "/api/backups")["subjects"] if it["name"] != "(verification)"]
             return [it for it in subjects if not it["isExcluded"] and (it["lastMs"] or 0) < requested]
 
-        # An upload that had not begun fails while its agent is disconnected, and would be retried only after ten minutes.
+        # A leader of 0.4.0 fails a queued upload as soon as its agent disconnects, and retries it only after ten minutes.
         def is_deferred(subject: dict) -> bool:
             return restarts_agents and subject["failure"] == "its agent is not connected"
 

@@ -111,7 +111,7 @@ impl Verb {
                     .call(routes::CONFIRM_RESTORE)
                     .await
                     .context("cannot confirm the restore")?;
-                say("new volumes do not wait for hosts that the masters do not know");
+                say("no restore awaits confirmation now, so new volumes can be created");
                 Ok(())
             }
             Self::Now(it) => it.back_up().await.context("cannot back up"),
