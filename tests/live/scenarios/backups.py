@@ -146,7 +146,9 @@ def run_interrupted(mesolith: str, _: Random) -> None:
 
         wait("the refused launch", is_refused)
         assert "without its data" in shop.run("backup", "now", "team/shop", status=1)
-        assert "without its data" in shop.run("service", "export-volume", "team/shop", "empty.tar", "--volume", "data", status=1)
+        # During a retry of the launch, the export fails because the volume is in use.
+        export = ("service", "export-volume", "team/shop", "empty.tar", "--volume", "data")
+        wait("the rejected export", lambda: "without its data" in shop.run(*export, status=1))
         shop.compose("restore")
         assert shop.sh("cat /a/note /anonymous/note").split() == ["kept", "kept"]
         shop.run("backup", "now", "team/shop")
