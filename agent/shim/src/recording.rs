@@ -11,8 +11,10 @@ use std::time::{Duration, Instant, SystemTime};
 use agent_model::sandbox_layout::executor_of;
 use agent_sys::file;
 use task_logs::api::Stream;
+use task_logs::sandbox::UNSTORED_MARKER;
 use task_logs::write::{CHUNK_BYTES, Recorder};
 
+use crate::container::log::Log;
 use crate::container::spec::Spec;
 
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,6 +78,7 @@ pub(crate) fn copy(
     if let skipped @ 1.. = (size - *offset).saturating_sub(COPY_BYTES_MAX) {
         recorder.flush();
         recorder.write(format!("mesolith: {skipped} bytes are only in the sandbox\n").as_bytes());
+        let _ = Log::open(&spec.directory, UNSTORED_MARKER, spec.user.clone(), None);
         *offset += skipped;
     }
     let mut chunk = [0; CHUNK_BYTES];

@@ -38,7 +38,7 @@ class Client:
     def on_terminal(self, *words: str, prompt: str = "") -> list[str]:
         """Returns the lines that a terminal receives, without the client's own. The text `prompt` opens the gate of that name."""
         primary, secondary = pty.openpty()
-        process, received = self.start(*words, output=secondary), b""
+        process, received = self.start(*words, output=secondary), bytearray()
         os.close(secondary)
         with open(primary, "rb", buffering=0) as terminal, contextlib.suppress(OSError):
             while chunk := terminal.read(4096):
@@ -66,6 +66,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         replaced = check_commands(client, cluster)
         check_terminal(client)
         check_unfinished_line(client)
+        check_burst(client)
         check_pipe(client, rng)
         check_array(client)
         assert replaced["task_id"] not in client.run("task", "list", "--all", "--json").stdout
@@ -109,6 +110,15 @@ def check_unfinished_line(client: Client) -> None:
     wait("the stored line", lambda: "first" in client.run("logs", "slow").stdout)
     assert client.on_terminal("task", "log", "slow-1.0") == ["first", "loading"]
     assert client.on_terminal("job", "logs", "slow", "-f", prompt="loading") == ["first", "loading done"]
+
+
+def check_burst(client: Client) -> None:
+    """A terminal receives output that was too large for the store."""
+    (client.directory / "burst").write_text("first\n" + ("x" * 65_535 + "\n") * 260)
+    client.run("job", "run", "burst", *SMALL, "--detach", "--", f"cp {client.directory}/burst . && mv burst stdout")
+    client.run("job", "wait", "burst")
+    lines = client.on_terminal("job", "logs", "burst")
+    assert (lines[0], len(lines)) == ("first", 261), (lines[0][:80], len(lines))
 
 
 def check_pipe(client: Client, rng: random.Random) -> None:

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal};
 
 use protocol::v1::ContainerId;
-use task_logs::sandbox::{DROP_MARKER, truncation_marker};
+use task_logs::sandbox::{DROP_MARKER, UNSTORED_MARKER, truncation_marker};
 use task_logs::write::LINE_BYTES_MAX;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
@@ -109,6 +109,12 @@ impl Sandbox {
             say("warning: the output is incomplete: the agent's disk was full");
         }
         Ok(())
+    }
+
+    /// Returns whether the sandbox has output that the stored lines lack.
+    pub(crate) async fn has_unstored_output(&mut self) -> bool {
+        let Ok(Some(files)) = self.locate().await else { return false };
+        matches!(files.read(UNSTORED_MARKER, 0).await, Ok(Some(_)))
     }
 
     /// Makes a missing sandbox an error. Otherwise it has no output yet.

@@ -22,7 +22,7 @@ const POLLS_PER_STATE_CHECK: u32 = 5;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const EXAMPLES: &str = "\
-Its stdout goes to stdout, its stderr to stderr.
+Its stdout goes to stdout, its stderr to stderr. The exit code is 125 if a part of the output is missing.
 
 Examples:
   mesolith task log my-task
@@ -52,11 +52,10 @@ impl TaskLog {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let task = self.selector.task.clone();
         block_on(Box::pin(self.show()))
-            .with_context(|| format!("cannot read the log of task {task}"))?;
-        Ok(ExitCode::SUCCESS)
+            .with_context(|| format!("cannot read the log of task {task}"))
     }
 
-    async fn show(&mut self) -> anyhow::Result<()> {
+    async fn show(&mut self) -> anyhow::Result<ExitCode> {
         let leader = self.selector.leader();
         let output = TaskOutput::new(self.tail, self.follow);
         let (task, has_ended) = match self.selector.find(&leader).await {
@@ -64,9 +63,9 @@ impl TaskLog {
                 let Some(id) = unlisted::task_id(&leader, &self.selector.task).await else {
                     return Err(error);
                 };
-                let has_lines =
-                    output.of_one(None, self.raw).print_without_sandbox(&leader, &id).await?;
-                return if has_lines { Ok(()) } else { Err(error) };
+                let mut output = output.of_one(None, self.raw);
+                let has_lines = output.print_without_sandbox(&leader, &id).await?;
+                return if has_lines { Ok(output.finish(ExitCode::SUCCESS)) } else { Err(error) };
             }
             found => found?,
         };
@@ -87,7 +86,7 @@ impl TaskLog {
             }
             self.print(&leader, &mut output, &listed, true).await?;
         }
-        Ok(())
+        Ok(output.finish(ExitCode::SUCCESS))
     }
 
     /// Prints new output. If it `waits`, it outlasts a restart of the agent.

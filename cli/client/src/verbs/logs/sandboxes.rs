@@ -101,6 +101,12 @@ impl Sandboxes {
         }
     }
 
+    /// Returns whether an opened task has output that the stored lines lack.
+    pub(super) async fn has_unstored_output(&mut self, id: &str) -> bool {
+        let Some(Some(sandbox)) = self.opened.get_mut(id) else { return false };
+        sandbox.has_unstored_output().await
+    }
+
     /// Closes a task whose lines came from the store. Only its sandbox shows whether a full disk has dropped any.
     pub(super) async fn close(&mut self, id: &str) {
         if let Some(mut sandbox) = self.take(id) {

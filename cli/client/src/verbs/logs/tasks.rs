@@ -93,6 +93,7 @@ impl TaskOutput {
     ) -> anyhow::Result<ExitCode> {
         self.reader.sandboxes.failures.clear();
         if self.prefers_store {
+            Box::pin(self.prefer_fuller_sandboxes(leader, framework, tasks)).await?;
             let new: Vec<_> = self.undecided(tasks).iter().map(|task| task.id.as_str()).collect();
             for ids in new.chunks(QUERY_TASKS_MAX).take(QUERIES_MAX - self.queries.len()) {
                 self.queries.extend(query_of(ids, self.tail));
@@ -120,6 +121,26 @@ impl TaskOutput {
         let raw: Vec<_> =
             tasks.iter().filter(|task| is_raw.get(&task.id) == Some(&true)).cloned().collect();
         Box::pin(sandboxes.print(leader, framework, &raw, printer)).await
+    }
+
+    /// Chooses the sandbox for the tasks that have written more at once than the store takes.
+    async fn prefer_fuller_sandboxes(
+        &mut self,
+        leader: &Leader,
+        framework: &str,
+        tasks: &[Listed],
+    ) -> anyhow::Result<()> {
+        let mut new: Vec<_> = self.undecided(tasks).into_iter().cloned().collect();
+        new.retain(|task| task.has_ended || !self.reader.follows);
+        self.reader.sandboxes.open(leader, framework, &new).await?;
+        for Listed { id, .. } in new {
+            if self.reader.sandboxes.has_unstored_output(&id).await {
+                self.reader.is_raw.insert(id, true);
+            } else {
+                self.reader.sandboxes.take(&id);
+            }
+        }
+        Ok(())
     }
 
     /// Prints the start of the current line, if only one task runs and its lines come from the store.
@@ -233,6 +254,10 @@ impl TaskOutput {
                 self.reader.report(failure);
             } else if has_lines && task.has_ended {
                 self.reader.sandboxes.open(leader, framework, std::slice::from_ref(task)).await?;
+                if self.reader.sandboxes.has_unstored_output(id).await {
+                    let name = short_name(id);
+                    self.reader.report(format!("warning: the output is incomplete; `mesolith task log {name}` prints all of it"));
+                }
                 self.reader.sandboxes.close(id).await;
             }
         }
