@@ -36,6 +36,7 @@ export type BackupOverview = {
   retentionMs: number;
   subjects: Array<BackupSubject>;
   transfers: Array<VolumeTransfer>;
+  unrestorable: Array<string>;
 };
 export type BackupSubject = {
   failedMs: number | null;

@@ -106,6 +106,8 @@ pub struct Overview {
     /// The backups of volumes, oldest first.
     pub backups: Vec<Backup>,
     pub transfers: Vec<Transfer>,
+    /// The services that no restore can start, because an absent host may have data that no backup has. Each has its remedy.
+    pub unrestorable: Vec<String>,
 }
 
 /// Something that backups protect.

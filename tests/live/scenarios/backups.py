@@ -98,6 +98,8 @@ def run_conflict(mesolith: str, _: Random) -> None:
         shop, master = start_cluster(hosts), hosts.all[0]
         hosts.cli("agent", "deactivate", master.name)
         shop.up()
+        shop.sh("echo kept >/anonymous/note")
+        wait("the anonymous volume", lambda: len(json.loads(shop.run("service", "volumes", "--json"))) == 3)
         hosts.cli("backup", "enable", hosts.directory / "repository")
         shop.run("backup", "now", "team/shop")
         back_up(master)

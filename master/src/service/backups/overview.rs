@@ -7,6 +7,7 @@ use platform_state::backups::{
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
+use scheduler_core::volumes::transfers::unreported_data;
 use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 
@@ -175,5 +176,9 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         }),
         backups: backups.collect(),
         transfers: transfers.map(describe).collect(),
+        unrestorable: unreported_data(context.state, path)
+            .filter(|(service, _)| may_view(service.as_str()))
+            .map(|(service, hold)| format!("{service}: {}", hold.describe(context.view)))
+            .collect(),
     }
 }

@@ -33,9 +33,11 @@ impl RestoreFlags {
         leader: &Leader,
         path: String,
     ) -> anyhow::Result<ExitCode> {
-        self.restore(leader, Selection { path: Some(path), ..Selection::default() })
-            .await
-            .map(|()| ExitCode::SUCCESS)
+        self.restore(leader, Selection { path: Some(path.clone()), ..Selection::default() })
+            .await?;
+        let waiting = leader.call(routes::BACKUPS.query("path", &path)).await?.unrestorable;
+        anyhow::ensure!(waiting.is_empty(), "a restore cannot start {}", waiting.join("; "));
+        Ok(ExitCode::SUCCESS)
     }
 
     pub(super) async fn restore(
