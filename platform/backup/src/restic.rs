@@ -281,15 +281,24 @@ impl Repository {
 
     /// Lists the snapshots of the file `name`, newest first, each with its id and its time.
     pub fn snapshots_of(&self, name: &str) -> io::Result<Vec<(String, String)>> {
+        self.list(&["--tag", name], &mut || Ok(()))
+    }
+
+    /// Lists the ids of all snapshots.
+    pub fn snapshot_ids(&self, watch: Watch<'_>) -> io::Result<Vec<String>> {
+        Ok(self.list(&["--no-lock"], watch)?.into_iter().map(|(id, _)| id).collect())
+    }
+
+    fn list(&self, flags: &[&str], watch: Watch<'_>) -> io::Result<Vec<(String, String)>> {
         #[derive(Deserialize)]
         struct Listed {
             id: String,
             time: String,
         }
         let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["snapshots", "--json", "--tag", name]);
-        Running::start("restic", command.stdout(output.try_clone()?))?
-            .finish(&[], &mut || Ok(()))?;
+        let mut command = self.command(&["snapshots", "--json"]);
+        Running::start("restic", command.args(flags).stdout(output.try_clone()?))?
+            .finish(&[], watch)?;
         output.rewind()?;
         let listed: Option<Vec<Listed>> = serde_json::from_reader(io::BufReader::new(output))?;
         Ok(listed.into_iter().flatten().rev().map(|it| (it.id, it.time)).collect())

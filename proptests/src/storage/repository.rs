@@ -65,7 +65,10 @@ impl Repository {
     fn perform(&mut self, location: &Arc<str>, task: &Task, now: u64) -> Outcome {
         let fails = now < self.failing_until;
         let done = match task {
-            Task::Open | Task::Verify { .. } => Done::Nothing,
+            Task::Open => Done::Nothing,
+            Task::Verify { .. } => Done::Verified(
+                self.snapshots.keys().filter(|id| self.has(id)).map(ToString::to_string).collect(),
+            ),
             Task::StoreBlob(_) => Done::Blob(self.store(location)),
             Task::StoreJournal => {
                 Done::Journal { keys: self.store(location), journal: self.store(location) }

@@ -34,6 +34,10 @@ pub(super) fn perform(
             cluster.open()?;
             cluster.verify((*part, *parts), watch)?;
             volumes.verify((*part, *parts), watch)?;
+            let mut stored = BTreeSet::new();
+            stored.extend(cluster.snapshot_ids(watch)?);
+            stored.extend(volumes.snapshot_ids(watch)?);
+            return Ok(Done::Verified(stored));
         }
         Task::Delete(backups) => {
             for (repository, has_volumes) in [(volumes, true), (cluster, false)] {

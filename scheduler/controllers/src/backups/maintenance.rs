@@ -8,7 +8,7 @@ use scheduler_core::volumes::units::Part;
 use statemachine::Time;
 
 use super::context::{Context, Extension, failure};
-use super::orders::{Outcome, Task};
+use super::orders::{Done, Outcome, Task};
 
 /// Each verification reads one of this many parts of the content.
 const VERIFIED_PARTS: u64 = 7;
@@ -29,7 +29,7 @@ struct Job {
     at: Time,
     repository: Option<Arc<str>>,
     task: Task,
-    /// The numbers of the backups that it deletes.
+    /// The numbers of the backups that it deletes or verifies.
     numbers: Vec<u64>,
 }
 
@@ -92,11 +92,11 @@ impl Job {
         // A part that is corrupt is read again until it is repaired.
         let part = state.verified_at.0 / state.policy.as_ref()?.interval_ms;
         let task = Task::Verify { part, parts: VERIFIED_PARTS };
-        (is_unverified && state.journal().is_some()).then_some(Self {
+        (is_unverified && state.journal().is_some()).then(|| Self {
             at,
             repository,
             task,
-            numbers: Vec::new(),
+            numbers: state.catalog.keys().copied().collect(),
         })
     }
 
@@ -109,11 +109,38 @@ impl Job {
                 vec![DELETION.into()],
                 &format!("cannot delete expired backups: {cause}"),
             ),
-            (_, Ok(_)) => Command::RecordVerification { at, expired: expiring(context, at) },
+            (_, Ok(Done::Verified(stored))) => verdict(context, at, &numbers, &stored),
+            (_, Ok(_)) => failure(at, vec![REPOSITORY.into()], "the snapshots were not listed"),
             (_, Err(cause)) => failure(at, vec![REPOSITORY.into()], &cause),
         };
         context.record([result]);
     }
+}
+
+/// Fails a verification if a backup that is to stay has no snapshot. Nothing expires then, since an older backup may be
+/// the only one left.
+fn verdict(
+    context: &Context<'_, '_>,
+    at: Time,
+    listed: &[u64],
+    stored: &BTreeSet<String>,
+) -> Command {
+    let expired = expiring(context, at);
+    // Some versions of restic name a new snapshot by the start of its id.
+    let is_stored =
+        |id: &str| stored.range(id.to_owned()..).next().is_some_and(|full| full.starts_with(id));
+    let missing: Vec<&str> = listed
+        .iter()
+        .filter_map(|number| Some((number, &*context.state.catalog.get(number)?.snapshot)))
+        .filter(|(number, id)| !is_stored(id) && !expired.contains(number))
+        .map(|(_, id)| id)
+        .collect();
+    let Some(newest) = missing.last() else { return Command::RecordVerification { at, expired } };
+    let cause = format!(
+        "the repository lacks {} listed snapshot(s), such as {newest:.8}; put them back, or run `mesolith backup enable` with a new repository",
+        missing.len()
+    );
+    failure(at, vec![REPOSITORY.into()], &cause)
 }
 
 /// Lists the backups that are beyond the policy at a time.

@@ -1,6 +1,6 @@
 //! What the controller of backups exchanges with its adapter. None of it has a decrypted secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::backups::{Backup, Policy};
@@ -63,9 +63,17 @@ pub type Outcome = Result<Done, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Nothing,
+    /// The full ids of the snapshots in both repositories.
+    Verified(BTreeSet<String>),
     Blob(Snapshot),
-    Journal { keys: Snapshot, journal: Snapshot },
-    Recovery { policy: Arc<Policy>, node_key: Arc<str> },
+    Journal {
+        keys: Snapshot,
+        journal: Snapshot,
+    },
+    Recovery {
+        policy: Arc<Policy>,
+        node_key: Arc<str>,
+    },
 }
 
 /// The current orders of all agents. An agent cancels an order that is no longer among them.

@@ -101,6 +101,9 @@ impl Site {
                 Some(Order::Repository(_, Task::StoreJournal)) => {
                     Done::Journal { keys: self.snapshot(), journal: self.snapshot() }
                 }
+                Some(order) if is_verification(order) => {
+                    Done::Verified((1..=self.snapshots).map(|id| id.to_string()).collect())
+                }
                 Some(_) => Done::Nothing,
             };
             self.rig.complete(|order| !stalls(order), Ok(done));
@@ -179,6 +182,21 @@ fn a_stalled_verification_blocks_no_backup_and_times_out() {
     site.rig.pass_ms(HOUR_MS);
     site.settle();
     assert_eq!(&*site.state().failures[REPOSITORY].cause, "timed out after 1 h");
+}
+
+#[test]
+fn a_missing_snapshot_fails_the_verification_unless_it_expires() {
+    for missing in 1..=6 {
+        let mut site = Site::at_level(FeatureLevel::LATEST);
+        site.work(is_deletion);
+        site.rig.pass_ms(MINUTE_MS);
+        site.work(is_verification);
+        let stored = (1..=6).filter(|id| *id != missing).map(|id| format!("{id}abc")).collect();
+        site.rig.complete(is_verification, Ok(Done::Verified(stored)));
+        site.settle();
+        let outcome = (site.state().failures.contains_key(REPOSITORY), site.state().catalog.len());
+        assert_eq!(outcome, if missing > 3 { (true, 6) } else { (false, 3) }, "{missing}");
+    }
 }
 
 #[test]
