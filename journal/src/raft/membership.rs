@@ -105,7 +105,7 @@ pub(crate) async fn remove(core: &JournalContext, raft: &Raft, node: u64) -> Cha
         return Err(ChangeError::Invalid(format!("node {node} is the only voter")));
     }
     voters.remove(&node);
-    await_majority(core, raft, &voters, &format!("remove node {node}")).await?;
+    await_majority(core, raft, &voters).await?;
     change(raft, ChangeMembers::RemoveVoters(BTreeSet::from([node]))).await?;
     remove_former_voter(raft, node).await
 }
@@ -129,7 +129,7 @@ pub(crate) async fn replace(
     }
     add_learner(raft, new, member).await?;
     voters.insert(new);
-    await_majority(core, raft, &voters, &format!("replace node {old}")).await?;
+    await_majority(core, raft, &voters).await?;
     change(raft, ChangeMembers::ReplaceAllVoters(voters)).await?;
     remove_former_voter(raft, old).await
 }
@@ -187,12 +187,7 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
 }
 
 /// Waits until a majority of `voters` has responded and has every entry that was committed before this call.
-async fn await_majority(
-    core: &JournalContext,
-    raft: &Raft,
-    voters: &BTreeSet<u64>,
-    operation: &str,
-) -> Change {
+async fn await_majority(core: &JournalContext, raft: &Raft, voters: &BTreeSet<u64>) -> Change {
     let (requested, committed) = (runtime::now(), raft.metrics().borrow_watched().local_committed);
     let lagging = |metrics: &RaftMetrics<TypeConfig>| -> Vec<u64> {
         let is_current = |node: u64| {
@@ -228,7 +223,7 @@ async fn await_majority(
     let causes: Vec<_> =
         nodes.iter().map(|node| format!("node {node} is unreachable or behind")).collect();
     Err(ChangeError::Invalid(format!(
-        "cannot {operation}: writes would stop, because {}; retry once `mesolith quorum show` lists it as up to date",
+        "writes would stop, because {}; retry once `mesolith quorum show` lists it as up to date",
         causes.join(" and ")
     )))
 }
