@@ -165,7 +165,7 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
         return Ok(());
     }
     // openraft rejects writes from here on, so a lagging target would cause an outage.
-    await_majority(core, raft, &BTreeSet::from([node]), "transfer leadership").await?;
+    await_majority(core, raft, &BTreeSet::from([node])).await?;
     let term = raft.metrics().borrow_watched().current_term;
     core.transfer_term.store(term, Ordering::SeqCst);
     tracing::info!(term, to = node, "transferring leadership on request");
