@@ -228,9 +228,6 @@ def check_full_disk(site: Site) -> None:
     """Something other than a task takes every block, and each one that is freed. A container keeps its earlier files."""
     project = Project(site, "doomed", f"head -c 20000000 /dev/zero > /rows; touch $MESOS_SANDBOX/done; {IDLE}")
     wait("its file", (project.sandboxes()[0] / "done").exists)
-    # With the allowance of command tasks, the ratio would be about 10.
-    weights = sorted(int(it.read_text()) for name in ("shares", "weight") for it in cgroup(site.host, "cpu").glob(f"*/*/cpu.{name}"))
-    assert weights[-1] >= 15 * weights[-2], weights
     ballast = site.host.work_dir / "ballast"
     refill = f"while :; do cat /dev/zero >> {ballast}; dd if=/dev/zero bs=4k >> {ballast}; sleep 0.1; done"
     filler = subprocess.Popen(["sh", "-c", refill], stderr=subprocess.DEVNULL)

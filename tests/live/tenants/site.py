@@ -83,11 +83,11 @@ class Stream:
 
 
 class Site:
-    def __init__(self, mesolith: str, hosts: Hosts) -> None:
+    def __init__(self, mesolith: str, hosts: Hosts, resources: str = "cpus:8;mem:8192;disk:4096") -> None:
         self.mesolith, self.hosts, self.host = mesolith, hosts, next(iter(hosts))
         self.directory, self.ca = hosts.directory, self.host.work_dir / "node/ca.pem"
         save_all(hosts.registry)
-        self.host.init("--agent-flag=--resources=cpus:8;mem:8192;disk:4096")
+        self.host.init(f"--agent-flag=--resources={resources}")
         self.node = Caller(self, "the master's node", certificate=self.host.certificate)
         self.root = Caller(self, "root", certificate=self.host.administrator)
         self.anonymous = Caller(self, "anonymous")
