@@ -115,7 +115,9 @@ export function useApi<T>(endpoint: string, params: Params, poll: boolean | numb
       const began = performance.now();
       try {
         const init = { signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) };
-        const data = await (await send(url(endpoint, { ...params, min_index: minIndex }), init)).json();
+        // The leader serves the typed API, which is always current.
+        const target = endpoint.startsWith("/api/workloads/") ? key : url(endpoint, { ...params, min_index: minIndex });
+        const data = await (await send(target, init)).json();
         if (signal.aborted) return;
         setState({ key, data });
         if (poll) schedule(poll === true ? POLL_MS : Math.max(poll, COSTLY_SPACING * (performance.now() - began)));

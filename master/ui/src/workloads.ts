@@ -21,6 +21,11 @@ export function applicationLink(group: string, params: Params = {}): string {
   return link(["applications", ...segments(group)], params);
 }
 
+/** Returns a group as it follows a route's name. */
+export function groupPath(group: string): string {
+  return segments(group).map(encodeURIComponent).join("/");
+}
+
 /** Returns the group that directly contains a service, which is empty for the root. */
 export function groupOf(id: string): string {
   return id.slice(0, id.lastIndexOf("/"));

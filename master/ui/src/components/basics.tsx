@@ -11,7 +11,7 @@ const TONES = Object.entries({
   good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added|serving|succeeded|completed)$/,
   bad: /FAILED|FAILING|UNSATISFIABLE|ERROR|LOST|GONE|DROPPED|UNREACHABLE|UNHEALTHY|DOWN|LIMIT|removed|_(stalled|behind|overdue|expired|unavailable|conflicting)$/i,
   warn: /_(back|off|cloned|unconfirmed)$|DRAIN|DEACTIVATED|DISCONNECTED|RECOVERED|KILLING|REFUSED|GUARANTEES|CONSTRAINTS|degraded|disconnected|restarted|rolled-back|canary|retrying|queued|waiting/,
-  info: /STAGING|STARTING|FINISHED|FOLLOWER|changed|volume|deploying|running|staging|starting/,
+  info: /STAGING|STARTING|FINISHED|FOLLOWER|changed|volume|deploying|running|staging|starting|saving|restoring/,
 });
 
 export function tone(state: string): string {

@@ -1,12 +1,12 @@
 // Shows what a change would do, and the fields that differ between two definitions.
 import type { VNode } from "preact";
 import { sentence } from "../format";
-import type { FieldChange, JobChange, JobChanges, Plan, PlannedService, Victim } from "../responses";
+import type { FieldChange, JobChange, JobChanges, Plan, PlannedService, ReleasePlan, Victim } from "../responses";
 import { plural } from "../workloads";
 import { Time } from "./basics";
 
 /** The response to a dry run. */
-export type AnyPlan = Partial<Plan & JobChanges>;
+export type AnyPlan = Partial<Plan & JobChanges & ReleasePlan>;
 
 const ACTIONS: Record<string, string> = { start: "Create", scale: "Change without a restart", restart: "Rolling update", stop: "Remove" };
 const JOB_ACTIONS: Record<string, string> = { created: "Create", updated: "Change", unchanged: "Unchanged" };
@@ -96,9 +96,19 @@ function JobPlan({ job }: { job: JobChange }): VNode {
   );
 }
 
-export function PlanView({ plan: { services = [], jobs = [], ignoredFields = [] } }: { plan: AnyPlan }): VNode {
+export function PlanView({ plan: { services = [], jobs = [], ignoredFields = [], restores, snapshotAt } }: { plan: AnyPlan }): VNode {
   return (
     <div class="plan">
+      {restores && (
+        <p>
+          The application returns to <b>release {restores}</b>.{!snapshotAt && " Its volumes keep their current data."}
+        </p>
+      )}
+      {restores && snapshotAt && (
+        <p class="notice bad">
+          It stops while its volumes return to the snapshot of <Time value={snapshotAt} />. Newer data is discarded.
+        </p>
+      )}
       <Warnings tone="bad" texts={ignoredFields.map((it) => `the unknown field ${it} has no effect; check its spelling`)} />
       {services.map((it) => (
         <ServicePlan key={it.id} service={it} />

@@ -7,11 +7,13 @@ import { Incidents } from "../components/incidents";
 import { Traffic } from "../components/ingress";
 import { Logs } from "../components/stored-logs";
 import { addresses } from "../components/reach";
+import { ReleaseNotice, ReleaseTable, RollBack, StopAndStart } from "../components/releases";
+import { editLink, StoredFile } from "../components/stored-file";
 import { type Column, Rows, Table } from "../components/table";
 import { Terminal } from "../components/terminal";
 import { Usage } from "../components/usage";
-import type { Deployment, Deployments, Jobs, Service, ServiceSummary, Services } from "../responses";
-import { link } from "../router";
+import type { Deployment, Deployments, Jobs, Releases, Service, ServiceSummary, Services } from "../responses";
+import { link, route } from "../router";
 import { applicationLink, groupOf, plural, taskPrefix } from "../workloads";
 import { DEPLOYMENT_COLUMNS } from "./deployments";
 import { Events } from "./history";
@@ -146,17 +148,31 @@ function View({ group, services, time }: Application & { time?: number }): VNode
   const [may, isLive] = [useMay(), useIsLive()];
   const scope = { prefix: `${taskPrefix(group)}_`, services: services.map((it) => it.id) };
   const [name, namespace, deeper] = group.split("/").filter(Boolean).reverse();
+  const { data, loading } = useWorkloads<Releases>("releases", ...group.split("/").filter(Boolean));
+  const releases = data?.releases ?? [];
+  const stored = releases.find((release) => release.hasSource)?.number;
   return (
     <div class="stack">
       <Header parent="applications" name={group} state={statesOf(services)}>
         <span class="muted">{plural(services.length, "service")}</span>
-        {may("define", group) && !deeper && (
-          <ActionLink href={link(["create", "compose"], { name, namespace })}>Update from a Compose file</ActionLink>
+        {may("define", group) && !loading && (
+          <>
+            {stored ? (
+              <ActionLink href={editLink(group, stored)}>Edit</ActionLink>
+            ) : (
+              !deeper && <ActionLink href={link(["create", "compose"], { name, namespace })}>Update from a Compose file</ActionLink>
+            )}
+            {releases.length > 1 && <RollBack group={group} releases={releases} />}
+            <StopAndStart group={group} services={services} />
+          </>
         )}
       </Header>
+      <ReleaseNotice release={releases[0]} />
       <Tabs
         tabs={[
           ["", "Overview", <Overview group={group} services={services} />],
+          ["file", "File", isLive && <StoredFile group={group} release={route().query.release ?? stored} />],
+          ["releases", "Releases", <ReleaseTable group={group} releases={releases} />],
           ["logs", "Logs", <Logs {...scope} time={time} />],
           ["terminal", "Terminal", isLive && may("define", group) && <Terminal {...scope} />],
           ["deployments", "Deployments", <History group={group} />],

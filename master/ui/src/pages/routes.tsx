@@ -9,7 +9,7 @@ import { link, type Params, route } from "../router";
 import type { Ability, Page, Sample, Task } from "../types";
 import { AgentPage, Agents } from "./agents";
 import { ApplicationPage, Applications } from "./applications";
-import { ComposePage } from "./compose";
+import { ComposePage, EditApplication } from "./compose";
 import { CreateJob, CreateService } from "./create";
 import { DeploymentPage } from "./deployment";
 import { Deployments } from "./deployments";
@@ -17,6 +17,7 @@ import { FrameworkPage, Frameworks } from "./frameworks";
 import { Changes, Events } from "./history";
 import { JobPage } from "./job";
 import { Jobs } from "./jobs";
+import { Members } from "./members";
 import { Overview } from "./overview";
 import { Queue } from "./queue";
 import { Maintenance, Offers, Reservations } from "./resources";
@@ -57,6 +58,7 @@ export const PAGES: { id: string; name: string; group?: string; needs?: Ability;
   },
   { id: "queue", name: "Queue", icon: "M2 3.5h12M2 8h9M2 12.5h6", view: () => <Queue /> },
   { id: "secrets", name: "Secrets", icon: "M3 7h10v7H3zM5 7V5a3 3 0 016 0v2M8 10v1.5", view: () => <Secrets /> },
+  { id: "members", name: "Members", icon: "M8 2a3 3 0 100 6 3 3 0 000-6zM2.5 14c0-5 11-5 11 0", view: () => <Members /> },
   {
     id: "frameworks",
     name: "Frameworks",
@@ -115,7 +117,8 @@ export function CurrentPage(period: Period): VNode {
   if (section === "services" && id) return <ServicePage path={[id, ...rest]} />;
   if (section === "applications" && id) return <ApplicationPage group={`/${[id, ...rest].join("/")}`} />;
   if (section === "deployments" && id) return <DeploymentPage id={id} />;
-  if (section === "create" && id === "compose") return <ComposePage />;
+  const { group } = route().query;
+  if (section === "create" && id === "compose") return group ? <EditApplication key={group} group={group} /> : <ComposePage />;
   if (section === "create" && id === "service") return <CreateService />;
   if (section === "create" && id === "job") return <CreateJob />;
   if (section === "jobs" && id) return <JobPage name={id} />;

@@ -78,6 +78,7 @@ function Facts({ service }: { service: Service }): VNode {
     <Properties
       items={{
         Instances: <ServiceCount service={service} />,
+        "Last autoscaling": service.lastScaling,
         Updated: deployment && `${updated} of ${desired}`,
         Application: groupOf(id) && <a href={applicationLink(groupOf(id))}>{groupOf(id)}</a>,
         "Reach it at": addresses(service),
