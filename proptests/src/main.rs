@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use proptests::bug::{Bug, Hunt};
+use proptests::placement::{openb, spread};
 use proptests::shares::{Mix, Share, measure};
 use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations, volumes};
 use thread_heap::Heap;
@@ -48,9 +49,19 @@ struct Options {
     /// and in one mix for each seed.
     #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "hours", "write"])]
     shares: bool,
+    /// Lend idle CPUs and guarantees to preemptible jobs while their owners come and go. With --bugs, plant the bugs of lending.
+    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "volumes", "hours", "write"])]
+    lending: bool,
     /// Move and restore volumes under faults, and check their contents. With --bugs, plant the bugs of transfers.
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "hours", "write"])]
     volumes: bool,
+    /// Lose, maintain and add hosts, and check the spread of replicas. Also plants the bugs of placement.
+    #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "shares", "volumes", "hours", "write"])]
+    spread: bool,
+    /// Place the jobs of Alibaba's openb trace, whose files are in this directory, and print the allocated GPUs.
+    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(conflicts_with_all = ["bugs", "bug", "plan", "services", "shares", "volumes", "spread", "hours", "write"])]
+    openb: Option<PathBuf>,
     /// Plant each bug in turn, and report which invariant detects it and how quickly.
     #[arg(long, conflicts_with_all = ["hours", "plan", "write"])]
     bugs: bool,
@@ -94,6 +105,11 @@ fn main() -> ExitCode {
     let outcome = match &options.plan {
         _ if options.volumes && options.bugs => Ok(hunt_in_transfers(&options)),
         _ if options.volumes => Ok(run_transfers(&options)),
+        _ if options.spread => Ok(check_spread(&options)),
+        _ if options.openb.is_some() => {
+            Ok(options.openb.iter().map(|directory| pack_trace(directory, &options)).sum())
+        }
+        _ if options.lending => Ok(run_lending(&options)),
         _ if options.bugs => Ok(hunt(&options)),
         _ if options.shares => Ok(compare_shares(&options)),
         Some(path) => run_plan_file(path, &options),
@@ -147,6 +163,36 @@ fn hunt(options: &Options) -> u64 {
     let (all, took) = (bugs.len() as u64, started.elapsed().as_secs_f64());
     print_line(format_args!("{} of {all} planted bugs found in {took:.0} s", all - missed));
     missed
+}
+
+/// Returns the number of seeds with a violation, or of undetected bugs.
+fn run_lending(options: &Options) -> u64 {
+    use proptests::lending::{BUGS, run};
+    let first = options.seed.unwrap_or_else(seed_from_clock);
+    let violations = |bug| {
+        let seeds = (0..options.seeds).map(move |more| first.wrapping_add(more));
+        seeds.filter_map(move |seed| Some((seed, run(seed, bug).err()?)))
+    };
+    let mut failures = 0;
+    if options.bugs {
+        for (bug, invariant) in BUGS {
+            let found =
+                violations(Some(bug)).find(|(_, violation)| violation.starts_with(invariant));
+            failures += u64::from(found.is_none());
+            let verdict = found.map_or_else(
+                || "undetected".into(),
+                |(seed, _)| format!("seed {seed}: {invariant}"),
+            );
+            print_line(format_args!("{bug}: {verdict}"));
+        }
+    } else {
+        for (seed, violation) in violations(None) {
+            print_line(format_args!("seed {seed}: {violation}"));
+            failures += 1;
+        }
+    }
+    print_line(format_args!("{failures} violations or undetected bugs"));
+    failures
 }
 
 /// Returns the number of unfair mixes and undetected bugs.
@@ -216,6 +262,54 @@ fn hunt_in_transfers(options: &Options) -> u64 {
         print_line(format_args!("{bug:28} {result}"));
     }
     missed
+}
+
+/// Returns the number of violations and undetected bugs.
+fn check_spread(options: &Options) -> u64 {
+    let (first, mut failures, mut moves) = (options.seed.unwrap_or_else(seed_from_clock), 0, 0);
+    let seeds = || (0..options.seeds).map(|more| first.wrapping_add(more));
+    for seed in seeds() {
+        match spread::run(seed, None) {
+            Ok(count) => moves += count,
+            Err(violation) => {
+                print_line(format_args!("seed {seed}: {violation}"));
+                failures += 1;
+            }
+        }
+    }
+    for (bug, invariant) in spread::BUGS {
+        let found = seeds().find(|seed| {
+            spread::run(*seed, Some(bug)).is_err_and(|violation| violation.invariant == invariant)
+        });
+        failures += u64::from(found.is_none());
+        print_line(format_args!(
+            "{bug:28} {}",
+            found.map_or("not found".to_owned(), |seed| format!("seed {seed}: {invariant}"))
+        ));
+    }
+    print_line(format_args!(
+        "{} seeds from {first}, {moves} moves, {failures} violations or undetected bugs",
+        options.seeds
+    ));
+    failures
+}
+
+/// Returns 1 if the trace cannot be run.
+fn pack_trace(directory: &Path, options: &Options) -> u64 {
+    for seed in (0..options.seeds).map(|more| options.seed.unwrap_or(1).wrapping_add(more)) {
+        match openb::pack(directory, seed) {
+            Ok(openb::Packing { submitted, placed, gpu_percent }) => {
+                print_line(format_args!(
+                    "seed {seed}: {gpu_percent:.1} % of the GPUs allocated, {placed} of {submitted} jobs placed"
+                ));
+            }
+            Err(error) => {
+                eprintln!("error: {error}");
+                return 1;
+            }
+        }
+    }
+    0
 }
 
 /// Runs a plan from a file. Returns the number of violations.

@@ -175,6 +175,7 @@ fn unfinished_workload(world: &World) -> Option<String> {
     absent
         .map(|it| format!("agent {} is not registered", it.number))
         .or_else(|| world.deployer.unfinished(&world.env.oracle))
+        .or_else(|| crate::client::site::unfinished(&world.env.oracle))
         .or_else(|| world.project.unfinished(&world.env.oracle))
         .or_else(|| world.env.storage.unfinished(&world.env))
         .or_else(|| job_owner::unfinished(scheduler, cluster))

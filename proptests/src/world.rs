@@ -5,6 +5,7 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
+use crate::client::site::Site;
 use crate::client::{
     Agent, Deployer, Operator, Project, QuorumOperator, Scheduler, administrator, job_owner,
     remedies,
@@ -35,6 +36,8 @@ pub struct World {
     pub deployer: Deployer,
     /// The user of the Compose project.
     pub project: Project,
+    /// The user of the monitored servers.
+    pub site: Site,
     pub(crate) plan: Plan,
 }
 
@@ -61,6 +64,7 @@ impl World {
             quorum_operator: QuorumOperator::default(),
             deployer: Deployer::default(),
             project: Project::default(),
+            site: Site::default(),
             plan: plan.clone(),
         };
         world.start_all();
@@ -177,6 +181,7 @@ impl World {
             self.deployer.tick(is_leaving, &self.quorum, env);
             if self.agents.iter().all(|it| it.session().is_some()) {
                 remedies::release_held_instances(&self.agents, &self.quorum, env);
+                self.site.tick(is_leaving, &self.quorum, env);
                 self.project.tick(is_leaving, &self.agents, &self.quorum, env);
             }
             if is_leaving {

@@ -31,6 +31,6 @@ pub use statemachine::quota::Amounts;
 pub use step::{Action, Debugger, Listed, Question, Stride, View, Watched, Way};
 pub use verify::{Found, VerifyError, VerifyReport, verify};
 pub use what_if::{
-    Changes, Forecast, Measures, Policy, RoleShare, Use, Waits, WhatIfError, what_if,
-    what_if_with_policy,
+    Changes, Forecast, Measures, Outlook, Policy, RoleShare, Scenario, Use, Waits, WhatIfError,
+    WorkloadWaits, what_if, what_if_with_policy,
 };

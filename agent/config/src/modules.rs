@@ -5,7 +5,7 @@ use modules::{LoadError, ManifestFlags};
 use serde::Serialize;
 
 use crate::Config;
-use crate::oversubscription::{ControllerKind, EstimatorKind};
+use crate::oversubscription::{ControllerKind, EstimatorKind, IDLE};
 
 /// Module selection. Mesos's default names select the built-in implementations.
 #[derive(Debug, Clone, PartialEq, Args, Serialize)]
@@ -50,10 +50,14 @@ impl Config {
                 names.iter().filter(|it| it.trim() != built_in).map(|it| (flag, it.as_str())),
             );
         }
-        if let EstimatorKind::Module(name) = &self.oversubscription.resource_estimator {
+        if let EstimatorKind::Module(name) = &self.oversubscription.resource_estimator
+            && name != IDLE
+        {
             selected.push(("resource-estimator", name.as_str()));
         }
-        if let ControllerKind::Module(name) = &self.oversubscription.qos_controller {
+        if let ControllerKind::Module(name) = &self.oversubscription.qos_controller
+            && name != IDLE
+        {
             selected.push(("qos-controller", name.as_str()));
         }
         flags.manifests.check(&selected)

@@ -9,10 +9,13 @@ use serde::Serialize;
 
 use crate::listing::{self, listed_as};
 
+/// The name of the built-in estimator and controller that measure CPU use. The released enums hold it as a module's name.
+pub const IDLE: &str = "idle";
+
 /// The estimation of revocable resources and the preemption of their users.
 #[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct OversubscriptionFlags {
-    /// Estimator that determines the revocable resources to offer: `noop`, `fixed` or a module
+    /// Estimator that determines the revocable resources to offer: `noop`, `fixed`, `idle` (reserved CPUs that are not in use) or a module
     #[arg(long, env = "MESOLITH_RESOURCE_ESTIMATOR", default_value = "noop", value_parser = any_name::<EstimatorKind>())]
     pub resource_estimator: EstimatorKind,
 
@@ -29,7 +32,8 @@ pub struct OversubscriptionFlags {
     )]
     pub oversubscribed_resources_interval: Duration,
 
-    /// Controller that decides when to preempt containers with revocable resources: `noop`, `load` or a module
+    /// Controller that decides when to preempt containers with revocable resources: `noop`, `load`, `idle` (when the owners
+    /// use the CPUs that the `idle` estimator has lent) or a module
     #[arg(long, env = "MESOLITH_QOS_CONTROLLER", default_value = "noop", value_parser = any_name::<ControllerKind>())]
     pub qos_controller: ControllerKind,
 

@@ -2,6 +2,7 @@
 
 pub mod decide;
 pub mod history;
+pub mod idle_cpus;
 pub mod outlet;
 pub mod state;
 #[cfg(feature = "simulation")]

@@ -7,6 +7,8 @@ use task_checks::{Plan, Probe, Timing};
 
 /// Maximum delay, interval or timeout, which keeps deadlines from overflowing.
 pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
+/// The pauses between the probes of a port grow to this interval.
+const PORT_TIMING: Timing = Timing { delay_ms: 0, interval_ms: 10_000, timeout_ms: 1000 };
 
 /// Which of a task's checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +19,8 @@ pub enum CheckKind {
     Health(usize),
     /// The readiness check with this index in the task's plan.
     Readiness(usize),
+    /// The port with this index in the task's plan.
+    Port(usize),
 }
 
 /// What an attempt yields besides its [`CheckResult`].
@@ -110,9 +114,17 @@ impl Check {
             reads_body: own.preserves_response,
             ..check(CheckKind::Readiness(index), Probe::Http(own.request.clone()), own.timing)
         });
+        let ports = plan.ports.iter().enumerate().map(|(index, own)| Self {
+            start_interval: Some(Duration::ZERO),
+            ..check(
+                CheckKind::Port(index),
+                Probe::Tcp { address: own.address.clone(), port: own.port },
+                PORT_TIMING,
+            )
+        });
         let general = plan.general.as_deref().cloned();
         let general = general.map(|(probe, timing)| check(CheckKind::General, probe, timing));
-        health.chain(readiness).chain(general).collect()
+        health.chain(readiness).chain(ports).chain(general).collect()
     }
 }
 

@@ -60,6 +60,8 @@ pub enum LimitedResource {
     },
     /// Inclusive ranges of ports that were used but not allocated.
     Ports(Vec<(u64, u64)>),
+    /// Memory that it had borrowed, and that the host needs back.
+    Borrowed,
     /// The container's limits could not be updated.
     Unheld,
     /// A limit that an isolator module enforces, or the share of the host's PIDs.

@@ -100,13 +100,13 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         .reserving(min_free.max(reserve / 2));
     let containerizer =
         Arc::new(startup::containerizer(&config, address, isolation, &modules, pushed.clone())?);
-    let oversubscription =
-        oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
     let secret_store = containerizer.secret_store();
     let health = Arc::new(Health::new(&config));
     health.check().await;
     let meter =
         usage::Meter { cgroups: cgroups.clone().ok(), containerizer: containerizer.clone() };
+    let oversubscription =
+        oversubscription.with_modules(&config.oversubscription, &modules, meter.clone())?;
     let recorder = Arc::new(usage::Recorder::new(config.work_dir.clone(), meter));
     let mut event_loop = EventLoop {
         data: SharedData::with_history(state, history),
@@ -142,7 +142,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     containerizer.watch_disk(min_free.max(reserve.saturating_mul(2)));
     let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
     let _monitors = eviction::start(&config, cgroups.clone().ok(), monitored);
-    let samplers = usage::start(&recorder, &event_loop.data);
+    let samplers = usage::start(&recorder, &event_loop.data, feed.clone());
     let _logs = crate::runtime::logs::start(&config, &info.hostname, feed.clone());
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;

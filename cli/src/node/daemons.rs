@@ -142,6 +142,9 @@ impl Daemon {
                 flag("containerizers", "docker,mesos"),
                 flag("isolation", ISOLATION),
                 flag("protect-reservations", true),
+                flag("resource-estimator", "idle"),
+                flag("qos-controller", "idle"),
+                flag("oversubscribed-resources-interval", "5secs"),
                 flag("cluster-dns", dns_port),
             ]),
         }

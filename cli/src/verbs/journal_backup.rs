@@ -86,7 +86,10 @@ fn collect_keys(flags: &KeyFlags, backup: &Path) -> anyhow::Result<Zeroizing<Str
 /// Returns the ids of the keys that have sealed the latest state of a journal.
 fn needed_keys(journal: &Path) -> anyhow::Result<BTreeSet<u64>> {
     let states = States::at(&Journal::open(journal)?, Moment::Now)?;
-    Ok(states.scheduler.platform.sealed().iter().map(|it| it.key).collect())
+    let mut platform = states.scheduler.platform.clone();
+    // Nothing that runs needs the sources of releases, and the next `up` stores them again.
+    drop(std::mem::take(&mut platform.projects.sources));
+    Ok(platform.sealed().iter().map(|it| it.key).collect())
 }
 
 pub(super) fn recover(target: &FirstMaster, json: bool) -> anyhow::Result<ExitCode> {

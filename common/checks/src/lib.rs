@@ -9,5 +9,7 @@ mod plan;
 mod report;
 
 pub use hook::Hook;
-pub use plan::{Address, CHECKS_MAX, HealthCheck, Http, Plan, Probe, ReadinessCheck, Timing};
+pub use plan::{
+    Address, CHECKS_MAX, HealthCheck, Http, Plan, PortCheck, Probe, ReadinessCheck, Timing,
+};
 pub use report::{BODY_BYTES_MAX, HealthResult, ReadinessResult, Report, Response};

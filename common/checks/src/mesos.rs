@@ -14,6 +14,7 @@ impl Plan {
         Ok(Self {
             health: task.health_check.iter().map(health).collect::<Result<_, _>>()?,
             readiness: Vec::new(),
+            ports: Vec::new(),
             general: task.check.as_ref().map(general).transpose()?.map(Box::new),
         })
     }

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum number of health checks of a task, and of its readiness checks.
 pub const CHECKS_MAX: usize = 8;
+/// The maximum number of its probed ports.
+const PORTS_MAX: usize = 64;
 
 /// All checks of a task.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -14,6 +16,9 @@ pub struct Plan {
     pub health: Vec<HealthCheck>,
     /// Each runs until it first passes.
     pub readiness: Vec<ReadinessCheck>,
+    /// Each runs until it first passes. An agent of release 0.4.0 ignores them, and reports none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<PortCheck>,
     /// Mesos's `check`, whose results are only reported.
     #[serde(skip)]
     pub general: Option<Box<(Probe, Timing)>>,
@@ -46,6 +51,15 @@ pub struct ReadinessCheck {
     /// Whether the result includes the response.
     #[serde(default)]
     pub preserves_response: bool,
+}
+
+/// A TCP port at which the task is expected to accept a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortCheck {
+    /// Its key in the report.
+    pub name: String,
+    pub address: Address,
+    pub port: u16,
 }
 
 /// When a check runs.
@@ -113,8 +127,8 @@ pub enum Address {
 }
 
 impl Plan {
-    /// Returns whether it has at most [`CHECKS_MAX`] checks of each kind.
+    /// Returns whether the number of its checks of each kind is allowed.
     pub fn is_within_limits(&self) -> bool {
-        self.health.len().max(self.readiness.len()) <= CHECKS_MAX
+        self.health.len().max(self.readiness.len()) <= CHECKS_MAX && self.ports.len() <= PORTS_MAX
     }
 }

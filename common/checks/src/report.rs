@@ -1,5 +1,7 @@
 //! The results of a task's planned checks.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Plan;
@@ -14,6 +16,9 @@ pub struct Report {
     pub health: Vec<HealthResult>,
     /// `None` before a check's first attempt.
     pub readiness: Vec<Option<ReadinessResult>>,
+    /// Whether each port has accepted a connection.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ports: BTreeMap<String, bool>,
 }
 
 /// The history of one health check. Times are milliseconds since the epoch, by the agent's clock.
@@ -65,6 +70,9 @@ impl Report {
     pub fn sized_for(mut self, plan: &Plan) -> Self {
         self.health.resize(plan.health.len(), HealthResult::default());
         self.readiness.resize(plan.readiness.len(), None);
+        for check in &plan.ports {
+            self.ports.entry(check.name.clone()).or_default();
+        }
         self
     }
 
@@ -99,7 +107,7 @@ mod tests {
             (vec![passing(), failing()], Some(false)),
             (vec![pending(), failing()], Some(false)),
         ] {
-            let report = Report { health, readiness: Vec::new() };
+            let report = Report { health, ..Report::default() };
             assert_eq!(report.is_healthy(), expected, "{report:?}");
         }
     }

@@ -11,6 +11,7 @@ mod mounts;
 mod network;
 mod options;
 mod parameters;
+mod public_files;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -21,4 +22,5 @@ pub use logging::{LogDriver, LogOptions, SyslogAddress};
 pub use mounts::{LocalMount, MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
 pub use network::{DnsOptions, NODE_HOSTNAME, NetworkOptions, Published, is_hostname};
 pub use options::{AWAITS_CLIENT, LimitOptions, Options, ProcessOptions, SecurityOptions};
+pub use public_files::is_public_file;
 pub use values::{DeviceMapping, Error};

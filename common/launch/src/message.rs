@@ -39,6 +39,9 @@ pub struct LaunchMessage {
     /// Whether a job's task may run further indexes of its array.
     #[serde(skip_serializing_if = "is_default")]
     pub may_be_slot: bool,
+    /// Whether a job's task runs with the idle CPU priority, and is evicted first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_preemptible: bool,
     /// The index in `ContainerInfo.volumes` of the file with the job's values, and the task's line in it, from 0.
     #[serde(skip_serializing_if = "is_default")]
     pub value: Option<(usize, u32)>,

@@ -125,6 +125,9 @@ impl Entry {
 pub struct Destination {
     /// `http` and `https` stand for OTLP. The others are `syslog+tcp`, `syslog+tls` and `syslog+udp`.
     pub url: String,
+    /// The name of a secret with lines of `NAME: VALUE`, which agents send as headers to an OTLP receiver.
+    #[serde(default, rename = "headersSecret", skip_serializing_if = "Option::is_none")]
+    pub headers_secret: Option<String>,
 }
 
 /// The state of log shipping.
@@ -133,6 +136,9 @@ pub struct Destination {
 pub struct Shipping {
     /// `null` while it is off.
     pub url: Option<String>,
+    /// The name of the secret with the headers.
+    #[serde(default, rename = "headersSecret", skip_serializing_if = "Option::is_none")]
+    pub headers_secret: Option<String>,
     /// The hosts that do not deliver all lines, each with the cause.
     pub problems: BTreeMap<String, String>,
 }
@@ -145,4 +151,19 @@ pub struct Receiver {
     pub since: u64,
     /// The id of the built-in scheduler.
     pub framework: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<Header>,
+}
+
+/// A header that authenticates to a receiver.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    pub name: String,
+    pub value: String,
+}
+
+impl std::fmt::Debug for Header {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Header").field("name", &self.name).finish_non_exhaustive()
+    }
 }

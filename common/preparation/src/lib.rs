@@ -29,7 +29,7 @@ mod tests {
     fn policies_keep_their_encoding() {
         let denied = [Permission::Images, Permission::SecretResolver, Permission::Capability(40)];
         let policy = Policy::denying(denied.into_iter().chain([Permission::Capability(41)]));
-        assert_eq!(policy.numbers().collect::<Vec<_>>(), [1010, 1011, 1017, 1060]);
+        assert_eq!(policy.numbers().collect::<Vec<_>>(), [1010, 1011, 1017, 1018, 1060]);
         assert!(denied.iter().all(|denied| !policy.allows(*denied)));
         assert!(policy.allows(Permission::Privileged) && policy.allows(Permission::Capability(41)));
         assert_eq!([8, 1011, 1061, i32::MIN].map(Policy::bit_of), [8, 11, 1061, i32::MIN]);

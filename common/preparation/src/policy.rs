@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 /// The bit of an agent that reports its policy and prepares launches.
 const PREPARES: i32 = 10;
+/// The bit of an agent that reads the launch fields that release 0.4.0 lacks.
+const LEVEL_7: i32 = 18;
 /// The bit of an agent that reads the typed launch message.
 const LAUNCH_MESSAGE: i32 = 19;
 /// Added to a bit's number in `Hello.capabilities`. Older masters ignore numbers above 63.
@@ -53,7 +55,11 @@ impl Policy {
 
     /// Creates the policy of an agent that prepares launches.
     pub fn denying(denied: impl IntoIterator<Item = Permission>) -> Self {
-        Self(denied.into_iter().fold(1 << PREPARES, |bits, denied| bits | denied.mask()))
+        Self(
+            denied
+                .into_iter()
+                .fold((1 << PREPARES) | (1 << LEVEL_7), |bits, denied| bits | denied.mask()),
+        )
     }
 
     /// Returns whether the agent responds to requests for a preparation.
@@ -64,6 +70,11 @@ impl Policy {
     /// Returns whether the agent reads the typed launch message.
     pub fn reads_launch_message(self) -> bool {
         self.0 & (1 << LAUNCH_MESSAGE) != 0
+    }
+
+    /// Returns whether the agent reads the launch fields that release 0.4.0 lacks.
+    pub fn reads_level_7(self) -> bool {
+        self.0 & (1 << LEVEL_7) != 0
     }
 
     /// Returns whether the agent has not denied a permission.

@@ -74,6 +74,18 @@ pub struct Series {
     pub hostname: String,
     /// Oldest first. Steps without data are omitted.
     pub samples: Vec<Sample>,
+    /// What its running instances reserve now, if it has any.
+    pub reserved: Option<Reservation>,
+}
+
+/// The resources of some instances together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "UsageReservation")]
+pub struct Reservation {
+    pub instances: u32,
+    pub cpus: f64,
+    pub memory_bytes: u64,
 }
 
 /// The usage during one step. Means are `null` if nothing was measured.
@@ -85,6 +97,10 @@ pub struct Sample {
     pub time: u64,
     /// The mean number of cores.
     pub cpus: Option<f64>,
+    /// The mean number of cores of one instance.
+    pub cpus_per_instance: Option<f64>,
+    /// The time that was measured, summed over the instances.
+    pub measured_seconds: u64,
     /// The mean memory, without caches.
     pub memory_bytes: Option<u64>,
     /// The most memory of any one instance.

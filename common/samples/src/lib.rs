@@ -6,6 +6,7 @@
 
 pub mod api;
 pub mod frame;
+pub mod recommendation;
 mod segments;
 pub mod store;
 pub mod table;

@@ -66,7 +66,7 @@ impl Selection {
     }
 
     /// Returns a selected key in the form that both its host and the ingress hosts give it.
-    pub(crate) fn select(&self, mut key: Key) -> Option<Key> {
+    pub fn select(&self, mut key: Key) -> Option<Key> {
         if key.framework == self.framework {
             key.framework.clear();
         } else if !key.framework.is_empty() {
@@ -80,7 +80,8 @@ impl Selection {
         is_named.then_some(key)
     }
 
-    fn is_visible(&self, key: &Key, start: u64) -> bool {
+    /// Returns whether the principal may view a row that starts at this time.
+    pub fn is_visible(&self, key: &Key, start: u64) -> bool {
         self.scope.as_ref().is_none_or(|scope| {
             let created = key.namespace().and_then(|it| scope.namespaces.get(it));
             created.is_some_and(|it| start.saturating_add(INTERVAL_MS) > *it)
@@ -113,6 +114,11 @@ impl Cell {
         Sample {
             time,
             cpus: mean(totals.cpu_ms, totals.seconds).map(|it| it as f64 / 1000.0),
+            cpus_per_instance: totals
+                .cpu_ms
+                .checked_div(totals.seconds)
+                .map(|millicpus| millicpus as f64 / 1000.0),
+            measured_seconds: totals.seconds,
             memory_bytes: mean(totals.memory_kb_seconds, totals.seconds).map(bytes),
             memory_peak_bytes: bytes(totals.memory_peak_kb),
             memory_limit_bytes: totals.memory_limit_mb.saturating_mul(1 << 20),
@@ -206,6 +212,7 @@ impl Table {
             hostname: self.hosts.remove(&key).map(|(_, name)| name).unwrap_or_default(),
             workload: key.workload,
             instance: key.instance,
+            reserved: None,
             samples: cells.iter().map(|(time, cell)| cell.sample(*time)).collect(),
         });
         all.collect()

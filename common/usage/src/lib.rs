@@ -2,6 +2,7 @@
 //! Both choose who gives way with [`heaviest`]. Amounts are in megabytes.
 #![forbid(unsafe_code)]
 
+pub mod load;
 pub mod names;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,9 @@ pub struct Budgets {
     pub framework: String,
     pub memory: BTreeMap<String, Budget>,
     pub disk: BTreeMap<String, Budget>,
+    /// Replaces [`load::NORMAL_MILLICPUS`] for the namespaces whose quota of CPUs is too small for that on each host.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub weights: BTreeMap<String, u64>,
 }
 
 /// What a namespace may use on each agent. It has amounts instead of orders, so applying it twice stops nothing twice.
@@ -142,6 +146,19 @@ pub fn heaviest<T>(users: impl IntoIterator<Item = (u64, T)>, mut deficit: u64) 
         deficit = deficit.saturating_sub(excess);
         chosen.push(user);
     }
+    chosen
+}
+
+/// Returns the users whose eviction ends a host's shortage: `borrowers` by all that they use, and then `others` by their
+/// excesses. Returns none if all of them together would not end it.
+pub fn victims<T>(borrowers: Vec<(u64, T)>, others: Vec<(u64, T)>, deficit: u64) -> Vec<T> {
+    let sum = |users: &[(u64, T)]| users.iter().map(|user| user.0).fold(0, u64::saturating_add);
+    let rest = deficit.saturating_sub(sum(&borrowers));
+    if rest > sum(&others) {
+        return Vec::new();
+    }
+    let mut chosen = heaviest(borrowers, deficit);
+    chosen.extend(heaviest(others, rest));
     chosen
 }
 

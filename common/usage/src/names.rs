@@ -21,6 +21,11 @@ fn split_job(id: &str) -> Option<(&str, &str)> {
     (run.parse::<u64>().is_ok() && index.parse::<u32>().is_ok()).then_some((job, position))
 }
 
+/// Returns the UUID in the id of an instance, or of its task or executor.
+pub fn uuid_of(id: &str) -> Option<&str> {
+    split_instance(id).map(|(_, uuid, _)| uuid)
+}
+
 /// Names an instance of a service such as `/prod/web`: `web-3f2a91`.
 pub fn instance_name(service: &str, uuid: &str) -> String {
     let last = service.rsplit(['/', '_']).next().unwrap_or(service);

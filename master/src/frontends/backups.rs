@@ -6,7 +6,6 @@ use backup::api::{Move, Overview, Selection, Settings, Started};
 use bytes::Bytes;
 use http::Response;
 use platform_state::backups::{Command, Phase, Policy, Transfer};
-use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
 use scheduler_core::model::Path;
@@ -22,11 +21,8 @@ use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::backups::{overview, settings};
 
-/// How many backups of its volumes a team may request in a day, beyond which they would crowd the catalog.
-const DAILY_BACKUPS_MAX: usize = 500;
 /// How much older than a release its snapshot may be. Storing a large one takes time.
 const SNAPSHOT_AGE_MAX_MS: u64 = 3_600_000;
-const DAY_MS: u64 = 86_400_000;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     // Only the leader knows the progress.
@@ -117,20 +113,13 @@ fn check_request(context: Context<'_>, path: &str) -> Result<(), ApiError> {
     if !path.is_empty() && !all.iter().flat_map(|it| &it.parts).any(|it| it.is_under(path)) {
         return Err(ApiError::Unknown(format!("{path} has no volumes")));
     }
-    let recent = context
-        .state
-        .platform
-        .backups
-        .catalog
-        .values()
-        .filter(|it| context.view.now.since_ms(it.at) < DAY_MS);
-    let count = recent
-        .filter(|it| it.volumes().iter().any(|it| prefix_of(&it.owner) == prefix_of(path)))
-        .count();
-    if count >= DAILY_BACKUPS_MAX && !is_administrator(context.permissions) {
-        return Err(ApiError::Conflict(format!(
-            "the namespace has had {count} backups within a day, which is the limit"
-        )));
+    if !is_administrator(context.permissions) {
+        context
+            .state
+            .platform
+            .backups
+            .check_allowance(path, context.view.now)
+            .map_err(ApiError::Conflict)?;
     }
     Ok(())
 }
@@ -145,11 +134,12 @@ async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiEr
         let (mut first, mut last) =
             (overview::earliest(context, &path), Time(selection.at_ms.unwrap_or(u64::MAX)));
         if selection.before_release {
-            let release =
-                path.parse().ok().and_then(|it| scheduler_api::latest_release(context, &it));
-            last = release
-                .ok_or_else(|| ApiError::Unknown(format!("{path} has no deployment on record")))?
-                .version;
+            let undone = path
+                .parse()
+                .map_or(Ok(None), |group| scheduler_api::data_rollback_time(context, &group));
+            last = undone
+                .map_err(|cause| ApiError::Conflict(cause.into()))?
+                .ok_or_else(|| ApiError::Unknown(format!("{path} has no deployment on record")))?;
             first = first.max(Time(last.0.saturating_sub(SNAPSHOT_AGE_MAX_MS)));
         }
         let (period, all) = (first..=last, units(state, cluster));

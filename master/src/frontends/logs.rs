@@ -12,7 +12,7 @@ use protocol::access::{Action, Rights};
 use statemachine::State;
 use statemachine::agent::Agent;
 use statemachine::task::Task;
-use task_logs::api::{Page, Query};
+use task_logs::api::{Destination, Page, Query};
 use task_logs::filter::Tail;
 use task_logs::layout::namespace_of;
 use task_logs::merge::Cursor;
@@ -38,13 +38,31 @@ const PAGE_BYTES: usize = 8 << 20;
 const LISTING_AGE_US: u64 = 2_000_000;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    let configure = |url| call.commit(Command::ConfigureLogShipping { url }.into());
     serve! { call;
         LOGS(query) => read(call.master, call.parts, query).await?,
         LOG_SHIPPING => call.term().map(|_| log_shipping::status(call.master))?,
-        SHIP_LOGS(destination) => configure(Some(destination.url.into())).await?,
-        STOP_LOG_SHIPPING => configure(None).await?,
+        SHIP_LOGS(destination) => ship(call, destination).await?,
+        STOP_LOG_SHIPPING => call.commit(Command::ConfigureLogShipping { url: None, headers_secret: None }.into()).await?,
     }
+}
+
+async fn ship(call: &Call<'_>, destination: Destination) -> Result<(), ApiError> {
+    call.term()?;
+    let name = destination.headers_secret.as_deref().map(platform_state::secrets::normalize);
+    if let Some(name) = name {
+        let (permissions, machines) =
+            (caller::permissions(call.master, call.parts), call.master.committed.machines());
+        // The receiver gets the secret's value.
+        scheduler_api::Upload::check_secret(&permissions, name, 0).map_err(|_| {
+            ApiError::BadRequest(format!(
+                "cannot use the secret '{name:.200}': its name is invalid, or the ACLs deny it"
+            ))
+        })?;
+        log_shipping::headers_in(call.master, &machines.scheduler.platform, name)
+            .map_err(ApiError::BadRequest)?;
+    }
+    let (url, headers_secret) = (Some(destination.url.into()), name.map(Into::into));
+    call.commit(Command::ConfigureLogShipping { url, headers_secret }.into()).await
 }
 
 /// Returns a page of the lines that the client may read. Any master that knows the leader serves it.

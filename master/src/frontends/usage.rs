@@ -20,6 +20,7 @@ use crate::frontends::tasks::agent::pair;
 use crate::frontends::tasks::fan_out;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
+use crate::views::reservations::Reservations;
 
 const DEFAULT_RANGE_MS: u64 = 3_600_000;
 const DEFAULT_POINTS: u64 = 120;
@@ -70,10 +71,12 @@ pub(crate) async fn collect(
     leader::leader(master)?;
     let (viewer, asked) = (permissions.clone(), query.clone());
     let plan = move |master: &Master, snapshot: &Snapshot| {
-        (select(master, snapshot, &viewer, &asked), agents(snapshot, &asked.host))
+        let (selection, agents) =
+            (select(master, snapshot, &viewer, &asked), agents(snapshot, &asked.host));
+        (Reservations::of(&snapshot.machines.cluster.state, &agents, &selection), selection, agents)
     };
     let planned = builtin::read(master, plan).await;
-    let (selection, agents) =
+    let (reservations, selection, agents) =
         planned.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))?;
     if agents.is_empty() && !query.host.is_empty() {
         return Err(ApiError::Unknown(format!("No agent is named '{}'", query.host)));
@@ -96,7 +99,9 @@ pub(crate) async fn collect(
     }
     missing.sort_by(|one, other| one.hostname.cmp(&other.hostname));
     let (Selection { since, until, step_ms, .. }, truncated) = (selection, table.is_truncated);
-    Ok(Usage { since, until, step_ms, series: table.into_series(), missing, truncated })
+    let mut series = table.into_series();
+    reservations.add_to(&mut series);
+    Ok(Usage { since, until, step_ms, series, missing, truncated })
 }
 
 fn agents(snapshot: &Snapshot, host: &str) -> Vec<Arc<Agent>> {

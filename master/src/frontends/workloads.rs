@@ -148,7 +148,24 @@ async fn serve(
         PendingChange { api, request, body: Bytes::new(), key: None, permissions }
     } else {
         let key = change::workload_key(parts, &body);
-        PendingChange { api, request: request.clone(), body, key, permissions }
+        let attachment = match compose::source::attachment(
+            (master, term),
+            &permissions,
+            &resolved,
+            body.clone(),
+        )
+        .await
+        {
+            Ok(source) => source,
+            Err(error) => return Ok(respond(error.into())),
+        };
+        PendingChange {
+            api,
+            request: Request { attachment, ..request.clone() },
+            body,
+            key,
+            permissions,
+        }
     };
     let changed = builtin::change(master, term, caller::operator(parts), pending).await;
     if let (Api::Marathon, Changed::Decided(response) | Changed::Nothing(response)) =

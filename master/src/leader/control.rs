@@ -22,7 +22,7 @@ use super::core::Caller;
 use super::inbox::Inbox;
 use crate::quorum::leadership::{LeaderStatus, LeadershipWatch};
 use crate::quorum::replica::{Applied, Reader};
-use crate::wire::builtin::BuiltinWire;
+use crate::wire::builtin::WIRE;
 
 /// The minimum pause between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -150,7 +150,7 @@ impl Runner {
             let (state, cluster) = (&machines.scheduler, &machines.cluster.state);
             let calendar = calendar_time(&runner.journal, cluster.cluster.now);
             let (now, settings) = (calendar.max(cluster.cluster.now), (runner.settings)());
-            let view = View { cluster, settings: &settings, now, wire: &BuiltinWire };
+            let view = View { cluster, settings: &settings, now, wire: &WIRE };
             let uptime_ms = runtime::elapsed(since).as_millis() as u64;
             let reports = adapter.reports(state, view);
             let plan = driver.step(Input { state, view, calendar, uptime_ms }, &reports);

@@ -67,6 +67,7 @@ pub(crate) struct Shell {
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) allocator: Option<Arc<AllocatorModule>>,
+    pub(crate) hooks: Option<modules::InlineHooks>,
     pub(crate) scheduler: scheduler_core::Options,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,
@@ -207,6 +208,7 @@ impl Shell {
         if core.state().cluster.term < self.journal.recovery_term() {
             core.scheduler.note_restore();
         }
+        core.wire.hooks = self.hooks.clone().map(crate::wire::hooks::LaunchHooks::new);
         core.faults = self.faults.clone();
         core.discovery = self.discovery.clone();
         core.delegation = self.allocator.as_ref().map(|_| Delegation::default());

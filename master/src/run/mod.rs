@@ -295,6 +295,7 @@ fn start(
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
         allocator: modules.allocator.clone(),
+        hooks: ::modules::InlineHooks::of(&modules.hooks),
         scheduler: config.options.services.scheduler(config.ping_timeout()),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
@@ -357,6 +358,7 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         discovery::spawn(master.clone()),
         runner.spawn(crate::service::conditions::Reporter(master.clone())),
         runner.spawn(crate::service::probes::ProbeAdapter(master.clone())),
+        runner.spawn(crate::service::overuse::OveruseAdapter(master.clone())),
         crate::service::feed_publisher::spawn(master.clone()),
         runner.spawn(crate::service::network::assign::SubnetAdapter(master.clone())),
         runner.spawn(crate::service::network::assign::AddressAdapter),
@@ -368,6 +370,7 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         runner.spawn(crate::service::ingress::certificates::CertificateAdapter(master.clone())),
         runner.spawn(crate::service::ingress::renewals::RenewalAdapter::new(master.clone())),
         runner.spawn(crate::service::ingress::reports::WithdrawalAdapter(master.clone())),
+        runner.spawn(crate::service::autoscale::LoadAdapter(master.clone())),
         runner.spawn(crate::service::webhooks::WebhookAdapter::new(master.clone())),
         runner.spawn(crate::service::backups::BackupAdapter(master.clone())),
     )

@@ -12,11 +12,12 @@ use statemachine::{Settings, Time};
 use tokio::sync::Semaphore;
 
 use super::master::Master;
+use super::translations::Translations;
 use crate::auth::Permissions;
 use crate::config::Flags;
 use crate::leader::{Caller, Runner, SubmitError};
 use crate::quorum::replica::Machines;
-use crate::wire::builtin::BuiltinWire;
+use crate::wire::builtin::WIRE;
 
 /// The number of reads that are rendered at a time.
 const CONCURRENT_READS: usize = 2;
@@ -39,6 +40,7 @@ pub(crate) struct Builtin {
     readers: Arc<Semaphore>,
     preparers: Arc<Semaphore>,
     prepared_bytes: Semaphore,
+    pub(crate) translations: Translations,
     ports: HeldPorts,
     /// Marathon's events about rejected changes, which the journal lacks.
     pub(crate) conflicts: tokio::sync::broadcast::Sender<serde_json::Value>,
@@ -62,6 +64,7 @@ impl Builtin {
             readers: Arc::new(Semaphore::new(CONCURRENT_READS)),
             preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),
             prepared_bytes: Semaphore::new(PREPARED_BYTES_MAX),
+            translations: Translations::default(),
             ports: HeldPorts::default(),
             units: arc_swap::ArcSwap::default(),
             conflicts: tokio::sync::broadcast::Sender::new(CONFLICTS_MAX),
@@ -105,7 +108,7 @@ impl Snapshot {
 
     pub(crate) fn view(&self) -> View<'_> {
         let cluster = &self.machines.cluster.state;
-        View { cluster, settings: &self.settings, now: self.now, wire: &BuiltinWire }
+        View { cluster, settings: &self.settings, now: self.now, wire: &WIRE }
     }
 }
 
@@ -133,6 +136,15 @@ pub(crate) async fn read<R: Send + 'static>(
     render: impl FnOnce(&Master, &Snapshot) -> R + Send + 'static,
 ) -> Option<R> {
     let permit = master.builtin.readers.clone().acquire_owned().await.ok()?;
+    read_with(master, permit, render).await
+}
+
+/// Like [`read`], with the permit of another queue. The thread keeps it if the client disconnects.
+pub(crate) async fn read_with<R: Send + 'static>(
+    master: &Arc<Master>,
+    permit: impl Send + 'static,
+    render: impl FnOnce(&Master, &Snapshot) -> R + Send + 'static,
+) -> Option<R> {
     let master = master.clone();
     let rendering = tokio::task::spawn_blocking(move || {
         let _permit = permit;

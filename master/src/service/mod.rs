@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod audit_backlog;
+pub(crate) mod autoscale;
 pub(crate) mod backups;
 pub(crate) mod builtin;
 pub(crate) mod caller;
@@ -25,6 +26,7 @@ pub(crate) mod network;
 pub(crate) mod nodes;
 pub(crate) mod nodes_observed;
 pub(crate) mod operator;
+pub(crate) mod overuse;
 pub(crate) mod probes;
 pub(crate) mod proxies;
 pub(crate) mod queries;
@@ -32,5 +34,6 @@ pub(crate) mod render;
 pub(crate) mod scheduler;
 pub(crate) mod secrets;
 pub(crate) mod takeover;
+pub(crate) mod translations;
 pub(crate) mod usage;
 pub(crate) mod webhooks;

@@ -13,6 +13,7 @@ use statemachine::framework::Framework;
 use crate::config::ModuleFlags;
 use crate::leader::{AllocatorModule, AllocatorSession};
 use crate::wire::convert;
+use crate::wire::hooks::tasks_of;
 
 /// The running modules. Authenticators and the authorizer belong to [`Access`](crate::auth::Access).
 #[derive(Debug)]
@@ -46,10 +47,7 @@ impl MasterModules {
     pub(super) async fn decorate(&self, state: &State, framework: &Framework, accept: &mut Accept) {
         let framework = convert::framework::write(framework);
         for operation in &mut accept.operations {
-            let single = operation.launch.as_mut().map(|it| &mut it.task_infos);
-            let group = operation.launch_group.as_mut().map(|it| &mut it.task_group.tasks);
-            let tasks: Vec<_> = single.into_iter().chain(group).flatten().collect();
-            for task in tasks {
+            for task in tasks_of(operation) {
                 let agent =
                     state.parse_agent(&task.agent_id.value).and_then(|id| state.agents.get(&id));
                 if let Some(agent) = agent {

@@ -34,6 +34,8 @@ pub(crate) struct Proxies {
     /// The ingress hosts.
     pub(crate) agents: BTreeMap<AgentId, IngressHost>,
     pub(crate) statistics: Statistics,
+    /// The services with a route that ignores logins, each with the cause.
+    pub(crate) invalid_logins: BTreeMap<Path, String>,
 }
 
 /// The first version without an instance, and when it was published.

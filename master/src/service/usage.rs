@@ -6,6 +6,7 @@ use agent_channel::Select;
 use network::feed::Table;
 use statemachine::Role;
 use statemachine::resources::Name;
+use task_usage::load::NORMAL_MILLICPUS;
 use task_usage::{Budget, Budgets, KEY, Report, distinct_layers};
 
 use super::feed_source::Source;
@@ -25,12 +26,12 @@ impl Source for UsageSource {
     fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
         let memory = divide(master, machines, &Name::Mem, |all| &all.memory);
         let disk = divide(master, machines, &Name::Disk, |all| &all.disk);
-        self.is_published = !memory.is_empty() || !disk.is_empty();
+        self.is_published = machines.scheduler.platform.namespaces.names().next().is_some();
         if self.is_published {
             let frameworks = &machines.cluster.state.frameworks;
             let own = machines.scheduler.framework.and_then(|id| frameworks.get(&id));
             let framework = own.map(|own| own.wire_id.to_string()).unwrap_or_default();
-            table.set(KEY, &Budgets { framework, memory, disk });
+            table.set(KEY, &Budgets { framework, memory, disk, weights: weights(machines) });
         } else {
             table.remove(KEY);
         }
@@ -53,6 +54,21 @@ fn divide(
         budgets.insert(namespace.to_string(), Budget::divide(quota, images, &agents));
     }
     budgets
+}
+
+/// Divides each quota of CPUs between the hosts on which its namespace's services exceed their reservations.
+fn weights(machines: &Machines) -> BTreeMap<String, u64> {
+    let platform = &machines.scheduler.platform;
+    let limited = platform.namespaces.names().filter_map(|namespace| {
+        let own = Role::from(&**namespace);
+        let quota = machines.cluster.state.quotas.get(&own)?.limits.get(&Name::Cpus)?;
+        let hosts = platform.usage.agents.values().filter(|roles| {
+            roles.iter().any(|(role, overuse)| overuse.millicpus > 0 && role.is_within(&own))
+        });
+        let weight = quota.0.unsigned_abs() / hosts.count().max(1) as u64;
+        (weight < NORMAL_MILLICPUS).then(|| (namespace.to_string(), weight))
+    });
+    limited.collect()
 }
 
 fn quota_mb(machines: &Machines, namespace: &str, name: &Name) -> Option<u64> {

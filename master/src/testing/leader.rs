@@ -22,7 +22,7 @@ use crate::quorum::features::FeatureGate;
 pub use crate::quorum::features::SimulatedPeers;
 use crate::quorum::leadership::{LeaderStatus, LeadershipWatch};
 use crate::quorum::replica::Reader;
-use crate::wire::builtin::BuiltinWire;
+use crate::wire::builtin::WIRE;
 
 /// What a released decision is delivered as.
 #[derive(Debug)]
@@ -81,6 +81,7 @@ impl LeaderLoop {
             outgoing,
             meter: Arc::default(),
             allocator: None,
+            hooks: None,
             scheduler: scheduler_core::Options::default(),
             led: None,
             public: None,
@@ -201,7 +202,7 @@ impl LeaderLoop {
     fn with_context<R>(&self, handle: impl FnOnce(Context<'_>) -> R) -> R {
         let (machines, options) = (self.committed.machines(), &scheduler_api::Options::default());
         let (cluster, settings) = (&machines.cluster.state, &*self.settings);
-        let view = View { cluster, settings, now: cluster.cluster.now, wire: &BuiltinWire };
+        let view = View { cluster, settings, now: cluster.cluster.now, wire: &WIRE };
         let context = Context {
             state: &machines.scheduler,
             view,

@@ -7,6 +7,7 @@ pub(crate) mod encoded;
 pub(crate) mod json;
 pub(crate) mod operator;
 pub(crate) mod redaction;
+pub(crate) mod reservations;
 pub(crate) mod response;
 pub(crate) mod roles;
 mod sum;

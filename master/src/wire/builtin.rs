@@ -13,6 +13,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, FrameworkId, Role, State, agent_capability, framework_capability};
 
 use super::convert;
+use super::hooks::LaunchHooks;
 use super::validate::ValidationContext;
 use crate::auth::Permissions;
 
@@ -20,8 +21,13 @@ use crate::auth::Permissions;
 const FAILOVER_TIMEOUT_SECONDS: f64 = 604_800.0;
 
 /// The master's implementation of [`Wire`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct BuiltinWire;
+#[derive(Debug, Default)]
+pub(crate) struct BuiltinWire {
+    pub(crate) hooks: Option<LaunchHooks>,
+}
+
+/// Serves the readers of the state, which launch nothing.
+pub(crate) static WIRE: BuiltinWire = BuiltinWire { hooks: None };
 
 impl Wire for BuiltinWire {
     fn framework(&self, name: &str, user: &str, roles: &[Role]) -> Description {
@@ -57,23 +63,11 @@ impl Wire for BuiltinWire {
     }
 
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String> {
-        let mut attribute =
-            convert::agent::info(agent).attributes.into_iter().find(|it| it.name == name)?;
-        // Marathon sorts both before it compares them.
-        attribute.ranges.iter_mut().for_each(|it| it.range.sort_by_key(|it| it.begin));
-        attribute.set.iter_mut().for_each(|it| it.item.sort());
-        let range = |it: &v1::value::Range| format!("{}-{}", it.begin, it.end);
-        let ranges = attribute
-            .ranges
-            .map(|it| format!("[{}]", it.range.iter().map(range).collect::<Vec<_>>().join(",")));
-        let set = attribute.set.map(|it| format!("{{{}}}", it.item.join(",")));
-        attribute.scalar.map(|it| it.value.to_string()).or(ranges).or(set)
+        scheduler_render::attribute(agent, name)
     }
 
     fn disk_root(&self, source: &statemachine::resources::DiskSource) -> Option<String> {
-        let source: v1::resource::disk_info::Source =
-            prost::Message::decode(&*source.payload).ok()?;
-        source.path.and_then(|it| it.root).or(source.mount.and_then(|it| it.root))
+        scheduler_render::disk_root(source)
     }
 
     fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes {
@@ -90,7 +84,13 @@ impl Wire for BuiltinWire {
 
     fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
         let role = &launch.version.spec.needs.role;
-        validate(cluster, (launch.framework, launch.instance.agent), role, render(cluster, launch))
+        validate(
+            self,
+            cluster,
+            (launch.framework, launch.instance.agent),
+            role,
+            render(cluster, launch),
+        )
     }
 
     fn preparation(&self, cluster: &State, launch: &Launch<'_>) -> Bytes {
@@ -112,7 +112,7 @@ impl Wire for BuiltinWire {
         let operation = scheduler_render::attempt(cluster, launch, |it| {
             convert::resources::write(it, Some(role))
         });
-        validate(cluster, (launch.framework, launch.attempt.agent), role, operation)
+        validate(self, cluster, (launch.framework, launch.attempt.agent), role, operation)
     }
 
     fn image_digest(&self, status: &statemachine::Status) -> Option<std::sync::Arc<str>> {
@@ -144,6 +144,10 @@ impl Wire for BuiltinWire {
         scheduler_render::slot_position(status)
     }
 
+    fn probed_ports(&self, task: &Task) -> scheduler_core::model::PortStates {
+        scheduler_render::check_report(task).map(|report| report.ports).unwrap_or_default()
+    }
+
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
         scheduler_render::is_ready(spec, task)
     }
@@ -160,13 +164,17 @@ fn render(cluster: &State, launch: &Launch<'_>) -> v1::offer::Operation {
 }
 
 fn validate(
+    wire: &BuiltinWire,
     cluster: &State,
     (framework, agent): (FrameworkId, AgentId),
     role: &Role,
-    operation: v1::offer::Operation,
+    mut operation: v1::offer::Operation,
 ) -> Result<Operation, String> {
     let framework = cluster.frameworks.get(&framework).ok_or("the framework is not subscribed")?;
     let agent = cluster.agents.get(&agent).ok_or("the agent is unknown")?;
+    if let Some(hooks) = &wire.hooks {
+        hooks.decorate(framework, agent, &mut operation);
+    }
     let context = ValidationContext {
         wire_id: &framework.wire_id,
         // The API authorized the principal that submitted the definition.

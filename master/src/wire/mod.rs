@@ -2,4 +2,5 @@
 
 pub(crate) mod builtin;
 pub(crate) mod convert;
+pub(crate) mod hooks;
 pub(crate) mod validate;

@@ -155,6 +155,7 @@ export type DeploymentProgress = {
   successor: string | null;
   totalSteps: number;
   version: string;
+  warnings: Array<string>;
 };
 export type DeploymentState = "running" | "succeeded" | "failed" | "cancelled" | "rolled-back" | "superseded" | "unknown";
 export type Deployments = { deployments: Array<Deployment>; };
@@ -392,6 +393,7 @@ export type JobDefinition = {
   parameters?: Record<string, string | null>;
   parents: Array<string>;
   placement: Placement;
+  preemptible?: boolean;
   retries: number;
   retryDelay: Seconds | null;
   retryFactor: number | null;
@@ -430,6 +432,7 @@ export type Keys = { keys: Array<Key>; };
 export type Lifecycle = {
   homes?: Array<string> | null;
   keepsContainers?: boolean;
+  monitor?: Seconds | null;
   restart?: Restart;
   retries?: number | null;
   rollback?: Pace | null;
@@ -526,6 +529,7 @@ export type Placement = {
   avoidsReserved?: boolean;
   avoidsUnreserved?: boolean;
   constraints?: Array<Rule>;
+  preferences?: Array<string>;
   priority?: number;
   role?: string | null;
 };

@@ -46,6 +46,14 @@ reports! {
     disk: task_usage::Report,
     /// Why logs cannot be shipped. It is empty while they can.
     log_shipping: String,
+    /// What each instance of a service uses.
+    load: task_usage::load::Load,
+    /// What services use above their reservations.
+    excesses: task_usage::load::Excesses,
+    /// Why the host is short of memory, if no eviction can end that. It is empty otherwise.
+    memory_shortage: String,
+    /// Why the host is short of disk space, or will be soon. It is empty otherwise.
+    disk_shortage: String,
 }
 
 /// Returns whether a report of this size may be sent, and logs a warning if not.

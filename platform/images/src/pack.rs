@@ -23,8 +23,6 @@ pub struct Local {
     pub push: Push,
     /// The name that it was saved with.
     pub name: Option<String>,
-    /// The paths of its `VOLUME` instructions.
-    pub volumes: Vec<String>,
     parts: Parts,
     /// The temporary file that `parts` is in.
     _archive: Option<Spool>,
@@ -33,8 +31,6 @@ pub struct Local {
 #[derive(Deserialize)]
 struct Config {
     rootfs: Layers,
-    #[serde(default)]
-    config: serde_json::Value,
 }
 
 #[derive(Deserialize)]
@@ -92,12 +88,7 @@ impl Local {
             return Err(io::Error::other("its layers do not match its config"));
         }
         let push = Push { id: digest_of(&parts.config[..])?.0, layers };
-        let volumes = config.config["Volumes"]
-            .as_object()
-            .into_iter()
-            .flat_map(|it| it.keys().cloned())
-            .collect();
-        Ok(Self { push, name, volumes, parts, _archive: archive })
+        Ok(Self { push, name, parts, _archive: archive })
     }
 
     /// Returns a temporary file with the config or the layer that has this digest, compressed.

@@ -75,7 +75,6 @@ fn every_format_gives_the_same_blobs() {
     for name in ["layout", "oci.tar", "docker.tar", "docker.tar.gz"] {
         let image = Local::open(&directory.path().join(name), |it| it == "b:1").expect(name);
         assert_eq!(image.push.layers, [LAYER], "{name}");
-        assert_eq!(image.volumes, ["/data"], "{name}");
         assert_eq!(
             (content(&image, LAYER), content(&image, &image.push.id)),
             (b"abc".to_vec(), config()),

@@ -113,6 +113,15 @@ pub struct Route {
     /// Replaces the timeout for the response's headers.
     #[serde(skip_serializing_if = "is_default")]
     pub timeout_ms: Option<u64>,
+    /// Whether `redirect` is the whole target, which may then end with a slash.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_redirect_exact: bool,
+    /// How long requests wait once no instance accepts them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hold_ms: u64,
+    /// The HTML of the proxy's own responses when no instance responds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub error_page: Option<String>,
 }
 
 impl Route {

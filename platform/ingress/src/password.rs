@@ -9,12 +9,20 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum number of logins of a route. Further lines are ignored.
 pub const LOGINS_MAX: usize = 100;
+/// How the hashes of `htpasswd`, crypt(3) and nginx start.
+const HASH_PREFIXES: [&str; 14] = [
+    "$1$", "$2a$", "$2b$", "$2x$", "$2y$", "$5$", "$6$", "$7$", "$apr1$", "$argon2", "$gy$", "$y$",
+    "{SHA}", "{SSHA}",
+];
 
 /// The accepted logins. The default accepts none.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
     salt: String,
     digests: Vec<String>,
+    /// The error of [`check`]. Proxies do not receive it.
+    #[serde(skip)]
+    pub problem: Option<String>,
 }
 
 impl fmt::Debug for Password {
@@ -24,14 +32,12 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
-    /// Reads lines of `USER:PASSWORD`, or of a password for any user. An empty password is ignored.
+    /// Reads lines of `USER:PASSWORD`, or of a password for any user. Comments, hashes and empty passwords are ignored.
     pub fn new(lines: &[u8], salt: String) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, salt.as_bytes());
-        let lines = lines.split(|it| *it == b'\n').map(|it| it.strip_suffix(b"\r").unwrap_or(it));
-        let logins =
-            lines.map(|it| if it.contains(&b':') { it.to_vec() } else { [b":", it].concat() });
-        let logins = logins.filter(|it| without_user(it).is_some_and(|it| it.len() > 1));
-        Self { digests: logins.take(LOGINS_MAX).map(|it| digest(&key, &it)).collect(), salt }
+        let usable = logins(lines).filter(|(_, login)| !is_hashed(login)).take(LOGINS_MAX);
+        let digests = usable.map(|(_, login)| digest(&key, &login)).collect();
+        Self { salt, digests, problem: check(lines).err() }
     }
 
     /// Returns whether the value of an `Authorization` header has one of the logins.
@@ -46,6 +52,38 @@ impl Password {
     }
 }
 
+/// Checks that a secret has logins, and that all of them work. The error quotes nothing of it.
+pub fn check(lines: &[u8]) -> Result<(), String> {
+    if let Some((number, _)) = logins(lines).find(|(_, login)| is_hashed(login)) {
+        return Err(format!(
+            "line {number} has a password hash; write USER:PASSWORD, which the cluster stores encrypted"
+        ));
+    }
+    match logins(lines).count() {
+        0 => Err("there is no login; write lines of USER:PASSWORD".into()),
+        1..=LOGINS_MAX => Ok(()),
+        _ => Err(format!("there are more than {LOGINS_MAX} logins; remove some")),
+    }
+}
+
+/// Iterates over the logins with their line numbers. A password for any user gets an empty user.
+fn logins(text: &[u8]) -> impl Iterator<Item = (usize, Vec<u8>)> {
+    (1..).zip(text.split(|byte| *byte == b'\n')).filter_map(|(number, line)| {
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let login = if line.contains(&b':') { line.to_vec() } else { [b":", line].concat() };
+        let has_password = without_user(&login)?.trim_ascii().len() > 1;
+        (has_password && !line.trim_ascii_start().starts_with(b"#")).then_some((number, login))
+    })
+}
+
+fn is_hashed(login: &[u8]) -> bool {
+    let password = without_user(login).map_or(login, |rest| &rest[1..]);
+    // Compose files double each dollar sign, and lines are copied from them.
+    let password = String::from_utf8_lossy(password).replace("$$", "$");
+    HASH_PREFIXES.iter().any(|prefix| password.starts_with(prefix))
+}
+
 /// Returns the colon of a login, and the password after it.
 fn without_user(login: &[u8]) -> Option<&[u8]> {
     login.iter().position(|it| *it == b':').map(|colon| &login[colon..])
@@ -58,6 +96,23 @@ fn digest(key: &hmac::Key, login: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn comments_blank_lines_and_hashes_are_no_logins() {
+        let ignored =
+            ["#", " #bob:old", " ", "cy: ", "di:$2y$05$abc", "ed:{SHA}abc=", "fay:$$apr1$$a$$b"];
+        let lines = format!("\u{feff}ann:#$a\n{}", ignored.join("\n"));
+        let password = Password::new(lines.as_bytes(), "salt".into());
+        let accepts = |login: &str| {
+            password.accepts(format!("Basic {}", BASE64_STANDARD.encode(login)).as_bytes())
+        };
+        assert!(accepts("ann:#$a"));
+        for line in ignored {
+            assert!(!accepts(line) && !accepts(&format!("x:{line}")), "{line}");
+        }
+        assert!(password.problem.expect("a problem").starts_with("line 6 has a password hash"));
+        assert!(check(b"# staff\n").is_err() && check(b"# staff\nann:a").is_ok());
+    }
 
     #[test]
     fn only_the_listed_logins_are_accepted() {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::Directory;
 use crate::links::Fault;
-use crate::model::{Finding, Probe, Settings, VXLAN_PORT, Workload};
+use crate::model::{Boundary, Finding, Probe, Settings, VXLAN_PORT, Workload};
 use crate::names::{self, Selection};
 use crate::policy::{self, Denial};
 
@@ -281,6 +281,13 @@ fn denied(client: &Workload, service: &Workload, denial: Denial) -> String {
         Denial::Namespace => {
             it.namespace.as_ref().map_or("no namespace".into(), |it| format!("namespace {it}"))
         }
+        Denial::Group(_) if it.boundary == Some(Boundary::Isolated) => {
+            format!("the isolated project {}", it.group())
+        }
+        Denial::Group(Boundary::Private) if it.path == service.path => {
+            format!("private networks of {}", it.group())
+        }
+        Denial::Group(_) => "another project".into(),
         Denial::Segment => {
             format!("the segments [{}]", policy::segments(it).collect::<Vec<_>>().join(", "))
         }

@@ -85,6 +85,12 @@ pub struct Workload {
     /// The parts of its group that it is in.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub segments: Vec<String>,
+    /// Whether other groups of its namespace reach it, and it them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub boundary: Option<Boundary>,
+    /// The networks that it shares with those groups in any case.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shared: Vec<String>,
     /// The paths that may connect to it in any case.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
@@ -106,6 +112,18 @@ pub struct Workload {
     /// The addresses of single instances, healthy or not, by the names that its group resolves.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub instance_names: BTreeMap<String, Ipv4Addr>,
+    /// The ports of the instances whose version differs from `published`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub instance_ports: BTreeMap<Ipv4Addr, Vec<Published>>,
+}
+
+/// How a workload is closed to the other groups of its namespace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Boundary {
+    /// They cannot connect to it.
+    Private,
+    /// It cannot connect to them either.
+    Isolated,
 }
 
 /// One container, or one pod.
@@ -157,6 +175,12 @@ impl Workload {
     /// Returns the path of its group, which is empty for the root.
     pub fn group(&self) -> &str {
         self.path.rsplit_once('/').map_or("", |(group, _)| group)
+    }
+
+    /// Returns the port of an instance that a published port leads to, unless its version lacks that port.
+    pub fn target(&self, instance: Ipv4Addr, published: Published) -> Option<u16> {
+        let Some(own) = self.instance_ports.get(&instance) else { return Some(published.target) };
+        own.iter().find(|own| own.port == published.port).map(|own| own.target)
     }
 
     /// Iterates over the addresses that receive new connections.

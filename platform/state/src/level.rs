@@ -3,17 +3,31 @@
 use std::sync::Arc;
 
 use crate::people::Addresses;
-use crate::{Event, Rejection, ingress, network, nodes, people};
+use crate::{Event, Rejection, ingress, namespaces, network, nodes, people};
 
 impl Event {
     /// Returns what to record instead at feature level 6, which is what release 0.4.0 would have done.
     pub fn at_level_6(self) -> Result<Option<Self>, Rejection> {
         Ok(Some(match self {
-            Self::Conditions(_) => return Ok(None),
+            Self::Conditions(_) | Self::Usage(_) => return Ok(None),
             Self::Webhooks(crate::webhooks::Event::WebhookSet { subscription, .. })
                 if subscription.kinds.iter().any(|kind| kind.is_of_condition()) =>
             {
                 let cause = "notifications of conditions require feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
+            Self::Logs(crate::logs::Event::LogShippingConfigured {
+                headers_secret: Some(_),
+                ..
+            }) => {
+                let cause = "headers for log shipping require feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
+            Self::Namespaces(
+                namespaces::Event::PortGrantChanged { .. }
+                | namespaces::Event::NamespaceIsolationChanged { .. },
+            ) => {
+                let cause = "granted ports and isolation require feature level 7; finish upgrading the masters";
                 return Err(Rejection::Conflict(cause.into()));
             }
             Self::Projects(_) => {

@@ -25,6 +25,7 @@ pub mod secrets;
 mod subjects;
 #[cfg(test)]
 mod tests;
+pub mod usage;
 pub mod webhooks;
 
 pub use events::Facts;

@@ -5,7 +5,7 @@ use statemachine::Time;
 
 use crate::{
     Facts, Rejection, audit, backups, conditions, images, ingress, logs, namespaces, network,
-    nodes, people, projects, secrets, webhooks,
+    nodes, people, projects, secrets, usage, webhooks,
 };
 
 macro_rules! subjects {
@@ -113,12 +113,19 @@ subjects! {
     Images: images,
     Logs: logs,
     Projects: projects,
+    Usage: usage,
     Webhooks: webhooks,
     Conditions: conditions,
     Backups: backups
 }
 
 impl State {
+    /// Returns whether a group is closed to the others, by its own setting or by that of its namespace.
+    pub fn is_isolated(&self, group: &str) -> bool {
+        self.namespaces.isolated().contains(namespaces::prefix_of(group))
+            || self.projects.projects.get(group).is_some_and(|project| project.is_isolated)
+    }
+
     /// Returns whether nothing is stored.
     pub fn is_empty(&self) -> bool {
         is_default(self)
@@ -152,6 +159,12 @@ impl AsRef<logs::State> for State {
 impl AsRef<projects::State> for State {
     fn as_ref(&self) -> &projects::State {
         &self.projects
+    }
+}
+
+impl AsRef<usage::State> for State {
+    fn as_ref(&self) -> &usage::State {
+        &self.usage
     }
 }
 

@@ -151,6 +151,16 @@ bugs! {
     SurgeExceeded: "an update stays within";
     /// An instance is ready before its health check has passed.
     HealthIgnored: "a serving instance is stopped only";
+    /// An instance is ready before its port is open.
+    ClosedPortReady: "an instance is ready only once it answers";
+    /// A new instance counts as healthy before its monitoring has ended.
+    MonitorSkipped: "an update succeeds only after its monitoring";
+    /// An update continues after a new instance has crashed.
+    CrashIgnored: "a crash fails its update";
+    /// A service that has stopped first keeps the instance that never answers.
+    FailedVersionStays: "everything finishes";
+    /// A failed update is reverted although it has run on the data.
+    OldVersionGetsNewData: "an old version never returns to newer data";
     /// A failed instance is replaced without its delay.
     BackoffSkipped: "every retry backs off";
     /// A deployment fails after half its deadline.
@@ -201,6 +211,10 @@ bugs! {
     AdoptedImageIgnored: "a version runs one image";
     /// A rollback resolves the tag of its image again.
     RollbackResolvesTag: "a version runs one image";
+    /// A release replaces an earlier one in the middle of its migration.
+    ReleaseInterruptsStep: "a release waits for a running step";
+    /// A release succeeds although its deployment has failed.
+    FailedReleaseSucceeds: "a successful release is deployed";
     /// A changed secret does not make the instances outdated.
     SecretKeepsInstances: "a task has the secret";
     /// A service may take the route of another.
@@ -213,6 +227,10 @@ bugs! {
     RoundsMixed: "rounds never mix";
     /// Failures and skips are not queued for webhooks.
     NotificationNotQueued: "every notification is delivered";
+    /// Autoscaling takes an instance without a sample for idle.
+    MissingLoadCountsAsIdle: "autoscaling follows the load";
+    /// A deployment returns a service that scales itself to its initial count.
+    DeploymentResetsCount: "a deployment keeps an autoscaled count";
     /// A condition stays open after its problem is over.
     ConditionNeverEnds: "conditions end";
     /// A condition ends as soon as its problem is absent.

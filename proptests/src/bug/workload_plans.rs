@@ -24,7 +24,12 @@ type Steps = Vec<(u64, Action)>;
 
 /// Returns `None` for the bug of another component.
 pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
-    let steps = service_steps(bug).or_else(|| data_steps(bug)).or_else(|| job_steps(bug))?;
+    let steps = service_steps(bug)
+        .or_else(|| site_steps(bug))
+        .or_else(|| data_steps(bug))
+        .or_else(|| scaling_steps(bug))
+        .or_else(|| release_steps(bug))
+        .or_else(|| job_steps(bug))?;
     let steps = steps.into_iter().map(|(after_ms, action)| Step { after_ms, action }).collect();
     if bug == Bug::GangTakesUnusableOffers {
         return Some(Plan {
@@ -55,6 +60,30 @@ fn deploy(definition: Definition) -> (u64, Action) {
 /// Returns a step that only postpones the end of the faults.
 fn wait(after_ms: u64) -> (u64, Action) {
     (after_ms, Action::Reconcile { pick: 0 })
+}
+
+fn scaling_steps(bug: Bug) -> Option<Steps> {
+    let up = |after_ms| {
+        (after_ms, Action::ChangeProject { change: crate::plan::ProjectChange::UpElastic(3) })
+    };
+    matches!(bug, Bug::MissingLoadCountsAsIdle | Bug::DeploymentResetsCount)
+        .then(|| vec![up(2 * SETTLE_MS), up(6 * SETTLE_MS), wait(SETTLE_MS)])
+}
+
+fn release_steps(bug: Bug) -> Option<Steps> {
+    let up = |after_ms, step| {
+        let revision = crate::plan::Revision { step, ..Default::default() };
+        (after_ms, Action::ChangeProject { change: crate::plan::ProjectChange::Up(revision) })
+    };
+    match bug {
+        Bug::ReleaseInterruptsStep => {
+            Some((2..16).map(|pause| up(pause * 500, Release::Good)).collect())
+        }
+        Bug::FailedReleaseSucceeds => {
+            Some(vec![up(2 * SETTLE_MS, Release::Crashing), wait(4 * SETTLE_MS)])
+        }
+        _ => None,
+    }
 }
 
 fn service_steps(bug: Bug) -> Option<Steps> {
@@ -114,6 +143,24 @@ fn service_steps(bug: Bug) -> Option<Steps> {
         }
         _ => return None,
     })
+}
+
+fn site_steps(bug: Bug) -> Option<Steps> {
+    let (pick, release) = match bug {
+        Bug::ClosedPortReady => (0, Release::Unhealthy),
+        Bug::MonitorSkipped => (0, Release::Good),
+        Bug::CrashIgnored => (0, Release::Crashing),
+        Bug::FailedVersionStays => (1, Release::Unhealthy),
+        Bug::OldVersionGetsNewData => (2, Release::Crashing),
+        _ => return None,
+    };
+    let up = |release| {
+        (
+            2 * SETTLE_MS,
+            Action::ChangeProject { change: crate::plan::ProjectChange::UpSite(pick, release) },
+        )
+    };
+    Some(vec![up(Release::Good), up(release), wait(2 * SETTLE_MS)])
 }
 
 fn data_steps(bug: Bug) -> Option<Steps> {

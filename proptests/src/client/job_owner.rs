@@ -19,6 +19,8 @@ const PREEMPTIBLE: [&str; 2] = ["jobs", "eng"];
 pub const QUEUE_PICKS: u8 = 140;
 /// The pick of a large job in a role of its own, whose holds bind the other jobs only by their share.
 pub const RIVAL_PICK: u8 = 252;
+/// From this pick on, a preemptible array replaces the one with the long time limit.
+const SPARE_PICKS: u8 = 200;
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
 /// The job whose indexes are short enough for task slots.
@@ -74,6 +76,8 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
         // Services and reservations can leave no agent for the large ones.
         let may_fit = !["large", "rival", GANG].contains(&&*job.name)
             || is_satisfiable(scheduler, cluster, &job.spec);
+        // Frameworks and their guarantees can leave nothing to borrow. The `lending` simulation checks that progress.
+        let may_fit = may_fit && !job.spec.policy.is_preemptible;
         job.next.is_some_and(|it| it.after_ms(LATE_MS) < cluster.cluster.now)
             || has_agents && job.active.values().any(is_manual) && may_fit
     });
@@ -96,6 +100,9 @@ fn definition(pick: u8, now: u64) -> Value {
         6 if pick == RIVAL_PICK => json!({"name": "rival", "cpus": 2.5, "mesolith": {"count": 2}}),
         6 => json!({"name": "large", "cpus": 2.5, "mesolith": {"count": 2}}),
         7 => json!({"name": GANG, "cpus": 1, "mesolith": {"count": 3, "gang": true}}),
+        8 if pick >= SPARE_PICKS => {
+            json!({"name": "spare", "cpus": 1, "mesolith": {"count": 24, "preemptible": true}})
+        }
         8 => {
             json!({"name": "limited", "cpus": 1, "maxCompletionTime": 10, "mesolith": {"count": 16}})
         }

@@ -7,6 +7,7 @@ mod connection;
 pub(crate) mod container;
 pub mod definition;
 mod deployer;
+mod elastic;
 pub mod job_owner;
 mod operator;
 mod pipeline;
@@ -15,6 +16,7 @@ mod project;
 mod quorum_operator;
 pub mod remedies;
 mod scheduler;
+pub mod site;
 mod user;
 
 pub use agent::Agent;

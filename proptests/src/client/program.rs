@@ -26,7 +26,11 @@ impl Program {
     /// Parses the command of a task, unless it belongs to another framework.
     pub fn of(task: &v1::TaskInfo) -> Option<Self> {
         let command = task.command.as_ref()?;
-        let text = command.value.as_ref().or(command.arguments.first())?;
+        Self::parse(command.value.as_ref().or(command.arguments.first())?)
+    }
+
+    /// Parses a command line.
+    pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.strip_prefix("simulate ")?.split(' ');
         let (workload, written_at) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
         let release = serde_json::from_str(words.next()?).ok()?;
@@ -43,9 +47,15 @@ impl Program {
         self.workload.starts_with('/')
     }
 
+    /// Returns whether it is a server of the site, whose bad releases stay bad after the faults.
+    pub fn is_site(&self) -> bool {
+        self.workload.starts_with("/site/")
+    }
+
     /// Returns whether it exits with an error soon after its start.
     pub fn crashes(&self, host: u8, is_healed: bool) -> bool {
-        self.release == Release::FailsOn(host) || self.release == Release::Crashing && !is_healed
+        self.release == Release::FailsOn(host)
+            || self.release == Release::Crashing && (!is_healed || self.is_site())
     }
 }
 

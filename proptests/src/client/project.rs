@@ -3,6 +3,7 @@
 use scheduler_api::Api;
 use scheduler_api::types::{Volume, VolumeState, Volumes};
 use serde_json::json;
+use statemachine::cluster::FeatureLevel;
 
 use super::Agent;
 use super::compose_file::{
@@ -32,6 +33,10 @@ impl Project {
     /// Runs one command.
     pub fn change(&mut self, change: ProjectChange, quorum: &Quorum, env: &mut Environment) {
         let path = format!("/groups{GROUP}");
+        // One command in four comes from an older CLI.
+        let is_release = env.oracle.state().cluster.feature_level >= FeatureLevel::CONDITIONS
+            && (env.healed || env.now % 4 != 1);
+        let releases = if is_release { format!("/releases{GROUP}") } else { path.clone() };
         let request = match change {
             ProjectChange::Up(revision) => {
                 (self.latest, self.is_final) = (Some((revision, env.now)), env.healed);
@@ -45,9 +50,9 @@ impl Project {
                         && is_defined(&env.oracle, id)
                 });
                 let body = json!({"services": services(revision, env.now), "remove": remove});
-                typed(STEP, "PUT", path, env).body(body)
+                typed(STEP, "PUT", releases, env).body(body)
             }
-            ProjectChange::RollBack => typed(STEP, "POST", format!("{path}/rollback"), env),
+            ProjectChange::RollBack => typed(STEP, "POST", format!("{releases}/rollback"), env),
             ProjectChange::UpCache => {
                 env.oracle.workloads.scaled(CACHE, REPLICAS);
                 let body = json!({"services": [cache(env.now)]});
@@ -62,10 +67,18 @@ impl Project {
                 let body = json!({"services": [CACHE], "action": action});
                 typed(CACHE, "POST", format!("{path}/control"), env).body(body)
             }
+            ProjectChange::UpSite(pick, release) => {
+                return super::site::deploy(pick, release, quorum, env);
+            }
+            ProjectChange::UpElastic(load) => return super::elastic::deploy(load, quorum, env),
             ProjectChange::Down => typed(STEP, "DELETE", path, env),
             ProjectChange::Wipe => {
                 for volume in volumes(quorum).filter(|volume| volume.retained) {
                     wipe(&volume, env).destroying(true).send(quorum, env);
+                }
+                // The end of `down --purge`, which the masters reject while the project has a service.
+                if env.oracle.services.state().groups.keys().any(|group| group.as_str() == GROUP) {
+                    typed(STEP, "DELETE", format!("/projects{GROUP}"), env).send(quorum, env);
                 }
                 return;
             }
@@ -82,6 +95,7 @@ impl Project {
         quorum: &Quorum,
         env: &mut Environment,
     ) {
+        super::elastic::tick(is_leaving, quorum, env);
         let Some((latest, sent_at)) = self.latest else { return };
         for volume in volumes(quorum).filter(|volume| volume.state == VolumeState::Lost) {
             if !hosts.iter().any(|host| host.has_volume(&volume.instance)) {
@@ -122,6 +136,9 @@ impl Project {
 
     /// Describes the project's processes, unless they are exactly those of the final revision.
     pub fn unfinished(&self, oracle: &Oracle) -> Option<String> {
+        if let Some(mismatch) = super::elastic::unfinished(oracle) {
+            return Some(mismatch);
+        }
         let (revision, sent_at) = self.latest?;
         let caches = oracle.workloads.count(CACHE).0;
         if caches != usize::from(REPLICAS) * usize::from(is_defined(oracle, CACHE)) {
@@ -134,7 +151,14 @@ impl Project {
         let running: Vec<_> =
             running.map(|program| (&*program.workload, program.written_at)).collect();
         let expected = [database(revision), WEB, WEB].map(|id| (id, sent_at));
-        let is_deployed = service(oracle, WEB).is_some_and(|web| web.rollout.is_none());
+        let has_ended = oracle
+            .services
+            .state()
+            .projects
+            .values()
+            .all(|history| history.active().next().is_none());
+        let is_deployed =
+            has_ended && service(oracle, WEB).is_some_and(|web| web.rollout.is_none());
         (!self.is_final || !is_deployed || running != expected)
             .then(|| format!("{GROUP} runs {running:?} for {expected:?}; deployed: {is_deployed}"))
     }

@@ -4,6 +4,7 @@ mod conditions;
 mod constants;
 mod disk;
 mod frontend;
+mod load;
 mod master;
 mod process;
 mod quorum;

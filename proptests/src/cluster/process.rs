@@ -100,6 +100,7 @@ impl Process {
             Arc::new(link),
             deliver,
         );
+        leader.control(super::load::LoadReports);
         leader.control(super::conditions::QuorumReports(leader.clone()));
         reporter.send(Report::Opened(Box::new(Services {
             journal: journal.clone(),

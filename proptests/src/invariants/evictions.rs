@@ -23,7 +23,9 @@ impl Evictions {
     /// Checks an event against the scheduler's state before it.
     pub(super) fn event(&mut self, state: &State, event: &Event) -> Result<(), Violation> {
         match (event, event.workload()) {
-            (Event::TasksPreempted { eviction }, _) => self.evicted(state, eviction),
+            (Event::TasksPreempted { eviction }, _) if eviction.framework.is_none() => {
+                self.evicted(state, eviction)
+            }
             (Event::InstanceLaunched { .. } | Event::AttemptLaunched { .. }, Some(workload)) => {
                 self.unused.remove(&workload);
                 Ok(())
@@ -35,7 +37,9 @@ impl Evictions {
     fn evicted(&mut self, state: &State, eviction: &Eviction) -> Result<(), Violation> {
         let claimant = &eviction.claimant;
         let tasks = eviction.victims.iter().map(|it| &it.task);
-        let own = tasks.filter(|it| Some(it.framework) == state.framework);
+        // The task that replaces a borrower is none itself, so that cannot repeat.
+        let own =
+            tasks.filter(|it| Some(it.framework) == state.framework && !state.is_borrower(it));
         let mut is_mutual = false;
         for victim in own.filter_map(|it| state.owners.get(&it.task)).map(Owner::workload) {
             self.displaced.insert((claimant.clone(), victim.clone()));

@@ -46,7 +46,8 @@ impl Filters {
                     declined.offers.iter().filter_map(|id| transition.before.offers.get(id));
                 self.declined.extend(offers.map(|offer| (offer.id, filter_key(offer))));
             }
-            Event::OffersMade(made) => {
+            // The built-in scheduler requests a loan itself.
+            Event::OffersMade(made) if transition.cause != scheduler_core::LEND_CAUSE => {
                 for offer in &made.offers {
                     let filter_key = (offer.framework, offer.role.clone(), offer.agent);
                     self.offered(&filter_key, &offer.resources, transition.at)?;

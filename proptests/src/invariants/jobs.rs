@@ -30,6 +30,21 @@ pub(super) fn event(
             });
             require(is_free, "an index has one attempt at a time", || format!("{attempt:?}"))
         }
+        (Event::TaskBorrowed { task, .. }, _) => {
+            let has_agreed = state.find_attempt(task).is_some_and(|(_, spec)| {
+                spec.policy.is_preemptible
+                    || state.preemptible_priority(&spec.task.needs.role).is_some()
+            });
+            let mut resources =
+                state.task(cluster, task).into_iter().flat_map(|task| task.resources.iter());
+            let is_backed =
+                resources.all(|it| !it.revocable || it.name == statemachine::resources::Name::Cpus);
+            require(
+                has_agreed && is_backed,
+                "only preemptible jobs borrow, and only CPUs are oversubscribed",
+                || task.to_string(),
+            )
+        }
         (Event::TasksPreempted { eviction }, _) => evicted(state, cluster, eviction),
         _ => Ok(()),
     }
@@ -68,8 +83,16 @@ fn evicted(
 ) -> Result<(), Violation> {
     let has_guarantee = cluster.quotas.keys().any(|it| eviction.role.is_within(it));
     let is_allowed = eviction.victims.iter().all(|it| {
-        state.preemptible_priority(&it.role).is_some()
-            && (it.priority < eviction.priority || has_guarantee)
+        let yields_to_service =
+            matches!(eviction.claimant, scheduler_core::model::Workload::Service(_))
+                && matches!(
+                    state.owners.get(&it.task.task),
+                    Some(scheduler_core::model::Owner::Attempt(..))
+                )
+                && it.priority == eviction.priority;
+        state.is_borrower(&it.task)
+            || state.preemptible_priority(&it.role).is_some()
+                && (it.priority < eviction.priority || has_guarantee || yields_to_service)
     });
     require(is_allowed, "only lower priorities in preemptible roles are evicted", || {
         format!("{eviction:?}")

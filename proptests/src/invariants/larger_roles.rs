@@ -75,7 +75,7 @@ pub(super) fn must_bind(
         .chain(executors.map(|executor| &executor.resources))
         .collect();
     let held_tasks = if is_overdue || most.is_empty() { 0 } else { hold.tasks };
-    let Amounts { cpus, mem, disk, gpus } = hold.amounts;
+    let Amounts { cpus, mem, disk, gpus, .. } = hold.amounts;
     let awaited = [cpus, mem, disk, gpus].map(|amount| amount.0 * i64::from(held_tasks));
     clusters.iter().all(|cluster| {
         cluster.quotas.get(role).is_none_or(|quota| quota.guarantees.is_empty())

@@ -16,11 +16,14 @@ mod larger_roles;
 pub mod launches;
 mod limits;
 mod lineage;
+mod moves;
 mod operator_settings;
 pub mod platform;
 pub mod queue;
 pub mod reads;
+mod releases;
 mod removals;
+pub mod scaling;
 pub mod services;
 pub mod streams;
 pub mod suppression;
@@ -254,6 +257,7 @@ impl Oracle {
             self.record(damped);
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
             self.record(finding.and(workloads::secrets::set(self.services.state(), event)));
+            self.record(platform::deleted(self.services.state(), event));
         }
         if !decoded.scheduler.is_empty() {
             let finding = self.services.entry(&after);

@@ -109,6 +109,24 @@ pub(super) fn consistent(state: &State) -> Result<(), Violation> {
         .try_for_each(|(invariant, it)| it.map_err(|text| Violation { invariant, text }))
 }
 
+/// Checks the state after an event that has deleted a project.
+pub(super) fn deleted(state: &State, event: &scheduler_core::Event) -> Result<(), Violation> {
+    use platform_state::projects::Event::ProjectDeleted;
+    let scheduler_core::Event::Platform(platform_state::Event::Projects(ProjectDeleted {
+        project,
+    })) = event
+    else {
+        return Ok(());
+    };
+    let mut ids = state.services.keys().chain(state.archive.keys());
+    let kept =
+        ids.find(|id| id.as_str().rsplit_once('/').is_some_and(|(group, _)| group == &**project));
+    let is_gone = kept.is_none() && !state.platform.projects.projects.contains_key(project);
+    require(is_gone, "a deleted project has no service, definition or record", || {
+        format!("{project}: {kept:?}")
+    })
+}
+
 /// Iterates over the definitions of jobs, and those that the rollback of a running deployment restores.
 fn pending(state: &State) -> impl Iterator<Item = &Spec> {
     let actions = state.deployments.values().flat_map(|deployment| deployment.actions());

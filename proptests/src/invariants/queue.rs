@@ -58,7 +58,7 @@ impl Queue {
                 return require(is_kept, BACKFILL, || format!("{hold:?} follows {earlier:?}"));
             }
             // The indexes of a lost task slot are recorded with its earlier start, and take no capacity.
-            Event::AttemptLaunched { job, run, attempt } if attempt.launched_at == at => {
+            Event::AttemptLaunched { job, run, attempt, .. } if attempt.launched_at == at => {
                 let Some(spec) = state.spec_of_run(job, *run) else { return Ok(()) };
                 self.overtaken.remove(job);
                 if !self.released.contains(&Workload::Job(job.clone())) {
@@ -92,7 +92,9 @@ impl Queue {
     ) -> Result<(), Violation> {
         let cluster = clusters[1];
         // Backfill and the small tasks that fit beside a hold delay nothing. The allocator enforces guarantees.
+        // A preemptible task is evicted when other work needs it, and has no claim to capacity itself.
         if launched.time_limit_ms.is_some()
+            || launched.policy.is_preemptible
             || cpus_of(launched) < 1000
             || !cluster.quotas.is_empty()
             || clusters[0].cluster.feature_level < FeatureLevel::WORKLOADS
@@ -117,6 +119,7 @@ impl Queue {
                     && cpus_in_use(job) > state.jobs.get(name).map_or(0, |it| cpus_in_use(it))
                 || !places.contains_key(&agent)
                 || !is_satisfiable
+                || spec.policy.is_preemptible
                 || may_overshoot
                 || at.since_ms(run.due) < PATIENCE_MS && holds_another(state, job, agent)
             {
@@ -222,6 +225,12 @@ fn backfilled(
     changed_at: &BTreeMap<Workload, Time>,
 ) -> Result<(), Violation> {
     let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
+    if state
+        .task(clusters[1], &attempt.task)
+        .is_some_and(|task| task.resources.iter().any(|it| it.revocable))
+    {
+        return Ok(());
+    }
     for (holder, hold) in &state.holds {
         let Some(tasks) = hold.agents.get(&agent.id) else { continue };
         let role = &spec.task.needs.role;

@@ -82,8 +82,11 @@ impl Services {
             _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
         let finding = finding.and(self.evictions.event(&self.state, event));
+        let finding = finding.and(super::moves::event(&self.state, clusters, event));
         let finding = finding.and(self.lineage.event(&self.state, clusters[1], event));
         let finding = finding.and(self.queue.event(&self.state, clusters, at, event));
+        let finding = finding.and(super::releases::event(&self.state, clusters, event));
+        let finding = finding.and(super::scaling::event(&self.state, event));
         scheduler_core::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());
         finding

@@ -45,6 +45,10 @@ pub enum ProjectChange {
     UpCache,
     /// Stops, starts, restarts or kills the cache's containers.
     ControlCache(u8),
+    /// Releases one of the servers of a second project, which have ports and no health checks.
+    UpSite(u8, super::Release),
+    /// Releases a service that scales itself, under a load that needs this many instances.
+    UpElastic(u8),
 }
 
 /// A request of Chronos's API.

@@ -30,6 +30,45 @@ impl Plan {
         }
     }
 
+    /// Adds the releases of a site to every third plan.
+    pub(super) fn add_site(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0x517e);
+        if !rng.chance(333) {
+            return;
+        }
+        let end_ms = self.steps.iter().map(|step| step.after_ms).sum();
+        for pick in 0..3 {
+            let mut at_ms = 4_000;
+            self.insert_at(at_ms, ProjectChange::UpSite(pick, Release::Good));
+            for _ in 0..rng.between(2, 6) {
+                at_ms = if rng.chance(300) {
+                    at_ms + rng.below(3_000)
+                } else {
+                    rng.between(4_000, end_ms)
+                };
+                let release =
+                    [Release::Good, Release::Crashing, Release::Unhealthy][rng.below(3) as usize];
+                self.insert_at(at_ms, ProjectChange::UpSite(pick, release));
+            }
+        }
+    }
+
+    /// Adds a service that scales itself to every third plan.
+    pub(super) fn add_elastic(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0x5ca1e);
+        if !rng.chance(333) {
+            return;
+        }
+        let end_ms = self.steps.iter().map(|step| step.after_ms).sum();
+        self.insert_at(4_000, ProjectChange::UpElastic(3));
+        for _ in 0..rng.between(1, 4) {
+            self.insert_at(
+                rng.between(4_000, end_ms),
+                ProjectChange::UpElastic(rng.below(7) as u8),
+            );
+        }
+    }
+
     fn insert_at(&mut self, mut after_ms: u64, change: ProjectChange) {
         let mut index = 0;
         for step in &mut self.steps {

@@ -52,6 +52,8 @@ impl Plan {
         self.add_platform(&mut rng);
         self.add_project();
         self.add_backups();
+        self.add_site();
+        self.add_elastic();
         self
     }
 

@@ -19,9 +19,18 @@ use crate::rng::Rng;
 const STEPS_MAX: usize = 100;
 
 /// The cluster's side of a [`Leader`].
-pub(super) struct Cluster {
-    pub(super) world: World,
+pub(crate) struct Cluster {
+    pub(crate) world: World,
     pub(super) rng: Rng,
+}
+
+impl Cluster {
+    fn cycle(&mut self, exclusions: &Exclusions, command: &Command) {
+        let settings = Arc::new(self.world.settings.clone());
+        let context =
+            Context { now: self.world.now, seed: self.rng.next_u64(), principal: None, settings };
+        exclusions.decide(&mut self.world.state, &context, command);
+    }
 }
 
 impl Host for Cluster {
@@ -51,10 +60,19 @@ impl Host for Cluster {
     fn record(&mut self, _: &scheduler_core::Event) {}
 
     fn allocate(&mut self, agents: Vec<AgentId>, exclusions: Exclusions) {
-        let settings = Arc::new(self.world.settings.clone());
-        let context =
-            Context { now: self.world.now, seed: self.rng.next_u64(), principal: None, settings };
-        exclusions.decide(&mut self.world.state, &context, &Allocate::of(agents).into());
+        self.cycle(&exclusions, &Allocate::of(agents).into());
+    }
+
+    fn propose(
+        &mut self,
+        proposed: statemachine::allocator::ProposeOffers,
+        exclusions: Exclusions,
+    ) {
+        self.cycle(&exclusions, &proposed.into());
+    }
+
+    fn offer(&mut self, made: statemachine::offer::OffersMade) {
+        statemachine::apply(&mut self.world.state, self.world.now, &made.into(), &mut Vec::new());
     }
 
     fn rescind(&mut self, offers: Vec<OfferId>) -> Vec<Event> {
@@ -72,27 +90,33 @@ impl Host for Cluster {
     }
 }
 
-pub(super) struct Leader {
-    pub(super) cluster: Cluster,
-    pub(super) scheduler: Scheduler,
+pub(crate) struct Leader {
+    pub(crate) cluster: Cluster,
+    pub(crate) scheduler: Scheduler,
 }
 
 impl Leader {
-    pub(super) fn new(mix: &Mix, seed: u64) -> Self {
+    /// Creates a cluster without agents.
+    pub(crate) fn empty(seed: u64) -> Self {
         let mut world = World::new();
         world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        Self { cluster: Cluster { world, rng: Rng::new(seed) }, scheduler: Scheduler::default() }
+    }
+
+    pub(super) fn new(mix: &Mix, seed: u64) -> Self {
+        let mut leader = Self::empty(seed);
         for _ in 0..mix.agents {
-            world.agent(&format!(
+            leader.cluster.world.agent(&format!(
                 "cpus:{};mem:{};ports:[31000-32000]",
                 mix.cpus,
                 mix.cpus * MEM_PER_CPU
             ));
         }
-        Self { cluster: Cluster { world, rng: Rng::new(seed) }, scheduler: Scheduler::default() }
+        leader
     }
 
     /// Decides the command of a framework, an agent or an operator.
-    pub(super) fn call(&mut self, command: impl Into<Command>) -> Result<Reply, String> {
+    pub(crate) fn call(&mut self, command: impl Into<Command>) -> Result<Reply, String> {
         let (reply, events) =
             self.cluster.call(command.into()).map_err(|error| error.to_string())?;
         self.scheduler.observe(&self.cluster.world.state, &events);
@@ -104,6 +128,11 @@ impl Leader {
         self.scheduler.step(&mut self.cluster);
         let agents = self.cluster.world.state.agents.keys().copied().collect();
         self.cluster.allocate(agents, self.scheduler.state().exclusions());
+        self.settle()
+    }
+
+    /// Runs the scheduler until it is idle.
+    pub(crate) fn settle(&mut self) -> Result<(), String> {
         let is_idle = (0..STEPS_MAX).any(|_| {
             self.scheduler.step(&mut self.cluster);
             !self.scheduler.is_due(&self.cluster.world.state, self.cluster.world.now)

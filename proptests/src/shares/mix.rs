@@ -1,5 +1,7 @@
 //! The tenants that compete for a cluster.
 
+use platform_state::usage::Overuse;
+
 use crate::rng::Rng;
 
 /// The megabytes that an agent has for each CPU.
@@ -35,6 +37,8 @@ pub(super) struct Tenant {
     pub(super) answer_ms: u64,
     /// Whether a framework declines with the default filter, instead of none.
     pub(super) has_filter: bool,
+    /// What a further service of its role uses on every agent at its peak, without declaring it.
+    pub(super) undeclared: Overuse,
 }
 
 impl Tenant {
@@ -50,6 +54,7 @@ impl Tenant {
             priority: 0,
             answer_ms: 0,
             has_filter: true,
+            undeclared: Overuse::default(),
         }
     }
 
@@ -86,6 +91,9 @@ impl Mix {
             has_filter: false,
             ..framework
         });
+        let database =
+            Tenant { undeclared: Overuse { millicpus: 0, memory_mb: 2048 }, mem: 1000, ..a };
+        let disguised = Tenant { undeclared: Overuse { millicpus: 3000, memory_mb: 0 }, ..a };
         vec![
             (mix(&[b, gangs]), None),
             (
@@ -125,6 +133,11 @@ impl Mix {
             (Self::generate(540_573_281_213), None),
             // A silent framework has few CPUs, and most of the memory.
             (Self::generate(243), None),
+            (mix(&[database, Tenant { mem: 1000, ..b }]), Some("OverusePlacedInto")),
+            (mix(&[database, Tenant { mem: 1000, ..framework }]), Some("OveruseOffered")),
+            (mix(&[database, Tenant { mem: 1000, ..b }, silent]), None),
+            (mix(&[disguised, b]), Some("OveruseIsFree")),
+            (mix(&[disguised, framework]), None),
         ]
     }
 
@@ -160,6 +173,13 @@ impl Mix {
     pub(super) fn fractions(&self, tenant: &Tenant) -> [f64; 2] {
         let cpus = f64::from(self.agents * self.cpus);
         [f64::from(tenant.cpus) / cpus, f64::from(tenant.mem) / (cpus * f64::from(MEM_PER_CPU))]
+    }
+
+    /// Returns the fractions of the cluster's CPUs and memory that a tenant uses without declaring them.
+    pub(super) fn undeclared(&self, tenant: &Tenant) -> [f64; 2] {
+        let Overuse { millicpus, memory_mb } = tenant.undeclared;
+        [millicpus as f64 / 1000.0, memory_mb as f64 / f64::from(MEM_PER_CPU)]
+            .map(|amount| amount / f64::from(self.cpus))
     }
 
     /// Returns the dominant share of one task of a tenant.

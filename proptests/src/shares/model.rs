@@ -7,13 +7,20 @@ use super::mix::{Mix, Tenant, Work};
 pub(super) fn fair_tasks(mix: &Mix) -> Vec<f64> {
     let tasks = |tenant: &Tenant, level: f64| {
         let peers = mix.tenants.iter().filter(|other| other.role == tenant.role).count();
-        let tasks = level * f64::from(tenant.weight) / peers as f64 / mix.share(tenant);
+        let left = mix
+            .undeclared(tenant)
+            .map(|used| (level * f64::from(tenant.weight) / peers as f64 - used).max(0.0));
+        let [cpus, mem] = mix.fractions(tenant);
+        let tasks = f64::min(left[0] / cpus, left[1] / mem);
         if let Work::Service(instances) = tenant.work {
             tasks.min(f64::from(instances))
         } else {
             tasks
         }
     };
+    // Undeclared memory is gone, while undeclared CPU time is shared by weight.
+    let capacity =
+        [1.0, 1.0 - mix.tenants.iter().map(|tenant| mix.undeclared(tenant)[1]).sum::<f64>()];
     // Every task needs both resources, so all shares stop growing when the first is exhausted.
     let (mut low, mut high) = (0.0, 1.0);
     for _ in 0..40 {
@@ -23,7 +30,7 @@ pub(super) fn fair_tasks(mix: &Mix) -> Vec<f64> {
                 .iter()
                 .map(|tenant| tasks(tenant, level) * mix.fractions(tenant)[resource])
                 .sum::<f64>()
-                <= 1.0
+                <= capacity[resource]
         });
         (low, high) = if fits { (level, high) } else { (low, level) };
     }

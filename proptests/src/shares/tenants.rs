@@ -17,6 +17,7 @@ use statemachine::{
 
 use super::leader::{Cluster, Leader};
 use super::mix::{Mix, Tenant, Work};
+use super::undeclared;
 
 /// More tasks than an array can finish.
 const ARRAY_TASKS: u32 = 100_000;
@@ -52,6 +53,7 @@ impl<'a> Tenants<'a> {
         let (tenant, name) = (self.mix.tenants[position], format!("tenant{position}"));
         self.leader
             .call(Weigh { weights: vec![(tenant.role.into(), u64::from(tenant.weight) * 1000)] })?;
+        undeclared::deploy(&mut self.leader, &tenant)?;
         match tenant.work {
             Work::Framework => {
                 let subscribe = self.leader.cluster.world.subscription(None, &[tenant.role]);
@@ -172,6 +174,9 @@ impl<'a> Tenants<'a> {
 
     fn start(&mut self, task: &Task) -> Result<(), String> {
         let owner = self.leader.scheduler.state().owners.get(&task.key.task);
+        if owner.is_some_and(|owner| matches!(owner.workload(), Workload::Service(id) if id.as_str().starts_with(undeclared::GROUP))) {
+            return self.report(task, TaskState::Running);
+        }
         let builtin = owner.and_then(|owner| self.workloads.get(&owner.workload()));
         let position =
             *builtin.or(self.frameworks.get(&task.key.framework)).ok_or("a task has no tenant")?;

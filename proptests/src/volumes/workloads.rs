@@ -45,6 +45,7 @@ pub(super) fn deploy(harness: &mut Harness) {
             name: name.into(),
             size: 10,
             exclusive: true,
+            kind: Some(scheduler_core::template::VolumeKind::Named),
             ..GroupVolume::default()
         };
         let source = MountSource::Group(Box::new(volume));

@@ -10,5 +10,6 @@ mod project;
 mod regressions;
 mod seeds;
 mod services;
+mod spread;
 
 use proptests::bug::SHAPE;

@@ -24,6 +24,8 @@ pub struct Report {
     /// The recorded conditions that overlap the period, by their start. `kind` is the code, `first` the start, and `last` the end
     /// or else `until`.
     pub conditions: Vec<Incident>,
+    /// The latest launches of a named workload. `cause` says why the host was chosen.
+    pub placements: Vec<Incident>,
     /// Changes, access and refused requests.
     pub actions: Vec<Incident>,
     /// What the report lacks.
@@ -170,6 +172,10 @@ impl fmt::Display for Report {
             writeln!(f, "\nChanges and access\n")?;
         }
         self.actions.iter().try_for_each(|it| it.write(f, true))?;
+        if !self.placements.is_empty() {
+            writeln!(f, "\nPlacement\n")?;
+        }
+        self.placements.iter().try_for_each(|placement| placement.write(f, false))?;
         self.warnings.iter().try_for_each(|it| writeln!(f, "\nIncomplete: {}", escape(it)))
     }
 }

@@ -186,6 +186,7 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
                 .collect();
         }
         Scheduled::ServiceDefined { .. }
+        | Scheduled::ServiceAutoscaled { .. }
         | Scheduled::ServiceDeleted { .. }
         | Scheduled::JobDefined { .. }
         | Scheduled::JobDeleted { .. } => Category::Change,
@@ -223,6 +224,10 @@ pub(crate) fn object_of(event: &Scheduled) -> Object {
     match event {
         Scheduled::AgentHealthChanged { agent, .. } => Object::Host(*agent),
         Scheduled::DeploymentEnded { outcome: Outcome::Failed { service: path, .. }, .. }
+        | Scheduled::ReleaseRequested { project: path, .. }
+        | Scheduled::ReleaseSourceStored { project: path, .. }
+        | Scheduled::ReleaseAdvanced { project: path, .. }
+        | Scheduled::ReleasesDeleted { project: path }
         | Scheduled::GroupDefined { group: path, .. }
         | Scheduled::GroupDeleted { group: path, .. } => Object::Workload(path.to_string()),
         Scheduled::Platform(it) => {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use scheduler_core::model::releases::Kind;
 use scheduler_core::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
 use scheduler_core::{Event, Record};
 use task_slots::task_of_index;
@@ -64,6 +65,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::RequestCompleted { .. }
         | Event::ServiceDeleted { .. }
         | Event::ServiceTerminated { .. }
+        | Event::UpdateReachedData { .. }
         | Event::JobDeleted { .. }
         | Event::JobTerminated { .. }
         | Event::JobMarkedSuccessful { .. }
@@ -81,6 +83,28 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("version", moment::text(*version))
             .list("services", steps.iter().flatten().map(|it| &it.service))
             .maybe("rollback_of", *rollback_of),
+        Event::ReleaseRequested { project, release, kind, .. } => {
+            let it = it.text("group", project).number("release", *release);
+            match kind {
+                Kind::Up => it.text("reason", "up"),
+                Kind::Found => it.text("reason", "found"),
+                Kind::Rollback { to, data_of } => it
+                    .text("reason", "rollback")
+                    .number("restores", *to)
+                    .maybe("snapshot_of", *data_of),
+            }
+        }
+        Event::ReleaseSourceStored { project, release, .. } => {
+            it.text("group", project).number("release", *release)
+        }
+        Event::ReleaseAdvanced { project, release, stage, snapshot } => it
+            .text("group", project)
+            .number("release", *release)
+            .text("stage", stage.name())
+            .maybe("deployment", stage.deployment())
+            .maybe("snapshot_at", snapshot.as_ref().map(|snapshot| moment::text(snapshot.at)))
+            .maybe("message", stage.cause()),
+        Event::ReleasesDeleted { project } => it.text("group", project),
         Event::DeploymentAdvanced { deployment }
         | Event::CanariesPromoted { deployment, .. }
         | Event::ServiceArchived { deployment, .. }
@@ -93,6 +117,13 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::ReplicaReleased { agent, replica, .. } => {
             it.text("replica", replica).text("agent_id", names.agent(*agent))
         }
+        Event::ServiceAutoscaled { step, .. } => it
+            .number("from", step.from)
+            .number("instances", step.to)
+            .text("metric", step.metric.name())
+            .text("measured", step.measured.0)
+            .text("target", step.target.0),
+        Event::ScaleLimitChanged { limit, .. } => it.maybe("limit", limit.as_ref()),
         Event::ExitsChanged { exits, .. } => it
             .text("task_id", &exits.task)
             .number("succeeded", exits.succeeded)
@@ -116,6 +147,12 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .list("volumes", retained.volumes.iter())
             .maybe("owner", retained.principal.as_ref())
             .text("discarded", retained.is_discarded),
+        Event::MoveStarted { instance, to, .. } => {
+            it.text("instance", instance).text("agent_id", names.agent(*to))
+        }
+        Event::MoveEnded { instance, failure, .. } => {
+            it.text("instance", instance).maybe("message", failure.as_ref())
+        }
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),
         Event::RestoreConfirmationRequired {} => it.text("new_volumes", "held"),
@@ -153,13 +190,19 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .maybe("running", advance.started.last())
             .list("queued", advance.queued.iter())
             .text("closed", advance.is_closed),
+        Event::TaskBorrowed { task, .. } => it.text("task_id", task),
         Event::AttemptEvacuated { run, index, task, .. } => {
             it.number("run", *run).number("array_index", *index).text("task_id", task)
         }
         Event::InstanceTaskEnded { instance, task, state: ended, .. } => {
             it.text("instance", instance).text("task_id", task).text("state", state(*ended))
         }
+        Event::PortsProbed { instance, ports, .. } => it
+            .text("instance", instance)
+            .list("open_ports", ports.keys().filter(|port| ports[*port]))
+            .list("closed_ports", ports.keys().filter(|port| !ports[*port])),
         Event::InstanceReady { instance, .. }
+        | Event::PortsWaived { instance, .. }
         | Event::InstanceStopped { instance, .. }
         | Event::InstanceRemoved { instance, .. }
         | Event::InstanceDetached { instance, .. }
@@ -248,7 +291,7 @@ fn with_end(it: Builder, end: &AttemptEnd) -> Builder {
 }
 
 fn with_eviction(it: Builder, eviction: &Eviction, names: &Names) -> Builder {
-    it.text("claimant", &eviction.claimant)
+    it.text("claimant", eviction.beneficiary())
         .text("role", &eviction.role)
         .text("priority", eviction.priority)
         .text("agent_id", names.agent(eviction.agent))

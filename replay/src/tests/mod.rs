@@ -6,5 +6,6 @@ mod extent;
 mod incidents;
 mod secrets;
 mod what_if_baseline;
+mod what_if_workloads;
 mod why_not;
 mod workloads;

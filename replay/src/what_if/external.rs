@@ -17,7 +17,18 @@ impl Simulation<'_> {
     /// Applies a recorded external event. Frameworks stay until all their runs have finished, and leader changes are
     /// ignored.
     pub(super) fn take(&mut self, event: &Event) {
+        let builtin = &self.record.script.frameworks;
         match event {
+            // The simulated scheduler keeps its subscription current, and ends its own executors.
+            Event::FrameworkResubscribed(FrameworkResubscribed { id, .. })
+            | Event::FrameworkUpdated(FrameworkUpdated { id, .. })
+                if builtin.contains(id) => {}
+            Event::ExecutorEnded(event) if builtin.contains(&event.key.framework) => {}
+            Event::AgentOversubscribed(event)
+                if !builtin.is_empty() && self.state.agents.contains_key(&event.id) =>
+            {
+                self.apply_event(event.clone())
+            }
             Event::FrameworkSubscribed(event) => {
                 let suppressed = self.idle(event.id, &event.description.roles);
                 self.apply_event(FrameworkSubscribed { suppressed, ..event.clone() });
@@ -82,6 +93,7 @@ impl Simulation<'_> {
 
     /// Marks the runs that really were on an agent unreachable, and requeues the others.
     fn suspend_tasks(&mut self, agent: AgentId) {
+        self.evacuate(agent);
         for (key, run) in self.running_on(agent) {
             if self.was_on(run, agent) {
                 self.runs[run].release(self.now);
@@ -112,6 +124,7 @@ impl Simulation<'_> {
     }
 
     fn lose_tasks(&mut self, agent: AgentId) {
+        self.evacuate(agent);
         let tasks = self.state.agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
         for key in tasks {
             if let Some(run) = self.stop(&key)

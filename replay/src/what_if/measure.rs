@@ -62,9 +62,15 @@ const NAMES: [Name; 4] = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus];
 /// The number of sub-periods for which shares are reported.
 const PARTS: u64 = 4;
 
-pub(super) fn measure(runs: &[Run], totals: &Totals, (from, to): (Time, Time)) -> Measures {
+/// Measures a period. A run that was never launched has waited until `end`.
+pub(super) fn measure(
+    runs: &[Run],
+    totals: &Totals,
+    (from, to): (Time, Time),
+    end: Time,
+) -> Measures {
     let all: Vec<&Run> = runs.iter().collect();
-    let mut measures = sum(runs, totals, (from, to)).measures(waits(&all, from, to));
+    let mut measures = sum(runs, totals, (from, to)).measures(waits(&all, from, end));
     let border = |part: u64| from.after_ms(to.since_ms(from) * part / PARTS);
     for part in 0..PARTS {
         let sums = sum(runs, totals, (border(part), border(part + 1)));
@@ -76,7 +82,7 @@ pub(super) fn measure(runs: &[Run], totals: &Totals, (from, to): (Time, Time)) -
     }
     for share in &mut measures.shares {
         let own: Vec<_> = runs.iter().filter(|run| *run.role == *share.role).collect();
-        share.waits = waits(&own, from, to);
+        share.waits = waits(&own, from, end);
     }
     measures
 }
@@ -175,20 +181,24 @@ impl Sums {
 }
 
 /// Computes the wait times of the runs that became pending within the period.
-fn waits(runs: &[&Run], from: Time, to: Time) -> Waits {
+pub(super) fn waits(runs: &[&Run], from: Time, to: Time) -> Waits {
     let all = runs.iter().filter(|run| run.known.is_none() && run.wanted >= from);
     let mut waits = Waits::default();
-    let mut waited: Vec<u64> = Vec::new();
+    let mut waited: Vec<(u64, usize)> = Vec::new();
     for run in all {
         let launched = run.started().is_some();
         waits.launched += usize::from(launched);
-        waits.waiting += usize::from(!launched);
-        waited.push(run.started().unwrap_or(to).since_ms(run.wanted));
+        waits.waiting += if launched { 0 } else { run.count };
+        waited.push((run.started().unwrap_or(to).since_ms(run.wanted), run.count));
     }
     waited.sort_unstable();
     let quantile = |tenths: usize| {
-        let rank = (waited.len() * tenths).div_ceil(10).max(1);
-        waited.get(rank - 1).copied().unwrap_or(0)
+        let mut rank = ((waits.launched + waits.waiting) * tenths).div_ceil(10);
+        let ranked = waited.iter().find(|(_, count)| {
+            rank = rank.saturating_sub(*count);
+            rank == 0
+        });
+        ranked.map_or(0, |(wait_ms, _)| *wait_ms)
     };
     Waits { median_ms: quantile(5), p90_ms: quantile(9), ..waits }
 }

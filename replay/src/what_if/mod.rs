@@ -1,26 +1,29 @@
 //! Simulates a recorded period with different weights, quotas, allocator flags or agents.
 //!
-//! `record` extracts the demand from the journal, `simulate` serves it with the real allocator, and
+//! `record` extracts the demand from the journal, `simulate` serves it with the real allocator and scheduler, and
 //! `measure` summarizes both the recorded and the simulated outcome.
 
+mod builtin;
 mod client;
 mod external;
+mod fleet;
 mod measure;
+mod outlook;
 mod record;
 mod show;
 mod simulate;
 #[cfg(test)]
 mod tests;
 mod validate;
+mod workloads;
 
 mod demand;
 
 use history::journal::{Journal, JournalError};
-use history::moment::{self, Moment};
+use history::moment::Moment;
 use history::past::{Past, PastError};
 use history::suggest::Unknown;
 use serde::Serialize;
-use statemachine::allocator::Allocate;
 use statemachine::quota::{Amounts, Quota};
 use statemachine::resources::Quantities;
 use statemachine::{
@@ -28,6 +31,7 @@ use statemachine::{
 };
 
 pub use self::measure::{Measures, RoleShare, Use, Waits};
+pub use self::outlook::{Outlook, Scenario, WorkloadWaits};
 
 /// The changes to simulate, which apply from the start of the period.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -107,6 +111,8 @@ struct Run {
     agent: AgentId,
     /// Set for a task launched before the period.
     known: Option<TaskKey>,
+    /// The number of tasks that it stands for, if it was never launched.
+    count: usize,
 }
 
 impl Run {
@@ -142,35 +148,18 @@ pub fn what_if(
     changes: &Changes,
     settings: Settings,
 ) -> Result<Forecast, WhatIfError> {
-    what_if_with_policy(journal, period, changes, settings, &mut |_, _| {
-        Ok(Allocate::default().into())
-    })
+    Ok(Scenario::new(changes.clone(), settings).simulate(journal, period, None)?.forecast)
 }
 
 /// Like [`what_if`], with another allocator. Fails if that allocator does: a fallback would distort the result.
 pub fn what_if_with_policy(
     journal: &Journal,
-    (from, to): (Moment, Moment),
+    period: (Moment, Moment),
     changes: &Changes,
     settings: Settings,
     policy: Policy<'_>,
 ) -> Result<Forecast, WhatIfError> {
-    let (start, record) = record::read(journal, start(journal, from)?, to)?;
-    let gone = validate::agents(&start, &record, &changes.without_agents)?;
-    validate::check_roles(&start, &record, changes)?;
-    if record.to <= record.from {
-        return Err(WhatIfError::Nothing(from.to_string(), to.to_string()));
-    }
-    let happened = measure::measure(&record.runs, &record.totals, (record.from, record.to));
-    let (runs, totals) =
-        simulate::simulate(start.state, &record, changes, &gone, settings, policy)?;
-    Ok(Forecast {
-        entries: (start.index + 1, record.last),
-        from: moment::text(record.from),
-        to: moment::text(record.to),
-        happened,
-        would_have: measure::measure(&runs, &totals, (record.from, record.to)),
-    })
+    Ok(Scenario::new(changes.clone(), settings).simulate(journal, period, Some(policy))?.forecast)
 }
 
 /// Returns the state after an entry, or the state at the start of a time.

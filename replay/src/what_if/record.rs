@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use history::decoded::Decoded;
+use history::decoded::{Decoded, with_records};
 use history::exclusions::{Period, periods};
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::past::Past;
+use history::services::scheduler_state;
 use journal::{Kind, ReadError};
 use statemachine::resources::{Quantities, Resources};
 use statemachine::{
@@ -14,6 +15,7 @@ use statemachine::{
 };
 
 use super::demand::DemandEstimator;
+use super::workloads::Script;
 use super::{Run, Totals, WhatIfError};
 use query::amounts;
 
@@ -34,6 +36,8 @@ pub(super) struct Workload {
     pub(super) exclusions: Vec<Period>,
     /// The largest number of runs that each framework launched on one offer.
     pub(super) at_once: BTreeMap<(FrameworkId, Role), usize>,
+    /// The services and jobs. Their tasks are not among `runs`.
+    pub(super) script: Script,
 }
 
 /// Reads the workload from `start` or, if there is a gap, from the oldest state after it. Also returns the state used.
@@ -48,15 +52,15 @@ pub(super) fn read(
         Moment::Time(_) | Moment::Now => journal.last().unwrap_or(0),
     };
     let until = if let Moment::Time(time) = to { time } else { Time(u64::MAX) };
-    let mut reader = WorkloadReader::new(start.clone());
-    for decoded in journal.decoded(start.index + 1..=last) {
-        let Decoded { place, kind, batch } = match decoded {
+    let mut reader = WorkloadReader::new(start.clone(), scheduler_state(journal, start.index)?);
+    for decoded in with_records(journal.decoded(start.index + 1..=last)) {
+        let (Decoded { place, kind, batch }, records) = match decoded {
             Err(error @ JournalError::Read(ReadError::Gap { last, .. })) => {
                 start = journal.past_behind(last)?;
                 if start.state.cluster.now > until {
                     return Err(error.into());
                 }
-                reader = WorkloadReader::new(start.clone());
+                reader = WorkloadReader::new(start.clone(), scheduler_state(journal, start.index)?);
                 continue;
             }
             decoded => decoded?,
@@ -68,11 +72,13 @@ pub(super) fn read(
             if batch.at > until {
                 break;
             }
+            reader.record.script.take(batch.at.max(reader.record.to), &records);
             reader.take(&batch);
         }
         reader.record.last = place.index;
     }
     reader.record.exclusions = periods(journal, start.index, reader.record.last)?;
+    reader.record.script.finish(reader.record.to);
     Ok((start, reader.record))
 }
 
@@ -88,9 +94,10 @@ struct WorkloadReader {
 }
 
 impl WorkloadReader {
-    fn new(start: Past) -> Self {
+    fn new(start: Past, mut scheduler: scheduler_core::State) -> Self {
         let Past { index, state } = start;
-        let from = state.cluster.now;
+        scheduler.framework.take_if(|id| !state.frameworks.contains_key(id));
+        let (from, builtin) = (state.cluster.now, scheduler.framework);
         let totals = vec![(from, state.book.total.clone())];
         let (runs, events, at_once) = (Vec::new(), Vec::new(), BTreeMap::new());
         let record = Workload {
@@ -102,6 +109,7 @@ impl WorkloadReader {
             events,
             exclusions: Vec::new(),
             at_once,
+            script: Script::new(scheduler, from),
         };
         let mut reader = Self {
             record,
@@ -112,7 +120,11 @@ impl WorkloadReader {
             state: State::default(),
         };
         // Unreachable tasks are included, because they may come back.
-        for task in state.tasks.values().filter(|task| !task.state.is_terminal()) {
+        for task in state
+            .tasks
+            .values()
+            .filter(|task| !task.state.is_terminal() && Some(task.key.framework) != builtin)
+        {
             let client = (task.key.framework, &task.role);
             let started = task.holds().then_some(from);
             let keys = vec![task.key.clone()];
@@ -250,6 +262,7 @@ impl WorkloadReader {
             | Event::WeightsUpdated(_)
             | Event::QuotasUpdated(_)
             | Event::AgentNamed(_)
+            | Event::AgentOversubscribed(_)
             | Event::AgentRegistered(_)
             | Event::AgentReregistered(_)
             | Event::AgentDisconnected(_)
@@ -294,6 +307,9 @@ impl WorkloadReader {
         wanted: Time,
         (started, agent, keys): (Option<Time>, AgentId, Vec<TaskKey>),
     ) {
+        if self.record.script.frameworks.contains(&framework) {
+            return;
+        }
         let plain = needs.filtered(|it| it.disk.is_none() && !it.revocable);
         self.holding.push(started.map_or(0, |_| keys.len()));
         self.runs.extend(keys.into_iter().map(|key| (key, self.record.runs.len())));
@@ -306,6 +322,7 @@ impl WorkloadReader {
             held: started.map(|at| (at, None)).into_iter().collect(),
             agent,
             known: None,
+            count: 1,
         });
     }
 

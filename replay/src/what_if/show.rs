@@ -4,7 +4,47 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use super::{Forecast, Measures, RoleShare};
+use super::{Forecast, Measures, Outlook, RoleShare, Waits};
+
+/// The number of services and jobs that the text lists.
+const WORKLOADS_MAX: usize = 10;
+
+impl fmt::Display for Outlook {
+    /// Writes the forecast, then the services and jobs that wait longest.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.forecast.fmt(f)?;
+        let has_waited = |waits: &Waits| waits.waiting > 0 || waits.p90_ms > 0;
+        let mut delayed = self
+            .workloads
+            .iter()
+            .filter(|workload| has_waited(&workload.happened) || has_waited(&workload.would_have));
+        for workload in delayed.by_ref().take(WORKLOADS_MAX) {
+            write!(
+                f,
+                "\n\n{} {}",
+                if workload.name.starts_with('/') { "service" } else { "job" },
+                workload.name
+            )?;
+            let mut line = |what: &str, of: fn(&Waits) -> String| {
+                write!(
+                    f,
+                    "\n  {what:<30}{:>18}{:>18}",
+                    of(&workload.happened),
+                    of(&workload.would_have)
+                )
+            };
+            line("tasks launched", |waits| {
+                format!("{} of {}", waits.launched, waits.launched + waits.waiting)
+            })?;
+            line("wait time, median", |waits| duration_text(waits.median_ms))?;
+            line("wait time, p90", |waits| duration_text(waits.p90_ms))?;
+        }
+        match delayed.count() {
+            0 => Ok(()),
+            more => write!(f, "\n\n{more} more services and jobs have waited; --json lists all"),
+        }
+    }
+}
 
 impl fmt::Display for Forecast {
     /// Writes the period, then one line per metric with the recorded and the simulated value.

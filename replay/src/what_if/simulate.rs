@@ -4,40 +4,43 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use statemachine::agent::{AgentRegistered, Description};
 use statemachine::allocator::Exclusions;
 use statemachine::cluster::Weigh;
 use statemachine::framework::{RolesRevived, RolesSuppressed};
 use statemachine::offer::OffersRescinded;
-use statemachine::quota::{Amounts, Before, SetQuotas};
-use statemachine::resources::{Resource, Resources, Value};
+use statemachine::quota::{Before, SetQuotas};
 use statemachine::task::TaskUpdated;
 use statemachine::{
-    AgentId, Capabilities, Command, Context, Decision, Event, FrameworkId, Reason, Rejection, Role,
-    Session, Settings, State, Status, TaskKey, TaskState, Time, apply, decide,
+    AgentId, Command, Context, Decision, Event, FrameworkId, Reason, Rejection, Role, Settings,
+    State, Status, TaskKey, TaskState, Time, apply, decide,
 };
 
 use super::client::{respond, task_id};
+use super::fleet::Fleet;
 use super::record::Workload;
+use super::workloads::Engine;
 use super::{Changes, Policy, Run, Totals, WhatIfError};
 
-/// Added agents are numbered from here, above any real agent.
-const ADDED_FROM: u32 = u32::MAX / 2;
+/// A queue that the recorded cluster emptied is followed for at most this many further periods.
+const OVERTIME_PERIODS: u64 = 20;
 
-/// Returns the simulated runs and cluster totals.
-pub(super) fn simulate(
+/// Returns the simulation at its end.
+pub(super) fn simulate<'a>(
     state: State,
-    record: &Workload,
+    record: &'a Workload,
     changes: &Changes,
-    gone: &[AgentId],
+    fleet: &Fleet,
     settings: Settings,
     policy: Policy<'_>,
-) -> Result<(Vec<Run>, Totals), WhatIfError> {
+) -> Result<Simulation<'a>, WhatIfError> {
     let mut simulation = Simulation::new(state, record, settings);
-    simulation.prepare(changes, gone).map_err(WhatIfError::Refused)?;
+    simulation.prepare(changes, fleet).map_err(WhatIfError::Refused)?;
+    let periods = if record.script.ledger.has_queue(record.to) { 0 } else { OVERTIME_PERIODS };
+    let end = record.to.after_ms(record.to.since_ms(record.from).saturating_mul(periods));
     while let Some((at, due)) = simulation.queue.pop_first() {
-        if at > record.to {
+        let is_draining =
+            |engine: &Engine<'_>| engine.expects_ends() && engine.ledger.has_queue(record.to);
+        if at > end || at > record.to && !simulation.engine.as_ref().is_some_and(is_draining) {
             break;
         }
         simulation.now = at;
@@ -46,8 +49,13 @@ pub(super) fn simulate(
         }
         simulation.serve(policy).map_err(WhatIfError::Policy)?;
         simulation.note_total();
+        if let Some(wake) =
+            simulation.engine.as_ref().and_then(|engine| engine.next_wake(&simulation.state, at))
+        {
+            simulation.queue.entry(wake).or_default();
+        }
     }
-    Ok((simulation.runs, simulation.totals))
+    Ok(simulation)
 }
 
 /// An event in the simulation's queue.
@@ -65,11 +73,11 @@ enum ScheduledEvent {
 
 pub(super) struct Simulation<'a> {
     pub(super) state: State,
-    settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
     pub(super) now: Time,
     pub(super) record: &'a Workload,
     pub(super) runs: Vec<Run>,
-    totals: Totals,
+    pub(super) totals: Totals,
     queue: BTreeMap<Time, Vec<ScheduledEvent>>,
     /// Each run's start time and its remaining duration from then.
     spans: Vec<(Time, Option<u64>)>,
@@ -81,6 +89,10 @@ pub(super) struct Simulation<'a> {
     pub(super) fixed: Vec<Role>,
     exclusions: Exclusions,
     decisions: u64,
+    /// The built-in scheduler, if the period has services or jobs.
+    pub(super) engine: Option<Engine<'a>>,
+    /// Whether an allocator module runs the cycles.
+    pub(super) is_delegated: bool,
 }
 
 impl<'a> Simulation<'a> {
@@ -107,9 +119,16 @@ impl<'a> Simulation<'a> {
             fixed: Vec::new(),
             exclusions: Exclusions::default(),
             decisions: 0,
+            engine: None,
+            is_delegated: false,
             state,
             record,
         };
+        if simulation.start_engine().is_some() {
+            simulation
+                .queue
+                .extend(record.script.times().chain([record.from]).map(|at| (at, Vec::new())));
+        }
         for (position, (at, _)) in record.events.iter().enumerate() {
             simulation.schedule(*at, ScheduledEvent::Event(position));
         }
@@ -139,7 +158,11 @@ impl<'a> Simulation<'a> {
     }
 
     /// Rescinds all offers, suppresses all roles, and applies the changes.
-    fn prepare(&mut self, changes: &Changes, gone: &[AgentId]) -> Result<(), Rejection> {
+    fn prepare(
+        &mut self,
+        changes: &Changes,
+        Fleet { gone, added }: &Fleet,
+    ) -> Result<(), Rejection> {
         let offers: Vec<_> = self.state.offers.keys().copied().collect();
         self.apply_event(OffersRescinded { offers });
         let frameworks: Vec<_> = self.state.frameworks.values().cloned().collect();
@@ -147,12 +170,12 @@ impl<'a> Simulation<'a> {
             let roles = framework.description.roles.to_vec();
             self.apply_event(RolesSuppressed { framework: framework.id, roles });
         }
-        self.gone = gone.to_vec();
+        self.gone.clone_from(gone);
         for agent in gone {
             self.remove_agent(*agent);
         }
-        for (number, amounts) in (ADDED_FROM..).zip(&changes.more_agents) {
-            self.apply_event(added(AgentId(number), amounts));
+        for registration in added {
+            self.apply_event(registration.clone());
         }
         let weight = |(role, weight): &(String, f64)| {
             (Role::from(role.as_str()), ((weight * 1000.0).round() as u64).max(1))
@@ -170,6 +193,7 @@ impl<'a> Simulation<'a> {
 
     /// Removes an agent. Its runs become pending for their remaining duration.
     fn remove_agent(&mut self, agent: AgentId) {
+        self.evacuate(agent);
         let tasks = self.state.agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
         for key in tasks {
             if let Some(run) = self.stop(&key) {
@@ -197,15 +221,22 @@ impl<'a> Simulation<'a> {
     }
 
     pub(super) fn apply_event(&mut self, event: impl Into<Event>) {
-        apply(&mut self.state, self.now, &event.into(), &mut Vec::new());
+        let event = event.into();
+        apply(&mut self.state, self.now, &event, &mut Vec::new());
+        self.observe(&[event]);
     }
 
     fn decide(&mut self, command: &Command) -> Result<Decision, Rejection> {
         self.decisions += 1;
         let settings = self.settings.clone();
         let context = Context { now: self.now, seed: self.decisions, principal: None, settings };
+        if let Some(engine) = &self.engine {
+            self.exclusions = engine.scheduler.state().exclusions();
+        }
         let cycle = self.exclusions.decide(&mut self.state, &context, command);
-        cycle.map_or_else(|| decide(&mut self.state, &context, command), Ok)
+        let decision = cycle.map_or_else(|| decide(&mut self.state, &context, command), Ok)?;
+        self.observe(&decision.events);
+        Ok(decision)
     }
 
     fn note_total(&mut self) {
@@ -258,17 +289,30 @@ impl<'a> Simulation<'a> {
     /// Runs allocation cycles until no offer is made or every framework has declined.
     fn serve(&mut self, policy: Policy<'_>) -> Result<(), String> {
         let mut idle_cycles = 0;
-        while idle_cycles <= self.waiting.len() && !self.waiting.is_empty() {
+        self.advance_engine();
+        while idle_cycles <= self.waiting.len()
+            && (!self.waiting.is_empty() || self.engine_wants_offers())
+        {
             idle_cycles += 1;
             let cycle = policy(&self.state, self.now)?;
             // An allocation command is never rejected.
             let _ = self.decide(&cycle);
+            self.is_delegated = !matches!(cycle, Command::Allocate(_));
+            let had_offers = !self.state.offers.is_empty();
+            if self.advance_engine() {
+                idle_cycles = 0;
+            }
             let mut offers: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            for offer in self.state.offers.values() {
+            for offer in self
+                .state
+                .offers
+                .values()
+                .filter(|offer| !self.record.script.frameworks.contains(&offer.framework))
+            {
                 let client = (offer.framework, offer.role.clone());
                 offers.entry(client).or_default().push(offer.clone());
             }
-            if offers.is_empty() {
+            if offers.is_empty() && !had_offers {
                 break;
             }
             for (client, offers) in offers {
@@ -307,38 +351,5 @@ impl<'a> Simulation<'a> {
             let (framework, role) = client.clone();
             self.apply_event(RolesSuppressed { framework, roles: vec![role] });
         }
-    }
-}
-
-/// Builds the registration of an added agent.
-fn added(id: AgentId, amounts: &Amounts) -> AgentRegistered {
-    let resource = |(name, amount): (&_, &_)| Resource {
-        name: Clone::clone(name),
-        value: Value::Scalar(*amount),
-        reservations: Arc::default(),
-        disk: None,
-        provider: None,
-        shared: false,
-        revocable: false,
-    };
-    let name: Arc<str> = format!("added-{}", id.0 - ADDED_FROM + 1).into();
-    let description = Description {
-        hostname: name.clone(),
-        address: name,
-        version: "".into(),
-        capabilities: Capabilities::default(),
-        resources: amounts.iter().map(resource).collect::<Resources>(),
-        attributes: Vec::new(),
-        domain: None,
-        speaks_tls: false,
-        tells_stops: false,
-        payload: Bytes::default(),
-    };
-    AgentRegistered {
-        id,
-        description: Arc::new(description),
-        session: Session(0),
-        total: None,
-        process: None,
     }
 }

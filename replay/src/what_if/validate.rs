@@ -10,7 +10,16 @@ use history::suggest::{Unknown, near_ids};
 use statemachine::{AgentId, Event, Role};
 
 use super::Changes;
+use super::fleet::Recorded;
 use super::record::Workload;
+
+/// Lists the agents at the start, and those that register during the period.
+pub(super) fn descriptions<'a>(start: &'a Past, record: &'a Workload) -> Recorded<'a> {
+    let later = record.events.iter().filter_map(|(_, event)| {
+        if let Event::AgentRegistered(it) = event { Some((it.id, &*it.description)) } else { None }
+    });
+    later.chain(start.state.agents.values().map(|it| (it.id, &*it.description))).collect()
+}
 
 /// Resolves agent ids and hostnames, including agents that register during the period.
 pub(super) fn agents(
@@ -23,11 +32,8 @@ pub(super) fn agents(
         statemachine::apply(&mut named, *at, event, &mut Vec::new());
     }
     let state = &named;
-    let descriptions = record.events.iter().filter_map(|(_, event)| {
-        if let Event::AgentRegistered(it) = event { Some((it.id, &it.description)) } else { None }
-    });
-    let descriptions = descriptions.chain(state.agents.values().map(|it| (it.id, &it.description)));
-    let hosts: BTreeMap<_, _> = descriptions.map(|(id, it)| (id, &it.hostname)).collect();
+    let hosts: BTreeMap<_, _> =
+        descriptions(start, record).into_iter().map(|(id, it)| (id, &it.hostname)).collect();
     let mut found = BTreeSet::new();
     for text in requested {
         let id = agent_named(state, text).filter(|id| hosts.contains_key(id));

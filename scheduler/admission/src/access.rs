@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use platform_state::namespaces::{prefix_of, prefix_of_job};
 use protocol::access::{Action, runs_as};
+use scheduler_core::model::releases::Release;
 use scheduler_core::model::{JobName, Path, Service, Spec, StopCause};
 use scheduler_core::{Event, jobs, services};
 use statemachine::Principal;
@@ -13,6 +14,7 @@ use statemachine::framework::Framework;
 use crate::context::Context;
 use crate::error::Error;
 use crate::intent::Command;
+use crate::permissions::is_only_member;
 use crate::{membership, permissions};
 
 /// Rejects a principal that may change no service or job at all, before its request is parsed.
@@ -145,7 +147,7 @@ fn authorize_change(context: Context<'_>, change: &services::Change) -> Result<(
             checked.map_err(Error::Forbidden)?;
         }
     }
-    for namespace in prefixes.into_iter().filter(|it| is_only_member(context, it)) {
+    for namespace in prefixes.into_iter().filter(|it| is_only_member(context.permissions, it)) {
         let mut own = change.groups.iter().filter(|(id, _)| prefix_of(id.as_str()) == namespace);
         own.try_for_each(|(id, dependencies)| {
             let known = state.groups.get(id).map_or(&[][..], |it| &it.dependencies);
@@ -160,15 +162,8 @@ fn authorize_change(context: Context<'_>, change: &services::Change) -> Result<(
     Ok(())
 }
 
-/// Returns whether the principal operates a namespace, and the ACLs do not give it that role as well.
-fn is_only_member(context: Context<'_>, namespace: &str) -> bool {
-    context.permissions.is_operator_of(namespace)
-        && !context.permissions.may(Action::RegisterFrameworks, Some(namespace))
-}
-
 fn for_administrators(context: Context<'_>, cause: &str) -> Error {
-    let name = permissions::name(context.permissions);
-    Error::Forbidden(format!("Not authorized {name} without being an administrator: {cause}"))
+    Error::Forbidden(permissions::for_administrators(context.permissions, cause))
 }
 
 /// Checks that the principal may take over a framework, whose user becomes the default of all services and jobs.
@@ -207,7 +202,9 @@ fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), E
             defined.iter().map(|(name, _)| name).chain(deleted).try_for_each(may_use)?;
             for (name, spec) in defined {
                 let is_foreign = |it: &JobName| prefix(it) != prefix(name);
-                if is_only_member(context, &prefix(name)) && spec.parents().iter().any(is_foreign) {
+                if is_only_member(context.permissions, &prefix(name))
+                    && spec.parents().iter().any(is_foreign)
+                {
                     let cause = format!("{name}: it runs after a job outside the namespace");
                     return Err(for_administrators(context, &cause));
                 }
@@ -222,7 +219,7 @@ fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), E
                 spec.parents().iter().filter(is_added).try_for_each(may_use)?;
             }
             let prefixes: BTreeSet<String> = defined.iter().map(|(name, _)| prefix(name)).collect();
-            for namespace in prefixes.iter().filter(|it| is_only_member(context, it)) {
+            for namespace in prefixes.iter().filter(|it| is_only_member(context.permissions, it)) {
                 membership::check_jobs(context.state, namespace, defined.iter().map(|it| &it.0))
                     .map_err(|cause| for_administrators(context, &cause))?;
             }
@@ -256,6 +253,24 @@ impl Context<'_> {
     /// Returns whether the principal may change a service at all. A new definition can need more permissions.
     pub fn may_change_service(&self, service: &Service) -> bool {
         authorize_service(*self, &service.id, &service.current.spec).is_ok()
+    }
+
+    /// Checks that the principal may start the releases of a project, and read their sources.
+    pub fn authorize_releases(&self, project: &Path) -> Result<(), Error> {
+        self.authorize_path(project)?;
+        let services = self
+            .state
+            .project_services(project)
+            .filter(|service| self.state.is_releasable(service));
+        let services = services.map(|service| &*service.current.spec);
+        let mut specs = services.chain(self.state.project_jobs(project).map(|job| &*job.spec.task));
+        specs.try_for_each(|spec| authorize_service(*self, project, spec))
+    }
+
+    /// Returns whether the principal may view a release.
+    pub fn may_view_release(&self, project: &Path, release: &Release) -> bool {
+        self.may_view_project(project.as_str())
+            || release.author.is_some() && release.author.as_deref() == self.permissions.principal()
     }
 
     /// Like [`Self::may_change_service`], for a job.

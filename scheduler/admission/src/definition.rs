@@ -144,6 +144,9 @@ pub struct JobDefinition {
     /// Lets a gang succeed, and kills its other tasks, once rank 0 has exited with 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub end_with_leader: bool,
+    /// Whether its tasks use only idle capacity. They yield to all other work, and then run again without using a retry.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preemptible: bool,
     /// A task that exits with one of these is not retried.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_retry_exit_codes: BTreeSet<u8>,
@@ -204,18 +207,22 @@ pub fn placement_of(spec: &Spec) -> Placement {
         role: Some(Arc::from(&*spec.needs.role)),
         priority: spec.priority,
         constraints: spec.needs.constraints.iter().map(rule_of).collect(),
+        preferences: spec.needs.preferences.iter().map(|field| name_of(field).to_owned()).collect(),
         avoids_unreserved: !spec.needs.accepts_unreserved,
         avoids_reserved: !spec.needs.accepts_reserved,
     }
 }
 
-fn rule_of(Constraint { field, operator }: &Constraint) -> Rule {
-    let field = match field {
+fn name_of(field: &Field) -> &str {
+    match field {
         Field::Hostname => "hostname",
         Field::Region => "@region",
         Field::Zone => "@zone",
         Field::Attribute(name) => name,
-    };
+    }
+}
+
+fn rule_of(Constraint { field, operator }: &Constraint) -> Rule {
     let (operator, value) = match operator {
         Operator::MaxPer(1) => ("UNIQUE", None),
         Operator::MaxPer(count) => ("MAX_PER", Some(count.to_string())),
@@ -225,5 +232,5 @@ fn rule_of(Constraint { field, operator }: &Constraint) -> Rule {
         Operator::Like(pattern) => ("LIKE", Some(pattern.as_str().to_owned())),
         Operator::Unlike(pattern) => ("UNLIKE", Some(pattern.as_str().to_owned())),
     };
-    Rule { field: field.into(), operator: operator.into(), value }
+    Rule { field: name_of(field).into(), operator: operator.into(), value }
 }

@@ -15,6 +15,8 @@ pub enum Error {
     BadRequest(String),
     /// 403.
     Forbidden(String),
+    /// 403, with all fields that a member may not define.
+    Refused { message: String, fields: Vec<FieldError> },
     /// 404.
     NotFound(String),
     /// 405.
@@ -49,7 +51,7 @@ impl Error {
     pub fn status(&self) -> u16 {
         match self {
             Self::BadRequest(_) => 400,
-            Self::Forbidden(_) => 403,
+            Self::Forbidden(_) | Self::Refused { .. } => 403,
             Self::NotFound(_) => 404,
             Self::MethodNotAllowed => 405,
             Self::Conflict(_) | Self::Locked(_) => 409,
@@ -74,12 +76,21 @@ impl Error {
                 "deployments": deployments.iter().map(|id| json!({"id": id.to_string()})).collect::<Value>(),
             }),
             Self::Invalid(errors) => {
-                let detail = |it: &FieldError| json!({"path": it.path, "errors": [it.message]});
-                let details: Value = errors.iter().take(DETAILS_MAX).map(detail).collect();
-                json!({"message": "Object is not valid", "details": details})
+                json!({"message": "Object is not valid", "details": details(errors)})
+            }
+            Self::Refused { message, fields } => {
+                json!({"message": message, "details": details(fields)})
             }
         }
     }
+}
+
+fn details(errors: &[FieldError]) -> Value {
+    errors
+        .iter()
+        .take(DETAILS_MAX)
+        .map(|error| json!({"path": error.path, "errors": [error.message]}))
+        .collect()
 }
 
 impl From<Rejection> for Error {

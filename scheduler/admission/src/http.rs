@@ -32,6 +32,8 @@ pub struct Request {
 /// A raw body after the master has processed it. The plaintext of a secret never reaches an API.
 #[derive(Clone, Debug)]
 pub enum Attachment {
+    /// The source of a release, which is one field of a JSON body.
+    Source(Sealed),
     Secret {
         /// The size of the plaintext.
         bytes: usize,
@@ -52,6 +54,7 @@ impl Attachment {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Secret { bytes, .. } => *bytes,
+            Self::Source(sealed) => sealed.bytes.len(),
             Self::File { content, .. } => content.len(),
         }
     }

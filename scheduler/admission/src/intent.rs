@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler_core::model::{Parameters, Path, Version};
+use scheduler_core::model::{Parameters, Path, Service, Version};
 use scheduler_core::services::{Change, Definition};
 use scheduler_core::{jobs, services};
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,8 @@ pub enum Body {
     /// What happens to each job.
     Jobs,
     Json(Value),
+    /// The number of the release, with its deployment.
+    Release,
 }
 
 impl Intent {
@@ -79,9 +81,17 @@ impl Intent {
     pub fn restart(context: Context<'_>, request: &Request, id: &Path) -> Result<Self, Error> {
         let kind = context.state.service(id).map(|it| it.current.spec.kind);
         let service = context.service(id, kind.unwrap_or(scheduler_core::model::Kind::App))?;
-        let definition =
-            Definition { restart: true, restores: None, ..Self::version(id, &service.current) };
+        let definition = Definition { restart: true, restores: None, ..Self::started(service) };
         Self::deploy_one(request, definition)
+    }
+
+    /// Returns the current definition of a service, in the form that also starts a stopped one.
+    pub fn started(service: &Service) -> Definition {
+        let mut definition = Self::version(&service.id, &service.current);
+        if definition.spec.lifecycle.stopped {
+            definition.spec = Arc::new(definition.spec.started());
+        }
+        definition
     }
 
     /// Returns the definition that deploys a stored version.

@@ -7,7 +7,7 @@ use scheduler_core::State;
 use scheduler_core::model::{JobName, Path, Spec};
 use scheduler_core::services::Change;
 
-use crate::confinement::{self, is_free_port};
+use crate::confinement::{Review, is_free_port};
 use crate::context::Context;
 
 /// The maximum number of each kind of object that members give a namespace.
@@ -20,14 +20,18 @@ pub(crate) fn check_definition(
     spec: &Spec,
     current: Option<&Spec>,
 ) -> Result<(), String> {
-    if !spec.is_confined {
-        confinement::check(context, namespace, &spec.template)?;
+    // An earlier version can have a directory or a port that is no longer granted.
+    let review = if spec.is_confined { Review::of_grants } else { Review::of };
+    let review = review(context, namespace, &spec.template);
+    let causes: Vec<&str> =
+        review.refusals().iter().map(|refusal| refusal.message.as_str()).collect();
+    if !causes.is_empty() {
+        return Err(causes.join("; "));
+    } else if !spec.is_confined {
         return Err(
-            "it was defined before the namespace existed; apply its definition again".into()
+            "it was defined before the namespace existed or allowed its settings; apply its definition again".into()
         );
     }
-    // An earlier version can have a directory that is no longer shared.
-    confinement::check_shares(context, namespace, &spec.template)?;
     if spec.priority > current.map_or(0, |it| it.priority.max(0)) {
         return Err("its priority is above 0".into());
     }

@@ -12,7 +12,7 @@ use crate::context::{Context, NetworkMode};
 
 /// The maximum number of aliases, of segments, and of allowed paths.
 const NAMES_MAX: usize = 64;
-const PUBLISHED_MAX: usize = 256;
+pub(crate) const PUBLISHED_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 128;
 const LABEL_BYTES_MAX: usize = 63;
 
@@ -150,13 +150,22 @@ pub(crate) fn check(
 }
 
 fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) {
-    let ClusterNetwork { aliases, segments, allow, published, internal: _, joins: _ } = settings;
+    let ClusterNetwork {
+        aliases,
+        segments,
+        shared,
+        allow,
+        published,
+        private: _,
+        internal: _,
+        joins: _,
+    } = settings;
     let is_label = |it: &str| {
         (1..=LABEL_BYTES_MAX).contains(&it.len())
             && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
     };
     let is_name = |it: &String| it.len() <= NAME_BYTES_MAX && it.split('.').all(is_label);
-    for (field, names) in [("aliases", aliases), ("segments", segments)] {
+    for (field, names) in [("aliases", aliases), ("segments", segments), ("shared", shared)] {
         if names.len() > NAMES_MAX || !names.iter().all(is_name) {
             let cause =
                 format!("must be at most {NAMES_MAX} names of letters, digits, '-', '_' and '.'");

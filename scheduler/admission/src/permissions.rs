@@ -39,6 +39,16 @@ pub(crate) fn has_roles(rights: &Rights) -> bool {
     rights.may_any(Action::RegisterFrameworks)
 }
 
+/// Returns whether the principal operates a namespace, and the ACLs do not give it that role as well.
+pub(crate) fn is_only_member(rights: &Rights, namespace: &str) -> bool {
+    rights.is_operator_of(namespace) && !rights.may(Action::RegisterFrameworks, Some(namespace))
+}
+
+/// Explains that a member has requested what only an administrator may.
+pub(crate) fn for_administrators(rights: &Rights, cause: &str) -> String {
+    format!("Not authorized {} without being an administrator: {cause}", name(rights))
+}
+
 /// Explains what the principal may change. It names no object, so it does not reveal whether one exists.
 pub(crate) fn denial(rights: &Rights) -> String {
     let operated: Vec<&str> =

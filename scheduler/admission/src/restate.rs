@@ -22,6 +22,8 @@ impl ServiceDefinition {
         Self {
             id: id.to_string(),
             instances: match scale {
+                // The count is no part of such a definition, and may be outside an edited range.
+                Scale::Count(1..) if spec.lifecycle.autoscale.is_some() => None,
                 Scale::Count(count) => Some(count),
                 Scale::PerAgent => None,
             },
@@ -100,6 +102,7 @@ impl JobDefinition {
             concurrent_runs: spec.policy.concurrent_runs,
             gang: spec.policy.is_gang,
             end_with_leader: spec.policy.ends_with_leader,
+            preemptible: spec.policy.is_preemptible,
             max_failures: spec.policy.max_failures,
             no_retry_exit_codes: spec.policy.fatal_exit_codes.clone(),
             values: spec.policy.values.clone(),

@@ -196,11 +196,13 @@ pub(crate) fn check_lifecycle(
         step,
         waits_for,
         rollback: _,
+        monitor,
         keeps_containers,
         scratch,
         homes,
         stopped,
         stop_timeout,
+        autoscale: _,
     } = lifecycle;
     if *keeps_containers && template.pod.is_some() {
         error("lifecycle/keepsContainers", "is not supported in a pod");
@@ -227,6 +229,7 @@ pub(crate) fn check_lifecycle(
     }
     if update.auto_rollback
         && update.deadline.is_none()
+        && monitor.is_none()
         && *restart != Restart::Never
         && retries.is_none()
     {

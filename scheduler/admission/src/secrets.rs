@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use platform_state::secrets::{self, FILE_BYTES_MAX, folder};
 use protocol::access::{Action, Rights};
-use scheduler_core::model::Spec;
+use scheduler_core::model::{Spec, project_of_job};
 use scheduler_core::{jobs, services};
 
 use crate::context::Context;
@@ -76,7 +76,15 @@ pub fn check_references(
                 check_secrets(context, &it.spec, current, !it.spec.definition.is_empty())?;
                 let earlier = service.into_iter().flat_map(|it| it.versions.values());
                 let earlier = earlier.chain(state.archive.get(&it.id).map(|it| &it.version));
-                check_files(context, &it.spec, earlier.map(|it| &*it.spec), is_dry_run)
+                let released = state
+                    .releases_of(it.id.parent().as_ref())
+                    .filter_map(|release| release.content.services.get(&it.id));
+                check_files(
+                    context,
+                    &it.spec,
+                    earlier.chain(released).map(|it| &*it.spec),
+                    is_dry_run && it.restores.is_none(),
+                )
             })
         }
         // Nothing new is named, but the principal must be allowed what the current definition lacks.
@@ -89,7 +97,15 @@ pub fn check_references(
         Command::Jobs(command) => command.definitions().iter().try_for_each(|(name, spec)| {
             let current = state.job(name).map(|it| &*it.spec.task);
             check_secrets(context, &spec.task, current, !spec.definition.is_empty())?;
-            check_files(context, &spec.task, current.into_iter(), is_dry_run)
+            let released = state
+                .releases_of(project_of_job(name).as_ref())
+                .filter_map(|release| release.content.jobs.get(name));
+            check_files(
+                context,
+                &spec.task,
+                current.into_iter().chain(released.map(|job| &*job.task)),
+                is_dry_run,
+            )
         }),
         Command::Services(_) => Ok(()),
     }
@@ -162,6 +178,11 @@ fn check_files<'a>(
         match file.filter(|it| may_use_all || known.contains(digest) || it.is_from(uploader)) {
             Some(file) => bytes += file.content.len(),
             None if is_dry_run => {}
+            None if known.contains(digest) => {
+                let cause =
+                    "the files of that version were deleted to store later ones; deploy them again";
+                return Err(Error::invalid("/files", cause));
+            }
             None => {
                 let cause =
                     format!("the file {digest} is not uploaded; send it with PUT files/{digest}");

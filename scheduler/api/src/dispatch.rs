@@ -44,6 +44,7 @@ impl Api {
             Self::Workloads => match handlers::find(reader.context, &request.method, request)? {
                 (Handler::Change(translate), parameter) => {
                     reader.origin = stated_origin(request)?;
+                    reader.is_older_cli = released::is_older_cli(request);
                     record_jobs::deletion(reader.context, request)
                         .map_or_else(|| translate(reader, request, &parameter), Ok)
                 }

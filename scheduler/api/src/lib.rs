@@ -23,7 +23,7 @@ mod views;
 
 pub use change::{Call, Decided, Prepared, Transaction, conflicted, prepare};
 pub use dispatch::{Api, read};
-pub use handlers::groups::latest_release;
+pub use handlers::groups::data_rollback_time;
 pub use handlers::secrets::Upload;
 pub use routes::types;
 pub use scheduler_admission::{Attachment, NetworkMode};

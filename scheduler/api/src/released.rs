@@ -36,6 +36,7 @@ const KEYS: &[(&str, &str)] = &[
         "name command defaultArguments user image resources limits environment labels ports mounts artifacts \
          healthChecks readinessChecks killGracePeriod tty linux",
     ),
+    ("resources", "cpus mem disk gpus"),
     ("image", "name runtime forcePull pullSecret privileged parameters"),
     (
         "healthChecks",
@@ -49,9 +50,26 @@ const KEYS: &[(&str, &str)] = &[
     ("group", "group name size exclusive noCopy seed"),
 ];
 /// The later keys without which a service runs as it did in that release.
-const DISPENSABLE: [&str; 4] = ["keepsContainers", "stopped", "stopTimeout", "retries"];
+const DISPENSABLE: [&str; 6] =
+    ["preferences", "keepsContainers", "monitor", "retries", "stopTimeout", "stopped"];
 /// The later keys that matter only when their volume is created, or to the merges of later CLIs.
-const OF_CREATION: [&str; 3] = ["origin", "host", "checkout"];
+const OF_CREATION: [&str; 5] = ["origin", "host", "checkout", "kind", "prunes"];
+/// The keys of a definition that the CLI of 0.4.0 cannot parse. A path leads through every item of a list.
+const OF_LEVEL_7: &[&str] = &[
+    "lifecycle.autoscale",
+    "lifecycle.monitor",
+    "preemptible",
+    "template.containers.mounts.source.group.kind",
+    "template.containers.mounts.source.group.prunes",
+    "template.containers.printsDigest",
+    "template.containers.resources.networkBandwidth",
+    "template.pod.resources.networkBandwidth",
+    "template.network.cluster.private",
+    "template.network.cluster.shared",
+    "template.routes.errorPage",
+    "template.routes.hold",
+    "template.routes.redirectExact",
+];
 
 /// Returns whether a request has the headers of either CLI. Later ones, like nearly all clients, send `User-Agent`.
 pub(crate) fn is_older_cli(request: &Request) -> bool {
@@ -95,6 +113,17 @@ fn prune(name: &str, value: &mut Value, removed: &mut BTreeSet<(String, String)>
     }
 }
 
+fn remove(value: &mut Value, path: &str) {
+    match (value, path.split_once('.')) {
+        (Value::Array(items), _) => items.iter_mut().for_each(|item| remove(item, path)),
+        (Value::Object(fields), Some((key, rest))) => {
+            fields.get_mut(key).into_iter().for_each(|field| remove(field, rest))
+        }
+        (Value::Object(fields), None) => drop(fields.remove(path)),
+        _ => {}
+    }
+}
+
 /// Gives the definitions in the response to a GET the form that its client can parse.
 pub(crate) fn adapt(request: &Request, mut response: Response) -> Response {
     let has_definition = matches!(request.segments()[..], ["services" | "jobs" | "runs", _, ..]);
@@ -104,11 +133,20 @@ pub(crate) fn adapt(request: &Request, mut response: Response) -> Response {
     {
         for (key, value) in body.iter_mut().filter(|(key, _)| *key == "spec" || *key == "template")
         {
-            let container = if key == "spec" { "/template/containers/0" } else { "/containers/0" };
+            if let Some(stated) = value.get_mut("placement")
+                && let Ok(mut placement) =
+                    serde_json::from_value::<scheduler_core::template::Placement>(stated.clone())
+            {
+                placement.restrict_to_level_6();
+                *stated = json!(placement);
+            }
             if is_cli_of_0_3(request) {
                 prune(key, value, &mut BTreeSet::new());
-            } else if let Some(Value::Object(fields)) = value.pointer_mut(container) {
-                fields.remove("printsDigest");
+            } else {
+                let prefix = if key == "spec" { "" } else { "template." };
+                for path in OF_LEVEL_7.iter().filter_map(|path| path.strip_prefix(prefix)) {
+                    remove(value, path);
+                }
             }
         }
         response.body = Value::Object(body).to_string().into_bytes();

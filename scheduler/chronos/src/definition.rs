@@ -212,6 +212,7 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
         concurrent_runs: count("concurrentRuns"),
         gang: extensions["gang"].flag(),
         end_with_leader: extensions["endWithLeader"].flag(),
+        preemptible: extensions["preemptible"].flag(),
         max_failures: count("maxFailures"),
         no_retry_exit_codes: codes.map(|it| it.number() as u8).collect(),
     }

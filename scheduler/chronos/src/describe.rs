@@ -51,6 +51,7 @@ fn describe(name: &str, spec: &JobSpec) -> Value {
         "concurrentRuns": policy.concurrent_runs, "maxFailures": policy.max_failures,
         "gang": policy.is_gang.then_some(true),
         "endWithLeader": policy.ends_with_leader.then_some(true),
+        "preemptible": policy.is_preemptible.then_some(true),
         "noRetryExitCodes": Some(&policy.fatal_exit_codes).filter(|it| !it.is_empty()),
     });
     let given = json!({

@@ -120,5 +120,6 @@ const EXTENSIONS: Rule = Object(&[
     Field("maxFailures", Integer(1, COUNT_MAX), Optional),
     Field("gang", Flag, Optional),
     Field("endWithLeader", Flag, Optional),
+    Field("preemptible", Flag, Optional),
     Field("noRetryExitCodes", List(&Integer(1, 255)), Optional),
 ]);

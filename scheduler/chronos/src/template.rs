@@ -44,6 +44,7 @@ pub(crate) fn template(job: &Value) -> Template {
             mem: amount("mem"),
             disk: amount("disk"),
             gpus,
+            bandwidth: Amount::default(),
         },
         environment: environment(job),
         mounts: container["volumes"].items().iter().map(mount).collect(),

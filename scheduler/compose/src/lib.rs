@@ -2,8 +2,10 @@
 //!
 //! The modules are layers, lowest first:
 //!
+//! - `limits`: what a project may expand to.
 //! - `node`: values that know their file, line and key.
 //! - [`yaml`]: reads them. The other definitions that the CLI reads use it too.
+//! - `redact`: hides the values of a file from a viewer.
 //! - `syntax`: variables, environment files, commands and units.
 //! - `model`: the table of keys, and the passes that it drives.
 //! - `load`: finds, merges and checks the files of a project.
@@ -11,17 +13,20 @@
 
 #![forbid(unsafe_code)]
 
+mod limits;
 mod load;
 mod model;
 mod node;
+mod redact;
 mod syntax;
 mod translate;
 pub mod yaml;
 
 pub use docker_options::AWAITS_CLIENT;
-pub use load::{Options, Project};
+pub use load::{Bundle, Input, Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
+pub use redact::redact;
 pub use translate::{
-    ANCHOR_PREFIX, ANONYMOUS_SUFFIX, Application, BIND_SUFFIX, Build, Definition, Existing, Home,
-    Kind, Names, OneOff, Secret, Source, Target, Upload, Workload, volume_name,
+    ANCHOR_PREFIX, Application, Build, Definition, Existing, Home, Kind, Names, OneOff, Secret,
+    Source, Target, Upload, Workload, volume_name,
 };

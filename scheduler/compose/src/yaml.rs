@@ -5,33 +5,34 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
+use crate::limits::Limits;
 use crate::node::{Diagnostic, Directive, Node, Place, Result, Value};
 
 const DEPTH_MAX: usize = 100;
-/// The maximum memory for the copies that anchors and aliases cause.
-const COPIED_BYTES_MAX: usize = 128 << 20;
-/// The maximum total of the attempts to parse one Compose file.
-const REPARSED_BYTES_MAX: usize = 16 << 20;
+/// The share of [`Limits::bytes`] that the attempts to parse one Compose file may total.
+const REPARSING_DIVISOR: usize = 8;
 /// The approximate memory of a value without its text, and of a mapping without its entries.
 const VALUE_BYTES: usize = 64;
 const MAPPING_BYTES: usize = 512;
 
 /// Parses all documents of a text that is not a Compose file.
 pub fn parse(text: &str) -> Result<Vec<serde_json::Value>, Diagnostic> {
-    Ok(Reader::new(text, false).documents("")?.iter().map(Node::to_json).collect())
+    Ok(Reader::new(text, false, Limits::FILES).documents("")?.iter().map(Node::to_json).collect())
 }
 
 /// Parses all documents, which may use the tags `!reset` and `!override`.
 ///
 /// Docker Compose accepts any indentation within brackets and quotes, where it has no meaning, but YAML does not. So
 /// each line that the parser rejects for that reason is indented, and the text is parsed again.
-pub(crate) fn parse_compose(text: &str, file: &str) -> Result<Vec<Node>> {
+pub(crate) fn parse_compose(text: &str, file: &str, limits: Limits) -> Result<Vec<Node>> {
     let mut lines: Vec<Cow<'_, str>> = text.split('\n').map(Cow::from).collect();
     let (mut repaired, mut parsed_bytes) = (None::<Diagnostic>, 0);
     loop {
         let text = lines.join("\n");
         parsed_bytes += text.len();
-        let error = match Reader::new(&text, true).documents(file) {
+        measure(&text, limits)
+            .map_err(|(line, cause)| Place::of_file(file).child("", line).report(cause))?;
+        let error = match Reader::new(&text, true, limits).documents(file) {
             Ok(documents) => return Ok(documents),
             Err(error) => error,
         };
@@ -43,7 +44,7 @@ pub(crate) fn parse_compose(text: &str, file: &str) -> Result<Vec<Node>> {
             _ => lines.len(),
         };
         let line = lines.iter_mut().skip(first).find(|it| matches!(it, Cow::Borrowed(_)));
-        let Some(line) = line.filter(|_| parsed_bytes <= REPARSED_BYTES_MAX) else {
+        let Some(line) = line.filter(|_| parsed_bytes <= limits.bytes / REPARSING_DIVISOR) else {
             // After a bracket or quote that is never closed, the first error is the nearest to it.
             return Err(repaired.filter(|it| error.key.starts_with(&it.key)).unwrap_or(error));
         };
@@ -52,7 +53,69 @@ pub(crate) fn parse_compose(text: &str, file: &str) -> Result<Vec<Node>> {
     }
 }
 
+/// A list or mapping that [`measure`] has not seen the end of.
+struct Open {
+    anchor: usize,
+    /// The total before its start.
+    start_bytes: usize,
+    /// The number of its keys and values.
+    children: usize,
+    is_services: bool,
+}
+
+/// Checks what a text would expand to, without building anything. Returns the line and the cause of an excess, and stops at
+/// a syntax error, as the reader will.
+fn measure(text: &str, limits: Limits) -> Result<(), (usize, String)> {
+    let (mut open, mut anchors) = (Vec::<Open>::new(), BTreeMap::new());
+    let (mut bytes, mut is_services) = (0, false);
+    for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
+        let (start_bytes, line) = (bytes, span.start.line());
+        let completed = match event {
+            Event::Scalar(text, _, anchor, _) => {
+                is_services = open.len() == 1 && text == "services";
+                bytes += VALUE_BYTES + text.len();
+                Some((anchor, start_bytes))
+            }
+            Event::Alias(anchor) => {
+                bytes += anchors.get(&anchor).unwrap_or(&0);
+                Some((0, start_bytes))
+            }
+            Event::MappingStart(anchor, _) | Event::SequenceStart(anchor, _) => {
+                bytes += if matches!(event, Event::MappingStart(..)) {
+                    MAPPING_BYTES
+                } else {
+                    VALUE_BYTES
+                };
+                open.push(Open { anchor, start_bytes, children: 0, is_services });
+                None
+            }
+            Event::MappingEnd | Event::SequenceEnd => {
+                open.pop().map(|ended| (ended.anchor, ended.start_bytes))
+            }
+            _ => None,
+        };
+        if bytes > limits.bytes {
+            return Err((
+                line,
+                format!("the values and aliases expand to more than {} MiB", limits.bytes >> 20),
+            ));
+        }
+        let (Some((anchor, start_bytes)), Some(parent)) = (completed, open.last_mut()) else {
+            continue;
+        };
+        if anchor != 0 {
+            anchors.insert(anchor, bytes - start_bytes);
+        }
+        parent.children += 1;
+        if parent.is_services {
+            limits.check_services(parent.children / 2).map_err(|cause| (line, cause))?;
+        }
+    }
+    Ok(())
+}
+
 struct Reader<'a> {
+    limits: Limits,
     parser: Parser<'a, StrInput<'a>>,
     allows_directives: bool,
     anchors: BTreeMap<usize, Node>,
@@ -62,9 +125,16 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a str, allows_directives: bool) -> Self {
+    fn new(text: &'a str, allows_directives: bool, limits: Limits) -> Self {
         let parser = Parser::new_from_str(text);
-        Self { parser, allows_directives, anchors: BTreeMap::new(), copied_bytes: 0, line: 1 }
+        Self {
+            limits,
+            parser,
+            allows_directives,
+            anchors: BTreeMap::new(),
+            copied_bytes: 0,
+            line: 1,
+        }
     }
 
     fn error(&self, place: &Place, message: impl Into<String>) -> Diagnostic {
@@ -122,7 +192,8 @@ impl<'a> Reader<'a> {
             }
             Event::Alias(anchor) => {
                 let original = self.anchors.get(&anchor).ok_or("an anchor contains itself".into());
-                let copied = original.and_then(|it| copy(it, depth, &mut self.copied_bytes));
+                let copied =
+                    original.and_then(|it| copy(it, depth, &mut self.copied_bytes, self.limits));
                 let copied = copied.map_err(|cause| self.error(&place, cause))?;
                 return Ok(Node { place, ..copied });
             }
@@ -130,7 +201,7 @@ impl<'a> Reader<'a> {
         };
         let node = Node { place, value, directive };
         if anchor != 0 {
-            let copied = copy(&node, depth, &mut self.copied_bytes);
+            let copied = copy(&node, depth, &mut self.copied_bytes, self.limits);
             self.anchors.insert(anchor, copied.map_err(|cause| node.error(cause))?);
         }
         Ok(node)
@@ -219,10 +290,15 @@ fn check_depth(depth: usize) -> Result<(), String> {
 }
 
 /// Copies a value to `depth`, and adds its size to `copied_bytes`.
-pub(crate) fn copy(node: &Node, depth: usize, copied_bytes: &mut usize) -> Result<Node, String> {
+pub(crate) fn copy(
+    node: &Node,
+    depth: usize,
+    copied_bytes: &mut usize,
+    limits: Limits,
+) -> Result<Node, String> {
     *copied_bytes += memory(node, depth)?;
-    if *copied_bytes > COPIED_BYTES_MAX {
-        return Err(format!("the aliases expand to more than {} MiB", COPIED_BYTES_MAX >> 20));
+    if *copied_bytes > limits.copied_bytes {
+        return Err(format!("the aliases expand to more than {} MiB", limits.copied_bytes >> 20));
     }
     Ok(node.clone())
 }

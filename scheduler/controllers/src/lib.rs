@@ -8,12 +8,14 @@
 #![forbid(unsafe_code)]
 
 pub mod authority;
+pub mod autoscale;
 pub mod backups;
 pub mod conditions;
 mod framework;
 pub mod images;
 pub mod ingress;
 pub mod network;
+pub mod overuse;
 pub mod probes;
 pub mod secrets;
 pub mod webhooks;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::agent::Agent;
-use statemachine::allocator::Exclusions;
+use statemachine::allocator::{Exclusions, ProposeOffers};
 use statemachine::framework::Description;
-use statemachine::offer::Operation;
+use statemachine::offer::{OffersMade, Operation};
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 use statemachine::{
@@ -19,6 +19,8 @@ use crate::model::{Attempt, Instance, Job, JobSpec, Path, Run, Spec, Uuid, Versi
 
 /// The cause of the records of [`Host::rescind`].
 pub const RESCIND_CAUSE: &str = "PreemptOffers";
+/// The cause of the records of [`Host::offer`].
+pub const LEND_CAUSE: &str = "LendResources";
 
 /// The cluster at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +83,12 @@ pub trait Host {
     /// Runs the allocator on some agents in this entry, unless an allocator module runs the cycles.
     fn allocate(&mut self, agents: Vec<AgentId>, exclusions: Exclusions);
 
+    /// Makes the valid offers among the scheduler's proposals in this entry.
+    fn propose(&mut self, proposed: ProposeOffers, exclusions: Exclusions);
+
+    /// Records offers of free resources for borrowers, which the scheduler accepts at once.
+    fn offer(&mut self, made: OffersMade);
+
     /// Rescinds offers of other frameworks in this entry. The scheduler observes the returned events itself.
     fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event>;
 
@@ -139,6 +147,9 @@ pub trait Wire: Debug + Sync {
 
     /// Returns whether a task's latest status passes the readiness check of `spec`.
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool;
+
+    /// Returns whether each probed port of a task has accepted a connection. An older agent probes none.
+    fn probed_ports(&self, task: &Task) -> crate::model::PortStates;
 
     /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
     fn image_digest(&self, status: &Status) -> Option<Arc<str>>;

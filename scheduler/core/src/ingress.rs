@@ -44,9 +44,28 @@ pub fn selects_by(constraints: &[Constraint], view: View<'_>, agent: &Agent) -> 
     !agent.description.is_apache_mesos() && is_eligible(view, constraints, agent)
 }
 
-/// Returns the routes that a service has now. A change of routes applies at once, and a removed service has none.
-pub fn routes(service: &Service) -> &[Route] {
-    if service.is_removed { &[] } else { &service.current.spec.template.routes }
+/// Returns the routes that a service has now. A change applies at once, but a route that an update drops lasts until
+/// that update has succeeded. A removed service has none.
+pub fn routes(service: &Service) -> Vec<&Route> {
+    let current = service.current.spec.template.routes.iter().filter(|_| !service.is_removed);
+    let former = service.outgoing().into_iter().flat_map(|stable| &stable.spec.template.routes);
+    current.chain(former.filter(|route| !declares(service, route))).collect()
+}
+
+/// Returns whether a service has dropped a route, and another service has taken it.
+pub fn is_taken_over(state: &State, service: &Service, route: &Route) -> bool {
+    !declares(service, route)
+        && state.services.values().any(|other| !other.is_removed && declares(other, route))
+}
+
+fn declares(service: &Service, route: &Route) -> bool {
+    service
+        .current
+        .spec
+        .template
+        .routes
+        .iter()
+        .any(|own| own.host == route.host && own.prefix() == route.prefix())
 }
 
 /// Returns whether an instance is new in an update that waits for promotion.

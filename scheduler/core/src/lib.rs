@@ -16,6 +16,7 @@
 //! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
+//! - [`releases`]: the stages in which a project gets its next definitions.
 //! - [`queue`]: the capacity that is held for waiting work, and its expected start.
 //! - [`drain`]: what a drain does to both.
 //! - [`ingress`]: what the proxies serve.
@@ -36,6 +37,7 @@ pub mod placement;
 pub mod preemption;
 pub mod queue;
 mod reconciliation;
+pub mod releases;
 pub mod services;
 pub mod template;
 #[cfg(any(test, feature = "testing"))]
@@ -47,7 +49,7 @@ pub mod volumes;
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};
 pub use event::{Event, apply};
-pub use host::{Host, JobLaunch, Launch, RESCIND_CAUSE, View, Wire};
+pub use host::{Host, JobLaunch, LEND_CAUSE, Launch, RESCIND_CAUSE, View, Wire};
 pub use model::State;
 #[cfg(feature = "simulation")]
 pub use mutation::PLANTED;

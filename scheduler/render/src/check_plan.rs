@@ -1,7 +1,7 @@
 //! Renders all checks of a container as a plan, if Mesos's checks cannot express them.
 
 use scheduler_core::template::{
-    Command, Container, HealthCheck, Network, Probe, ReadinessCheck, Vantage,
+    Command, Container, Entrance, HealthCheck, Network, Probe, ReadinessCheck, Vantage,
 };
 use task_checks::{Address, Http, Plan, Timing};
 
@@ -9,7 +9,12 @@ use crate::checks::{named, number, readiness_delay};
 use crate::container::Shared;
 
 /// Returns the plan of a container on the agent `hostname`, or `None` if `TaskInfo.health_check` suffices.
-pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Option<Plan> {
+pub(crate) fn plan(
+    shared: &Shared<'_>,
+    of: &Container,
+    hostname: &str,
+    probes_ports: bool,
+) -> Option<Plan> {
     let is_planned = |check: &HealthCheck| match check.probe {
         Probe::Http { from, .. } | Probe::Tcp { from, .. } => {
             from == Vantage::Client || check.ignores_informational || check.names_host()
@@ -18,12 +23,15 @@ pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Optio
         Probe::Image { .. } => true,
     };
     let (checks, target) = (&of.health_checks, Target { shared, hostname });
+    let probed = if probes_ports { shared.template.probed_ports() } else { Vec::new() };
     let is_needed = checks.len() > 1
+        || !probed.is_empty()
         || checks.iter().any(|it| is_planned(it) || it.start_interval.is_some() || it.is_docker())
         || !of.readiness_checks.is_empty();
     is_needed.then(|| Plan {
         health: checks.iter().map(|it| target.health(it)).collect(),
         readiness: of.readiness_checks.iter().map(|it| target.readiness(it)).collect(),
+        ports: probed.into_iter().map(|entrance| target.port(entrance)).collect(),
         general: None,
     })
 }
@@ -88,6 +96,11 @@ impl Target<'_> {
             start_interval_ms: start_interval.map(|it| it.ms),
             retries: *retries,
         }
+    }
+
+    fn port(&self, entrance: Entrance) -> task_checks::PortCheck {
+        let port = number(entrance.reference, Vantage::Container, &self.shared.ports);
+        task_checks::PortCheck { name: entrance.port, address: self.task_address(port), port }
     }
 
     fn readiness(&self, check: &ReadinessCheck) -> task_checks::ReadinessCheck {

@@ -48,7 +48,7 @@ pub(crate) fn add_service(
         set("MARATHON_APP_DOCKER_IMAGE", image.name.clone());
     }
     let prefix = if shared.is_pod() { "MARATHON_CONTAINER" } else { "MARATHON_APP" };
-    let Resources { cpus, mem, disk, gpus } = container.resources;
+    let Resources { cpus, mem, disk, gpus, bandwidth: _ } = container.resources;
     for (name, amount) in [("CPUS", cpus), ("MEM", mem), ("DISK", disk)] {
         set(&format!("{prefix}_RESOURCE_{name}"), decimal(amount));
     }

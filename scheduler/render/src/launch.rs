@@ -65,7 +65,8 @@ pub fn instance(
         }
         let owner = instance.network_of.as_deref().unwrap_or_default();
         message.network_of = template.network.joined().map(|_| owner.to_owned());
-        message.checks = check_plan::plan(&shared, container, host);
+        let probes_ports = cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
+        message.checks = check_plan::plan(&shared, container, host, probes_ports);
         message.is_gated = instance.is_gated;
         let has_revision =
             container.image.is_some() && cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
@@ -121,6 +122,7 @@ pub fn attempt(
         let name = format!("ChronosTask:{}", launch.job.name);
         let (mut rendered, mut message) = task::render(&shared, &container, &name, generated);
         (message.is_job, message.may_be_slot) = (true, launch.may_be_slot);
+        message.is_preemptible = launch.spec().policy.is_preemptible;
         message.starts_in_sandbox = shared.is_typed
             && container.is_docker()
             && matches!(container.command, Command::Shell(_));

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod agent;
 mod check_plan;
 mod checks;
 mod container;
@@ -18,6 +19,7 @@ mod recover;
 mod status;
 mod task;
 
+pub use agent::{attribute, disk_root};
 pub use environment::timestamp;
 pub use id::{
     instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount,

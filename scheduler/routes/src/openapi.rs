@@ -109,6 +109,7 @@ fn parameters(route: &Route) -> Vec<Value> {
             "origin" => {
                 ("string", "`compose` if the definitions were translated from a Compose file.")
             }
+            "number" | "release" if place == "query" => ("integer", "The number of a release."),
             "noRecreate" => ("boolean", "Only scales and starts the services that exist."),
             "destroyVolumes" => ("boolean", "Destroys the volumes of deleted services."),
             "id" | "secret" | "role" | "image" => ("string", "It may contain slashes."),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// The fields whose values stay as they are, each with its key and its unit.
 #[rustfmt::skip]
-const KEYS: [(&str, &str, &str); 31] = [
+const KEYS: [(&str, &str, &str); 41] = [
     ("image.privileged", "privileged", ""), ("image.pullSecret", "pullSecret", ""), ("image.name", "image", ""),
     ("command.entrypoint", "command", ""), ("killGracePeriod", "stop_grace_period", "s"),
     ("instances", "deploy.replicas", ""), ("count", "deploy.replicas", ""), ("resources.gpus", "gpus", ""),
@@ -16,14 +16,20 @@ const KEYS: [(&str, &str, &str); 31] = [
     ("limits.mem.atMost", "deploy.resources.limits.memory", "M"),
     ("lifecycle.retries", "deploy.restart_policy.max_attempts", ""), ("retries", "deploy.restart_policy.max_attempts", ""),
     ("backoff.initial", "deploy.restart_policy.delay", "s"), ("retryDelay", "deploy.restart_policy.delay", "s"),
-    ("update.minimumReady", "deploy.update_config.monitor", "s"),
+    ("update.minimumReady", "deploy.update_config.monitor", "s"), ("lifecycle.monitor", "x-mesolith.monitor", "s"),
     ("lifecycle.rollback.batch", "deploy.rollback_config.parallelism", ""),
     ("lifecycle.rollback.minimumReady", "deploy.rollback_config.monitor", "s"),
     ("network.cluster.segments", "networks", ""), ("network.cluster.aliases", "aliases", ""),
+    ("network.cluster.private", "private", ""), ("network.cluster.shared", "shared_networks", ""),
     ("network.cluster.internal", "internal", ""), ("network.cluster.allow", "x-mesolith.allow", ""),
+    ("placement.preferences", "deploy.placement.preferences", ""),
     ("placement.priority", "x-mesolith.priority", ""), ("lifecycle.step", "x-mesolith.job", ""),
     ("update.canaries", "x-mesolith.canaries", ""), ("update.deadline", "x-mesolith.deadline", "s"),
     ("update.withdrawal", "x-mesolith.withdrawal", "s"), ("lifecycle.scratch", "x-mesolith.scratch", ""),
+    ("lifecycle.autoscale.min", "x-mesolith.autoscale.min", ""), ("lifecycle.autoscale.max", "x-mesolith.autoscale.max", ""),
+    ("lifecycle.autoscale.cpus", "x-mesolith.autoscale.cpus", ""), ("lifecycle.autoscale.requests", "x-mesolith.autoscale.requests", ""),
+    ("lifecycle.autoscale.scaleDownAfter", "x-mesolith.autoscale.scale_down_after", "s"),
+    ("resources.networkBandwidth", "x-mesolith.bandwidth", ""),
     ("schedule.expression", "x-mesolith.schedule", ""), ("schedule.timeZone", "x-mesolith.time_zone", ""),
 ];
 /// The flags of `docker run` whose key is not the flag with underscores.

@@ -25,6 +25,7 @@ pub(super) fn without_files(mut fields: Value) -> Value {
                 volume.extract("seed");
                 volume.extract("origin");
                 volume.extract("checkout");
+                volume.extract("kind");
             }
             source["file"].is_null() && source["directory"].entries().next().is_none()
         });

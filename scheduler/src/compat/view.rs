@@ -22,6 +22,7 @@ pub fn state(state: &live::State) -> Result<State, DecodeError> {
     let mut state = state.clone();
     drop(std::mem::take(&mut state.platform));
     show_queued_indexes(&mut state);
+    show_defined_counts(&mut state);
     let mut view: State = transcode(&rewrite_state(state, &Documents))?;
     view.reindex();
     Ok(view)
@@ -57,6 +58,29 @@ fn released(event: &live::Event) -> Vec<live::Event> {
     }
 }
 
+/// Undoes the steps of autoscaling, which no released event expresses.
+fn show_defined_counts(state: &mut live::State) {
+    let reset = |version: &mut Arc<live::model::Version>| {
+        if let Some(count) = version.defined_count {
+            Arc::make_mut(version).scale = live::model::Scale::Count(count);
+        }
+    };
+    for scaled in
+        state.services.clone().values().filter(|service| service.scaling.last_step.is_some())
+    {
+        let Some(service) = state.services.get_mut(&scaled.id).map(Arc::make_mut) else { continue };
+        reset(&mut service.current);
+        for at in scaled.versions.keys() {
+            service.versions.get_mut(at).into_iter().for_each(reset);
+        }
+    }
+    for id in state.deployments.clone().keys() {
+        let Some(deployment) = state.deployments.get_mut(id).map(Arc::make_mut) else { continue };
+        let actions = Arc::make_mut(&mut deployment.steps).iter_mut().flatten();
+        actions.filter_map(|action| action.previous.as_mut()).for_each(reset);
+    }
+}
+
 /// Adds the indexes that are queued in task slots to the retries, where they are once a slot has returned them.
 fn show_queued_indexes(state: &mut live::State) {
     for job in state.jobs.clone().values() {
@@ -75,7 +99,12 @@ fn show_queued_indexes(state: &mut live::State) {
 
 /// Returns the launches and ends that have the effect of a task slot's progress.
 fn as_attempts(job: &JobName, run: u64, advance: &Advance) -> Vec<live::Event> {
-    let launched = |attempt| live::Event::AttemptLaunched { job: job.clone(), run, attempt };
+    let launched = |attempt| live::Event::AttemptLaunched {
+        job: job.clone(),
+        run,
+        attempt,
+        grounds: Vec::new(),
+    };
     let ended =
         |index, task, end| live::Event::AttemptEnded { job: job.clone(), run, index, task, end };
     let mut events = Vec::new();

@@ -2,11 +2,13 @@
 
 use std::cell::OnceCell;
 
+use super::overuse::Overuse;
 use super::queue::Position;
 use super::role_index::Index;
 use super::sampler::Sampler;
 use super::siblings::Siblings;
 use super::tree::{Group, Kind, Node, ROOT, Tree};
+use crate::model::allocation::allocations::Holding;
 use crate::model::allocation::roster::{Members, Roster};
 use crate::model::quota::self_and_ancestors;
 use crate::model::settings::{Settings, Sorter};
@@ -18,11 +20,17 @@ type RoleEntry<'a> = (&'a str, Option<(&'a Role, &'a Members)>);
 
 impl<'a> Tree<'a> {
     /// Builds the tree of all roles with active frameworks, and their allocations.
-    pub(super) fn new(state: &'a State, settings: &Settings, seed: u64) -> Self {
+    pub(super) fn new(
+        state: &'a State,
+        settings: &Settings,
+        seed: u64,
+        overuse: Option<&'a Overuse>,
+    ) -> Self {
         let sampler = |sorter| (sorter == Sorter::Random).then(|| Sampler::new(seed));
         let role_entries = role_entries(&state.book.roster);
         let mut tree = Self {
             state,
+            overuse,
             nodes: Vec::with_capacity(1 + 2 * role_entries.len()),
             roles: Index::with_capacity(role_entries.len()),
             total: state.book.total.clone(),
@@ -65,20 +73,33 @@ impl<'a> Tree<'a> {
         let roles = std::mem::take(&mut self.roles);
         let mut find = roles.cursor();
         for (role, holding) in self.state.book.held.by_role() {
-            let own = find.get(role);
-            // A role's group is created directly after the role's node.
-            if let Some(group) = own.and_then(|own| self.nodes.get_mut(own + 1))
-                && group.kind.group().is_some()
-            {
-                group.hold(holding);
-            }
-            let Some(mut node) = own.or_else(|| roles.above(role)) else { continue };
-            while node != ROOT {
-                self.nodes[node].hold(holding);
-                node = self.nodes[node].parent;
-            }
+            self.add_holding(find.get(role), || roles.above(role), holding);
+        }
+        for (role, quantities) in self.overuse.into_iter().flat_map(|overuse| &overuse.roles) {
+            let holding = Holding { quantities: quantities.clone(), ..Holding::default() };
+            self.add_holding(roles.get(role), || roles.above(role), &holding);
         }
         self.roles = roles;
+    }
+
+    /// Adds to a role's `own` node and its ancestors. A role without a node starts at the nearest one `above`.
+    fn add_holding(
+        &mut self,
+        own: Option<usize>,
+        above: impl FnOnce() -> Option<usize>,
+        holding: &Holding,
+    ) {
+        // A role's group is created directly after the role's node.
+        if let Some(group) = own.and_then(|own| self.nodes.get_mut(own + 1))
+            && group.kind.group().is_some()
+        {
+            group.hold(holding);
+        }
+        let mut node = own.or_else(above).unwrap_or(ROOT);
+        while node != ROOT {
+            self.nodes[node].hold(holding);
+            node = self.nodes[node].parent;
+        }
     }
 
     fn sort_children(&mut self) {

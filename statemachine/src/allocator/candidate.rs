@@ -1,9 +1,11 @@
 //! The properties of an agent that determine which frameworks may be offered its resources.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 
 use super::exclusions::Hold;
 use super::free_resources::FreeResources;
+use super::overuse::Overuse;
 use super::trace::Obstacle;
 use super::tree::Client;
 use crate::model::agent::Agent;
@@ -14,12 +16,12 @@ use crate::model::allocation::state::AllocatorState;
 use crate::model::context::Context;
 use crate::model::framework::Framework;
 use crate::model::offer::Offer;
-use crate::model::quota::Amounts;
+use crate::model::quota::{Amounts, counts};
 use crate::model::settings::Settings;
 use crate::model::state::State;
 use crate::types::capability::framework as capability;
-use crate::types::id::AgentId;
-use crate::types::resources::{Name, Quantities, Scalar};
+use crate::types::id::{AgentId, FrameworkId};
+use crate::types::resources::{Name, Quantities, Resource, Scalar, Value};
 use crate::types::time::Time;
 
 /// Builds a [`CandidateAgent`] for each agent, in ascending id order.
@@ -69,6 +71,7 @@ impl<'a> CandidateAgents<'a> {
                 .next(agent.id)
                 .map(|(_, agent_filters)| agent_filters),
             holds: &[],
+            spare_memory: None,
             of_free,
             turns,
             free: match sums {
@@ -99,6 +102,8 @@ pub(super) struct CandidateAgent<'a> {
     now: Time,
     pub(super) agent_filters: Option<&'a AgentFilters>,
     pub(super) holds: &'a [Hold],
+    /// The framework that overuses memory here, and the unreserved thousandths that others can still be offered.
+    spare_memory: Option<(FrameworkId, Cell<i64>)>,
     /// The offer rotation for the agent's free resources.
     of_free: Option<&'a Turn>,
     /// All rotations, if the agent has any.
@@ -108,6 +113,22 @@ pub(super) struct CandidateAgent<'a> {
 }
 
 impl<'a> CandidateAgent<'a> {
+    /// Keeps the overused memory out of further offers.
+    pub(super) fn withhold(&mut self, overuse: Option<&Overuse>) {
+        self.spare_memory = overuse.and_then(|overuse| {
+            let used = overuse.memory.get(&self.agent.id)?;
+            let free = self.agent.free().filtered(counts).scalar(&Name::Mem);
+            Some((overuse.framework, Cell::new(free.0.saturating_sub(used.0))))
+        });
+    }
+
+    /// Counts an offer against the memory that is not overused.
+    pub(super) fn note_offer(&self, offered: &FreeResources) {
+        if let Some((_, spare)) = &self.spare_memory {
+            spare.set(spare.get().saturating_sub(offered.counted().get(&Name::Mem).0));
+        }
+    }
+
     /// Returns the default minimum allocatable resources.
     pub(super) fn minimums(&self) -> &'a [Amounts] {
         &self.settings.offer_minimums
@@ -139,6 +160,17 @@ impl<'a> CandidateAgent<'a> {
             return Err(Obstacle::Constraints);
         }
         let mut fit = open.supported_by(capabilities);
+        if let Some((_, spare)) = self.spare_memory.as_ref().filter(|it| it.0 != framework.id) {
+            let capped = fit.resources().cut(|resource| {
+                if resource.name != Name::Mem || !counts(resource) {
+                    return Some(resource.clone());
+                }
+                let left = resource.value.thousandths().min(spare.get());
+                (left > 0)
+                    .then(|| Resource { value: Value::Scalar(Scalar(left)), ..resource.clone() })
+            });
+            fit = Cow::Owned(capped.into());
+        }
         for hold in self.holds.iter().filter(|hold| hold.binds(framework.id, client.role)) {
             fit = Cow::Owned(hold.surplus(fit.resources()).into());
         }

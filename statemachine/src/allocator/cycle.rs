@@ -52,7 +52,7 @@ pub(crate) fn run(
     trace: &mut impl Trace,
 ) -> (Vec<OfferSpec>, bool) {
     let settings = &*context.settings;
-    let mut tree = Tree::new(state, settings, context.seed);
+    let mut tree = Tree::new(state, settings, context.seed, exclusions.overuse.as_ref());
     if tree.is_empty() {
         return (Vec::new(), false);
     }
@@ -64,7 +64,7 @@ pub(crate) fn run(
     let coalescing = below_minimum(state, context, busy);
     candidates.retain(|candidate| !coalescing.contains(&candidate.agent.id));
     shuffle(&mut candidates, context.seed);
-    let headroom = Headroom::new(state);
+    let headroom = Headroom::with_borrowers(state, exclusions);
     if !headroom.is_empty() {
         tree.open_accounts(&headroom);
     }
@@ -111,6 +111,7 @@ fn candidates<'a>(
         {
             let mut candidate = candidates.next(agent, free);
             candidate.holds = exclusions.holds_on(id);
+            candidate.withhold(exclusions.overuse.as_ref());
             found.push(candidate);
         } else {
             trace.skipped(id, Skip::Inactive);
@@ -190,6 +191,7 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
             return;
         };
         self.headroom.charge(self.tree.account(location.group), &pool.counted());
+        candidate.note_offer(&pool);
         let charge = pool.charge();
         let (role, agent, resources) = (role.clone(), candidate.agent.id, pool.into_resources());
         let offer = OfferSpec { framework, role, agent, resources };

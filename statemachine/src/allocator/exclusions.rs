@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use super::overuse::Overuse;
 use crate::model::quota::{Amounts, counts};
-use crate::types::id::{AgentId, FrameworkId, Role};
-use crate::types::resources::{Resource, Resources, Scalar, Value};
+use crate::types::id::{AgentId, FrameworkId, Role, TaskId};
+use crate::types::resources::{Quantities, Resource, Resources, Scalar, Value};
 
 /// Why an agent is not offered to any framework. It still receives inverse offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +21,9 @@ pub struct Exclusion {
 pub struct Exclusions {
     agents: BTreeMap<AgentId, Exclusion>,
     holds: BTreeMap<AgentId, Vec<Hold>>,
+    pub(super) overuse: Option<Overuse>,
+    /// The tasks that a framework stops when other work needs their resources.
+    pub(super) borrowers: Option<(FrameworkId, imbl::OrdSet<TaskId>)>,
 }
 
 /// Unreserved resources of one agent that accumulate for a framework's large task.
@@ -96,6 +100,23 @@ impl Exclusions {
         bound: Arc<BTreeSet<Role>>,
     ) {
         self.holds.entry(agent).or_default().push(Hold { holder, amounts, bound });
+    }
+
+    /// Names the tasks that a framework stops when other work needs their resources. Those resources count as free for
+    /// quota guarantees, and as consumed for limits.
+    pub fn lend(&mut self, framework: FrameworkId, tasks: imbl::OrdSet<TaskId>) {
+        self.borrowers = (!tasks.is_empty()).then_some((framework, tasks));
+    }
+
+    /// Declares what a framework uses beyond its allocations. Other frameworks are not offered that `memory` of each
+    /// agent, and the quantities are added to the shares of the `roles`.
+    pub fn set_overuse(
+        &mut self,
+        framework: FrameworkId,
+        memory: imbl::OrdMap<AgentId, Scalar>,
+        roles: BTreeMap<Role, Quantities>,
+    ) {
+        self.overuse = Some(Overuse { framework, memory, roles });
     }
 
     pub(super) fn holds_on(&self, agent: AgentId) -> &[Hold] {

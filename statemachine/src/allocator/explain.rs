@@ -135,8 +135,10 @@ impl Exclusions {
                 next.entry(offer.agent).or_default().push((offer.framework, offer.role));
             }
         }
-        let (tree, headroom) =
-            (Tree::new(state, &context.settings, context.seed), Headroom::new(state));
+        let (tree, headroom) = (
+            Tree::new(state, &context.settings, context.seed, self.overuse.as_ref()),
+            Headroom::with_borrowers(state, self),
+        );
         let explainer = Explainer {
             state,
             context,
@@ -232,6 +234,12 @@ impl Explainer<'_> {
         let open = cut.map_or(free, |(part, _)| Cow::Owned(part.into()));
         if self.fit(client, &candidate, &open).is_err() {
             return bound.map_or(Verdict::Unfit(Obstacle::TooLittle), Verdict::Bound);
+        }
+        let open = open.into_owned();
+        candidate.withhold(self.exclusions.overuse.as_ref());
+        if self.fit(client, &candidate, &open).is_err() {
+            let left = candidate.fit(client, &open, Obstacle::TooLittle).unwrap_or_default();
+            return Verdict::Used(left.quantities().clone());
         }
         candidate.holds = self.exclusions.holds_on(agent.id);
         let Ok(fit) = self.fit(client, &candidate, &open) else {

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::overuse::Overuse;
 use super::queue::{Position, Queue};
 use super::sampler::Sampler;
 use crate::model::allocation::allocations::Holding;
@@ -37,6 +38,7 @@ impl<'a> FrameworkSorter<'a> {
         members: &Members,
         total: &Quantities,
         sampler: Option<Sampler>,
+        overuse: Option<&Overuse>,
     ) -> Self {
         let holdings: Vec<_> = state.book.held.in_role(role).collect();
         let mut next = 0;
@@ -48,7 +50,11 @@ impl<'a> FrameworkSorter<'a> {
             next = found.map_or(next, |at| at + 1);
             let held = found.map(|at| holdings[at].1);
             let offers = held.map_or(0, |held| held.offers_below(depth));
-            let held = Cow::Borrowed(held.map_or(&NOTHING, |held| &held.quantities));
+            let mut held = Cow::Borrowed(held.map_or(&NOTHING, |held| &held.quantities));
+            let own = overuse.filter(|overuse| overuse.framework == *framework);
+            if let Some(more) = own.and_then(|overuse| overuse.roles.get(role)) {
+                held.to_mut().add_all(more);
+            }
             let mut member = Member { framework: *framework, held, position: (0, offers, index) };
             member.update_key(total, sampler);
             member

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use super::exclusions::Exclusions;
 use super::role_index::Index;
 use crate::model::quota::{Amounts, Quota, counts};
 use crate::model::state::State;
-use crate::types::id::Role;
+use crate::types::id::{Role, TaskKey};
 use crate::types::resources::{Name, Quantities, Resource, Resources, Scalar, Value};
 
 /// The state of all quotas during an allocation cycle. Unmet guarantees are summed per role, so the cost of an
@@ -30,6 +31,8 @@ struct Cell {
     guaranteed: Option<i64>,
     limit: Option<i64>,
     consumed: i64,
+    /// The part of `consumed` that borrowers use, which does not count towards the guarantee.
+    borrowed: i64,
     /// The unmet guarantee of the subtree: the larger of the role's own shortfall and the sum for its descendants.
     needed: i64,
     /// The sum of the descendants' unmet guarantees.
@@ -57,8 +60,14 @@ pub enum Bound {
 impl<'a> Headroom<'a> {
     /// Computes the headroom of the current state.
     pub fn new(state: &'a State) -> Self {
+        Self::with_borrowers(state, &Exclusions::default())
+    }
+
+    /// Computes the headroom, with the resources of [borrowers](Exclusions::lend) available for guarantees.
+    pub fn with_borrowers(state: &'a State, exclusions: &Exclusions) -> Self {
         let mut headroom = Self::accounts_of(state);
         headroom.consume(state);
+        headroom.credit_borrowers(state, exclusions);
         headroom.sum_up();
         if !headroom.is_met() {
             headroom.find_free(state);
@@ -111,6 +120,32 @@ impl<'a> Headroom<'a> {
         self.index = index;
     }
 
+    fn credit_borrowers(&mut self, state: &State, exclusions: &Exclusions) {
+        let has_guarantees = || self.cells.iter().any(|cell| cell.guaranteed.is_some());
+        let Some((framework, ids)) = exclusions.borrowers.as_ref().filter(|_| has_guarantees()) else {
+            return;
+        };
+        for id in ids {
+            let key = TaskKey { framework: *framework, task: id.clone() };
+            let Some(task) = state.tasks.get(&key).filter(|task| task.holds()) else { continue };
+            let counted = Quantities::of(task.resources.iter().filter(|it| counts(it)));
+            let is_active = state.agents.get(&task.agent).is_some_and(|agent| agent.is_active());
+            for slot in 0..self.pools.len() {
+                let amount = self.pools[slot].of(&counted);
+                if is_active {
+                    self.pools[slot].available += amount;
+                }
+                let mut account = self.account(&task.role);
+                while let Some(at) = account {
+                    if let Some(cell) = self.cell_mut(at, slot) {
+                        cell.borrowed += amount;
+                    }
+                    account = self.above(at);
+                }
+            }
+        }
+    }
+
     /// Adds consumption to an account and its ancestors.
     fn add(&mut self, mut account: Option<usize>, more: &Quantities) {
         while let Some(at) = account {
@@ -148,7 +183,7 @@ impl<'a> Headroom<'a> {
     fn find_free(&mut self, state: &State) {
         let free = state.free_for_quotas();
         for pool in &mut self.pools {
-            pool.available = free.get(pool.name).0;
+            pool.available += free.get(pool.name).0;
         }
     }
 
@@ -341,7 +376,7 @@ impl Cell {
 
     /// Returns the shortfall of the account's own guarantee.
     fn shortfall(&self) -> i64 {
-        self.guaranteed.map_or(0, |it| (it - self.consumed).max(0))
+        self.guaranteed.map_or(0, |it| (it - (self.consumed - self.borrowed)).max(0))
     }
 }
 

@@ -18,6 +18,7 @@ mod explain;
 mod framework_sorter;
 mod free_resources;
 pub(crate) mod headroom;
+mod overuse;
 pub(crate) mod proposal;
 mod queue;
 mod role_index;

@@ -71,10 +71,11 @@ impl ProposeOffers {
         agents.retain(|agent, _| exclusions.get(*agent).is_none());
         for (id, (candidate, _)) in &mut agents {
             candidate.holds = exclusions.holds_on(*id);
+            candidate.withhold(exclusions.overuse.as_ref());
         }
         let minimums: &[Amounts] =
             if state.book.roster.has_minimums() { &[] } else { &context.settings.offer_minimums };
-        let headroom = Headroom::new(state);
+        let headroom = Headroom::with_borrowers(state, exclusions);
         let mut validator =
             Validator { state, headroom, minimums, offers: Vec::new(), bytes: 0, checks: 0 };
         for proposal in &self.proposals {
@@ -143,6 +144,7 @@ impl Validator<'_> {
             self.checks += 1;
             let Some(granted) = self.eligible(agent, pool, recipient) else { continue };
             self.headroom.charge(self.headroom.account(&recipient.role), &granted.counted());
+            agent.note_offer(&granted);
             let resources = granted.into_resources();
             *pool = std::mem::take(pool).without(&resources);
             self.bytes += resources.bytes();

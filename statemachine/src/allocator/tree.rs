@@ -7,6 +7,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use super::framework_sorter::FrameworkSorter;
 use super::headroom::Headroom;
+use super::overuse::Overuse;
 use super::queue::Position;
 use super::role_index::Index;
 use super::sampler::Sampler;
@@ -27,6 +28,7 @@ pub(super) const ROOT: usize = 0;
 /// The role tree of one cycle. Nodes are created in name order, so a lower index breaks ties.
 pub(super) struct Tree<'a> {
     pub(super) state: &'a State,
+    pub(super) overuse: Option<&'a Overuse>,
     pub(super) nodes: Vec<Node<'a>>,
     pub(super) roles: Index<'a>,
     /// The cluster total, which is the denominator of shares.
@@ -163,6 +165,7 @@ impl<'a> Tree<'a> {
                 group.members,
                 &self.total,
                 sampler,
+                self.overuse,
             )
         };
         Some(group.sorter.get_or_init(sorter))

@@ -29,13 +29,13 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/marathon", "schema definition views api events"),
     (
         "scheduler/admission",
-        "json error schema http permissions context network definition restate rules launchable confinement \
+        "json error schema http permissions context network definition restate rules launchable harmless confinement \
          reader intent membership access secrets images data",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers released record_jobs dispatch change"),
     ("platform/backup", "program pipe restic orders api"),
-    ("scheduler/compose", "node yaml syntax model load translate"),
+    ("scheduler/compose", "limits node yaml syntax model load translate"),
     ("platform/channel", "proto reports message convert dialect rpc feed"),
     ("platform/identity", "token session api oidc contexts"),
     (

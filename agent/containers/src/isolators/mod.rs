@@ -30,6 +30,7 @@ use agent_shim::container::spec::Spec;
 use futures::future::BoxFuture;
 use protocol::v1;
 
+pub use self::cgroups::docker_limits::has_explicit_weight;
 pub use self::disk::scanner::Freshness;
 pub use self::linux::seccomp::{default_seccomp_profile_error, seccomp_profile_errors};
 pub use self::network::cluster_dns::Resolver;
@@ -96,6 +97,9 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     fn isolate(&self, _container_id: &str, _process: Process) -> Result<(), IsolateError> {
         Ok(())
     }
+
+    /// Runs before the container receives the signal that terminates it.
+    fn before_kill(&self, _container_id: &str) {}
 
     /// Waits until the container exceeds a limit. The container is then killed.
     fn watch(&self, _container_id: &str) -> Option<BoxFuture<'static, Limitation>> {

@@ -419,7 +419,8 @@ fn build_optional(
         IsolatorKind::Memory => {
             let cgroups = cgroups?;
             cgroups.open(Subsystem::Memory)?;
-            let memory = Memory::new(cgroups, flags.cgroups_limit_swap);
+            let memory = Memory::new(cgroups, flags.cgroups_limit_swap)
+                .limiting_swap_if_possible(config.options.eviction.is_enabled());
             memory.check_swap()?;
             Box::new(memory)
         }

@@ -95,6 +95,11 @@ impl Transition<'_> {
                 CheckKind::Health(index) => {
                     self.apply_health_result(subject, index, result, details);
                 }
+                CheckKind::Port(index) if result.is_healthy() => {
+                    self.apply_open_port(subject, index);
+                    continues = false;
+                }
+                CheckKind::Port(_) => {}
                 CheckKind::Readiness(index) => {
                     continues = !self.apply_readiness_result(subject, index, result, details);
                 }

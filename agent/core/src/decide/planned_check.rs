@@ -55,7 +55,7 @@ impl PlannedChecks {
             task.statuses.last().and_then(|status| status.healthy).map(|passes| {
                 let (failures, first_success_ms) = ((!passes).into(), passes.then_some(0));
                 let result = HealthResult { failures, first_success_ms, ..HealthResult::default() };
-                Report { health: vec![result], readiness: Vec::new() }
+                Report { health: vec![result], ..Report::default() }
             })
         } else {
             task.statuses.iter().rev().find_map(|status| TaskReport::of(status).checks)
@@ -74,12 +74,15 @@ impl PlannedChecks {
         (!self.is_converted).then(|| self.report.clone())
     }
 
-    /// Returns the checks to run: all but the readiness checks that have passed.
+    /// Returns the checks to run: all but the readiness checks and ports that have passed.
     pub(super) fn remaining(&self, ip: TaskIp) -> Vec<Check> {
         let mut checks = Check::all_of(&self.plan, ip);
         checks.retain(|check| match check.kind {
             CheckKind::Readiness(index) => {
                 !self.report.readiness[index].as_ref().is_some_and(|it| it.is_ready)
+            }
+            CheckKind::Port(index) => {
+                self.report.ports.get(&self.plan.ports[index].name) != Some(&true)
             }
             _ => true,
         });
@@ -172,6 +175,21 @@ impl Transition<'_> {
         if self.state.tasks.get(task).is_some_and(exceeded_failures) {
             self.kill_emulated(task, key, None);
         }
+    }
+
+    /// Reports that a port has accepted its first connection.
+    pub(super) fn apply_open_port(
+        &mut self,
+        Subject { key, task, container_id }: Subject<'_>,
+        index: usize,
+    ) -> Option<()> {
+        let planned = self.live.containers.get_mut(container_id)?.checked.planned.as_deref_mut()?;
+        if planned.report.ports.insert(planned.plan.ports.get(index)?.name.clone(), true)
+            != Some(true)
+        {
+            self.report_check(key, task, Reason::TaskCheckStatusUpdated, None);
+        }
+        Some(())
     }
 
     /// Applies the result of one readiness check, which is reported if it is a change. Returns whether it passed.

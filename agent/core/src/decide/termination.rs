@@ -52,6 +52,10 @@ pub(super) fn limit_exceeded(exit: &Exit, gone: v1::TaskState) -> Option<Termina
             let (state, reason) = (v1::TaskState::TaskFailed, Reason::ContainerLimitation);
             return Some(Termination { state, reason, message: message.clone(), limitation: None });
         }
+        LimitedResource::Borrowed => {
+            let (reason, message) = (Reason::ContainerPreempted, message.clone());
+            return Some(Termination { state: gone, reason, message, limitation: None });
+        }
         LimitedResource::Unheld => {
             let (reason, message) = (Reason::ContainerUpdateFailed, message.clone());
             return Some(Termination { state: gone, reason, message, limitation: None });

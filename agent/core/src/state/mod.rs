@@ -247,7 +247,7 @@ impl State {
     }
 
     /// Returns the combined resources and limits of an executor and its non-terminal tasks.
-    pub(crate) fn share_of(&self, key: &ExecutorKey) -> Allocation {
+    pub fn share_of(&self, key: &ExecutorKey) -> Allocation {
         let resources = self.resources_of(key);
         let Some(executor) = self.executors.get(key) else { return Allocation::default() };
         let tasks: Vec<&v1::TaskInfo> = self.unfinished_of(key).map(|info| &**info).collect();

@@ -24,17 +24,51 @@ impl Cgroups {
         limits.filter(|(_, limit)| *limit < NO_LIMIT).collect()
     }
 
-    /// Returns the bytes that a cgroup and its descendants use, without caches.
-    pub fn resident_bytes(&self, directory: &Path) -> u64 {
+    /// Returns the bytes that a cgroup and its descendants use, with swap and without caches.
+    pub fn used_bytes(&self, directory: &Path) -> u64 {
         let stat = Numbers::read(directory, "memory.stat").unwrap_or_default();
         let names = if self.is_unified { RESIDENT_V2 } else { RESIDENT_V1 };
-        names.iter().filter_map(|name| stat.get(name)).sum()
+        let swap = if self.is_unified {
+            // A page that was read back keeps its place in swap.
+            let cached = stat.get("swapcached").unwrap_or(0);
+            files::number(directory, "memory.swap.current").map(|all| all.saturating_sub(cached))
+        } else {
+            stat.get("total_swap")
+        };
+        names.iter().filter_map(|name| stat.get(name)).chain(swap).sum()
+    }
+
+    /// Returns the CPU time of a container.
+    pub fn cpu_ms(&self, container_id: &str) -> Option<u64> {
+        let directory = self.directory(Subsystem::Cpuacct, container_id);
+        Some(if self.is_unified {
+            Numbers::read(&directory, "cpu.stat")?.get("usage_usec")? / 1000
+        } else {
+            files::number(&directory, "cpuacct.usage")? / 1_000_000
+        })
+    }
+
+    /// Gives a container the weight of this many thousandths of a CPU.
+    pub fn set_weight(&self, container_id: &str, millicpus: u64) -> io::Result<()> {
+        let weight = if self.is_unified {
+            (millicpus / 10).max(1)
+        } else {
+            (millicpus * 1024 / 1000).max(2)
+        };
+        let (directory, file) = (
+            self.directory(Subsystem::Cpu, container_id),
+            Subsystem::Cpu.marker_file(self.is_unified),
+        );
+        if files::number(&directory, file) == Some(weight) {
+            return Ok(());
+        }
+        kernel_files::write(directory.join(file), &weight.to_string())
     }
 
     /// Limits the memory of all containers together. Fails while they use more, since the kernel would kill some.
     pub fn limit_total_memory(&self, bytes: u64) -> io::Result<()> {
         let top = self.top(Subsystem::Memory);
-        if self.resident_bytes(&top) >= bytes {
+        if self.used_bytes(&top) >= bytes {
             return Err(io::Error::other("the containers use more"));
         }
         let file = top.join(Subsystem::Memory.marker_file(self.is_unified));
@@ -60,9 +94,11 @@ mod tests {
         write(top.join("memory.max"), "max\n");
         write(
             top.join("memory.stat"),
-            "anon 100\nfile 700\nshmem 20\nslab_reclaimable 50\nsock 3\n",
+            "anon 100\nfile 700\nshmem 20\nslab_reclaimable 50\nsock 3\nswapcached 10\n",
         );
-        assert_eq!(cgroups.resident_bytes(&top), 123);
+        assert_eq!(cgroups.used_bytes(&top), 123);
+        write(top.join("memory.swap.current"), "50\n");
+        assert_eq!(cgroups.used_bytes(&top), 163);
         cgroups.limit_total_memory(120).expect_err("more is in use");
         assert_eq!(cgroups.shared_limits(Subsystem::Memory), [(root.clone(), 900)]);
         cgroups.limit_total_memory(500).expect("limited");

@@ -23,6 +23,8 @@ const RESERVE_DIVISOR: u64 = 10;
 const EXCESS_MIN_DIVISOR: u64 = 16;
 /// With less than this part of the reserve free, results weigh by their size instead of their growth.
 const LAST_RESORT_DIVISOR: u64 = 4;
+/// With less than this part of the reserve free, writers are stopped even if other files began the shortage.
+const CRITICAL_DIVISOR: u64 = 2;
 /// The pauses allow for a writer of a megabyte per millisecond.
 const PAUSE_MS: (u64, u64) = (250, 5000);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,6 +72,8 @@ pub(super) struct DiskMonitor {
     /// When the current period of each of them began, and its megabytes at the start of the previous one and of this one.
     periods: BTreeMap<PathBuf, (Instant, u64, u64)>,
     last: Option<LastScan>,
+    /// The megabytes of files that belong to no task or volume, if those use most of the disk.
+    outside_mb: Option<u64>,
 }
 
 struct LastScan {
@@ -103,6 +107,7 @@ impl DiskMonitor {
             baselines: BTreeMap::new(),
             periods: BTreeMap::new(),
             last: None,
+            outside_mb: None,
         }
     }
 
@@ -116,6 +121,9 @@ impl DiskMonitor {
         let spare_mb = free_mb.saturating_sub(2 * self.reserve_mb);
         let pause = Duration::from_millis(spare_mb.clamp(PAUSE_MS.0, PAUSE_MS.1));
         self.workloads.containerizer.disk_gate().set_budgets(&budgets);
+        if spare_mb > 0 {
+            self.workloads.feed.report(|all| &mut all.disk_shortage, &String::new());
+        }
         if spare_mb > 0 && budgets.disk.is_empty() {
             self.workloads.containerizer.disk_gate().set_full_results(BTreeMap::new());
             (self.last, self.baselines) = (None, BTreeMap::new());
@@ -136,6 +144,9 @@ impl DiskMonitor {
             let users = self.inventory.scan(&mut self.workloads, &budgets, spare_mb == 0);
             let (duration, ended_at, mut relief) =
                 (began.elapsed(), Instant::now(), Relief::default());
+            if spare_mb == 0 {
+                self.warn(&users);
+            }
             self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
             self.relieve_host(&users, free_mb, &mut relief);
             self.stop_largest_results(&users, &mut relief);
@@ -159,6 +170,25 @@ impl DiskMonitor {
             });
         }
         pause.min(QUOTA_INTERVAL)
+    }
+
+    /// Reports that the disk is almost full, and what fills it.
+    fn warn(&mut self, users: &[DiskUser]) {
+        let own = users.iter().map(|user| user.bytes).fold(0, u64::saturating_add);
+        let used =
+            space(&self.inventory.work_dir).map_or(0, |(size, free)| size.saturating_sub(free));
+        self.outside_mb = (used / 2 > own).then(|| (used - own) >> 20);
+        let owner = if self.outside_mb.is_some() {
+            "files outside tasks and volumes"
+        } else {
+            "tasks and volumes"
+        };
+        let cause = format!(
+            "less than {}MB of the work directory's disk is free, and {owner} use most of it; eviction begins below {}MB",
+            2 * self.reserve_mb,
+            self.reserve_mb
+        );
+        self.workloads.feed.report(|all| &mut all.disk_shortage, &cause);
     }
 
     fn enforce_quotas<'a>(
@@ -237,6 +267,11 @@ impl DiskMonitor {
                 suspects.push((excess, (excess, user)));
             }
         }
+        let is_futile = suspects.iter().map(|suspect| suspect.0).sum::<u64>() < deficit;
+        if is_futile && now_mb >= self.reserve_mb / CRITICAL_DIVISOR {
+            suspects
+                .retain(|(_, (_, user))| matches!(user.kind, Kind::Logs(_) | Kind::Terminated(_)));
+        }
         for (excess, victim) in heaviest(suspects, deficit) {
             self.stop(victim, users.iter(), (HOST_SHORTAGE, deficit), relief);
             deficit = deficit.saturating_sub(excess);
@@ -277,7 +312,11 @@ impl DiskMonitor {
         relief: &mut Relief<'a>,
     ) {
         let limit_mb = victim.reserved_mb;
-        let amounts = format!("used {}MB with {limit_mb}MB reserved", victim.bytes >> 20);
+        let outside = self.outside_mb.filter(|_| shortage == HOST_SHORTAGE);
+        let outside = outside
+            .map(|used| format!(", while files outside tasks and volumes used {used}MB"))
+            .unwrap_or_default();
+        let amounts = format!("used {}MB with {limit_mb}MB reserved{outside}", victim.bytes >> 20);
         relief.is_needed = true;
         match &victim.kind {
             Kind::Running(workload, _) => {
@@ -287,7 +326,8 @@ impl DiskMonitor {
                 relief.full_volumes.extend(victim.data.clone().map(|layer| (layer, cause)));
             }
             Kind::Layer(path) => {
-                let cause = format!("{shortage}, and its container used {}MB", victim.bytes >> 20);
+                let cause =
+                    format!("{shortage}, and its container used {}MB{outside}", victim.bytes >> 20);
                 relief.full_volumes.insert(path.clone(), cause);
             }
             Kind::Volume(path) | Kind::HostPath(path) => {

@@ -8,8 +8,9 @@ use agent_config::Flags;
 use agent_model::exit::LimitedResource;
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_sys::kernel_files;
-use task_usage::{Budgets, Report, Usage, heaviest};
+use task_usage::{Budgets, Report, Usage, victims};
 
+use super::excesses::{self, ExcessMeter};
 use super::workloads::{Workload, Workloads};
 
 const HOST_RESERVE_BYTES: u64 = 1 << 30;
@@ -17,12 +18,15 @@ const HOST_RESERVE_DIVISOR: u64 = 8;
 /// Eviction begins when less than this part of a limit is free, or less than the maximum of a large one.
 const MARGIN_DIVISOR: u64 = 10;
 const MARGIN_MB_MAX: u64 = 256;
+/// What a command task gets on top of its reservation.
+const BORROWER_SLACK_MB: u64 = 32;
 /// The fastest consumption that the pauses allow for, per millisecond.
 const MB_RATE: u64 = 2;
 const PID_RATE: u64 = 5;
-const PAUSE_MS: (u64, u64) = (20, 5000);
+const PAUSE_MS: (u64, u64) = (20, excesses::INTERVAL_MIN.as_millis() as u64);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
+const OUTSIDE_SHORTAGE: &str = "the host is short of memory, and no eviction would end that; check the programs outside containers";
 
 pub(super) struct MemoryMonitor {
     cgroups: Arc<Cgroups>,
@@ -30,6 +34,7 @@ pub(super) struct MemoryMonitor {
     /// The limit for all containers, until it is set.
     pending_limit: Option<u64>,
     quotas_checked_at: Instant,
+    excesses: ExcessMeter,
 }
 
 /// What is free under the tightest of some limits.
@@ -70,7 +75,13 @@ impl MemoryMonitor {
             tracing::warn!(%error, limit, "cannot limit the memory of all containers (--host-memory-reserve)");
             Some(limit)
         });
-        Self { cgroups, workloads, pending_limit, quotas_checked_at: Instant::now() }
+        Self {
+            cgroups,
+            workloads,
+            pending_limit,
+            quotas_checked_at: Instant::now(),
+            excesses: ExcessMeter::default(),
+        }
     }
 
     /// Checks once, and returns the pause until the next check.
@@ -82,18 +93,26 @@ impl MemoryMonitor {
         let has_quotas = !budgets.memory.is_empty();
         let are_quotas_due = has_quotas && self.quotas_checked_at.elapsed() >= QUOTA_INTERVAL;
         let mut pause_ms = (memory.spare() / MB_RATE).min(pids.spare() / PID_RATE);
+        let mut shortage = "";
         if are_quotas_due || memory.deficit() > 0 || pids.deficit() > 0 {
             let all = self.workloads.list(&budgets);
             let mut evicted = self.relieve_memory(&all);
+            if evicted.is_empty() && memory.deficit() > 0 && self.memory().deficit() > 0 {
+                shortage = OUTSIDE_SHORTAGE;
+            }
             evicted.extend(self.relieve_pids(&all));
             if are_quotas_due && evicted.is_empty() {
                 self.quotas_checked_at = Instant::now();
                 evicted = self.enforce_quotas(&all, &agent, &budgets);
             }
+            // The leader must not fill again what the victims free.
+            self.report_excesses(&budgets);
             self.workloads.await_removal(&evicted, REMOVAL_TIMEOUT);
             // Bounds the cost of a shortage that no workload has caused.
             pause_ms = pause_ms.max(all.len() as u64);
         }
+        self.workloads.feed.report(|all| &mut all.memory_shortage, &shortage.to_owned());
+        self.report_excesses(&budgets);
         let pause = Duration::from_millis(pause_ms.clamp(PAUSE_MS.0, PAUSE_MS.1));
         if has_quotas {
             return pause.min(QUOTA_INTERVAL);
@@ -102,10 +121,17 @@ impl MemoryMonitor {
         pause
     }
 
+    fn report_excesses(&mut self, budgets: &Budgets) {
+        if self.excesses.is_due(&self.cgroups) {
+            let report = self.excesses.measure(&self.cgroups, &self.workloads.list(budgets));
+            self.workloads.feed.report(|all| &mut all.excesses, &report);
+        }
+    }
+
     fn memory(&self) -> Headroom {
         let limits =
             self.cgroups.shared_limits(Subsystem::Memory).into_iter().map(|(path, limit)| {
-                (limit >> 20, limit.saturating_sub(self.cgroups.resident_bytes(&path)) >> 20)
+                (limit >> 20, limit.saturating_sub(self.cgroups.used_bytes(&path)) >> 20)
             });
         Headroom::tightest(limits.chain(host_memory_mb()), MARGIN_MB_MAX)
     }
@@ -120,26 +146,35 @@ impl MemoryMonitor {
     }
 
     /// Returns a workload's excess, and the workload with what it uses.
-    fn measure<'a>(&self, workload: &'a Workload) -> (u64, (&'a Workload, u64)) {
+    fn measure<'a>(&self, workload: &'a Workload) -> User<'a> {
         let directory = self.cgroups.directory(Subsystem::Memory, &workload.id);
-        let used = self.cgroups.resident_bytes(&directory) >> 20;
+        let used = self.cgroups.used_bytes(&directory) >> 20;
         (used.saturating_sub(workload.reserved("mem")), (workload, used))
     }
 
-    fn evict<'a>(&self, (workload, used): (&'a Workload, u64), shortage: &str) -> &'a Workload {
+    fn evict<'a>(&mut self, (workload, used): (&'a Workload, u64), shortage: &str) -> &'a Workload {
         let reserved_mb = workload.reserved("mem");
         let cause =
             format!("{shortage}, and this task used {used}MB with {reserved_mb}MB reserved");
-        self.workloads.evict(workload, LimitedResource::UnreservedMemory { reserved_mb }, &cause);
+        // A borrower that has outgrown its own reservation would do so again, so it fails instead of being requeued.
+        let is_requeued = workload.is_borrower && used <= reserved_mb + BORROWER_SLACK_MB;
+        let resource = if is_requeued {
+            LimitedResource::Borrowed
+        } else {
+            LimitedResource::UnreservedMemory { reserved_mb }
+        };
+        self.workloads.evict(workload, resource, &cause);
+        self.excesses.note_eviction(workload, used);
         workload
     }
 
-    fn relieve_memory<'a>(&self, all: &'a [Workload]) -> Vec<&'a Workload> {
+    fn relieve_memory<'a>(&mut self, all: &'a [Workload]) -> Vec<&'a Workload> {
         let before = self.memory().deficit();
         let users: Vec<_> = all.iter().filter(|_| before > 0).map(|it| self.measure(it)).collect();
+        let (borrowers, others) = split_borrowers(users);
         // The heaviest user may have exited meanwhile.
-        let victims = heaviest(users, before.min(self.memory().deficit()));
-        victims.into_iter().map(|victim| self.evict(victim, "the host ran out of memory")).collect()
+        let chosen = victims(borrowers, others, before.min(self.memory().deficit()));
+        chosen.into_iter().map(|victim| self.evict(victim, "the host ran out of memory")).collect()
     }
 
     /// A workload without a `pids` resource has an equal share reserved.
@@ -152,7 +187,7 @@ impl MemoryMonitor {
             (used.saturating_sub(reserved), (workload, used, reserved))
         });
         let mut evicted = Vec::new();
-        for (workload, used, reserved) in heaviest(users, pids.deficit()) {
+        for (workload, used, reserved) in victims(Vec::new(), users.collect(), pids.deficit()) {
             let cause = format!(
                 "the host ran out of processes, and this task had {used} with {reserved} reserved"
             );
@@ -163,7 +198,7 @@ impl MemoryMonitor {
     }
 
     fn enforce_quotas<'a>(
-        &self,
+        &mut self,
         all: &'a [Workload],
         agent: &str,
         budgets: &Budgets,
@@ -173,7 +208,10 @@ impl MemoryMonitor {
             let own = all.iter().filter(|it| it.namespace.as_ref() == Some(namespace));
             let mut users: Vec<_> = own.map(|it| self.measure(it)).collect();
             let mut used: u64 = users.iter().map(|(_, (_, used))| *used).sum();
-            for victim in heaviest(users.clone(), budget.deficit(agent, used)) {
+            let (borrowers, others) = split_borrowers(users.clone());
+            // A quota is enforced as far as possible, also if reservations alone exceed it.
+            let most = borrowers.iter().chain(&others).map(|user| user.0).sum();
+            for victim in victims(borrowers, others, budget.deficit(agent, used).min(most)) {
                 let shortage =
                     format!("namespace '{namespace}' exceeded its quota of mem:{}", budget.quota);
                 evicted.push(self.evict(victim, &shortage));
@@ -188,6 +226,16 @@ impl MemoryMonitor {
         self.workloads.feed.report(|all| &mut all.memory, &report);
         evicted
     }
+}
+
+/// The megabytes that evicting a workload is credited with, and the workload with what it uses.
+type User<'a> = (u64, (&'a Workload, u64));
+
+/// Separates the borrowers, which are credited with all that they use, from the other users.
+fn split_borrowers(users: Vec<User<'_>>) -> (Vec<User<'_>>, Vec<User<'_>>) {
+    let (borrowers, others): (Vec<_>, Vec<_>) =
+        users.into_iter().partition(|(_, (workload, _))| workload.is_borrower);
+    (borrowers.into_iter().map(|(_, user)| (user.1, user)).collect(), others)
 }
 
 fn pids_in(cgroup: &Path) -> u64 {

@@ -1,12 +1,15 @@
 //! `--protect-reservations`: stops the heaviest users above their reservations when the host or a quota runs out.
+//! It also sets the CPU weights of services, and reports what they use above their reservations.
 //!
 //! Each monitor sleeps for as long as the fastest consumer would need to use up what is free, so an idle host is rarely
 //! checked. Disk scans have their own thread, because they can take long.
 
 mod disk;
 mod disk_scan;
+mod excesses;
 mod memory;
 mod results;
+mod weights;
 mod workloads;
 
 use std::sync::{Arc, mpsc};
@@ -19,6 +22,7 @@ use agent_shim::cgroups::Cgroups;
 use self::disk::DiskMonitor;
 pub(crate) use self::disk::reserve_bytes as disk_reserve_bytes;
 use self::memory::MemoryMonitor;
+use self::weights::WeightMonitor;
 use self::workloads::Workloads;
 use super::event_loop::SharedData;
 use super::periodic::repeat;
@@ -30,12 +34,17 @@ pub(crate) fn start(
     (data, containerizer, feed): (SharedData, Arc<MesosContainerizer>, Feed),
 ) -> Vec<mpsc::Sender<()>> {
     if !config.options.eviction.is_enabled() {
+        feed.report(|all| &mut all.memory_shortage, &String::new());
+        feed.report(|all| &mut all.disk_shortage, &String::new());
         return Vec::new();
     }
     let workloads = Workloads::new(data, containerizer, feed);
     let mut disk = DiskMonitor::new(config, workloads.clone());
     let mut running = vec![repeat("evict-disk", move || disk.check())];
     if let Some(cgroups) = cgroups {
+        let mut weights =
+            WeightMonitor::new(cgroups.clone(), workloads.clone(), config.runtime_dir());
+        running.push(repeat("cpu-weights", move || weights.check()));
         let mut memory = MemoryMonitor::new(config, cgroups, workloads);
         running.push(repeat("evict-memory", move || memory.check()));
     }

@@ -12,6 +12,7 @@ use agent_model::allocation::scalar;
 use agent_model::container_id;
 use agent_model::exit::{Limitation, LimitedResource};
 use protocol::v1;
+use task_launch::LaunchMessage;
 use task_usage::{Budgets, KEY, prefix_of_task};
 
 use crate::runtime::event_loop::SharedData;
@@ -28,6 +29,10 @@ pub(super) struct Workload {
     pub(super) containers: Vec<String>,
     /// Set if it counts towards the quota of a namespace.
     pub(super) namespace: Option<String>,
+    /// Whether it is the built-in scheduler's, as far as the agent knows.
+    is_builtin: bool,
+    /// Whether it has revocable resources, or is preemptible.
+    pub(super) is_borrower: bool,
     /// What the allocator has given it, without volumes and revocable resources.
     reservation: Vec<v1::Resource>,
 }
@@ -35,6 +40,17 @@ pub(super) struct Workload {
 impl Workload {
     pub(super) fn reserved(&self, resource: &str) -> u64 {
         scalar(&self.reservation, resource).ceil() as u64
+    }
+
+    pub(super) fn reserved_millicpus(&self) -> u64 {
+        (scalar(&self.reservation, "cpus") * 1000.0).round() as u64
+    }
+
+    /// Returns whether it gets a normal CPU weight, and what it really uses counts.
+    pub(super) fn is_protected(&self) -> bool {
+        self.is_builtin
+            && !self.is_borrower
+            && task_usage::load::is_protected(&self.name, self.reserved_millicpus())
     }
 }
 
@@ -101,8 +117,15 @@ impl Workloads {
     }
 }
 
+fn is_preemptible(task: &v1::TaskInfo) -> bool {
+    task_usage::is_job_task(&task.task_id.value)
+        && LaunchMessage::of(task, None).is_ok_and(|message| message.is_preemptible)
+}
+
 fn running(state: &State, builtin: &str) -> Vec<Workload> {
     let is_reserved = |it: &&v1::Resource| it.revocable.is_none() && it.disk.is_none();
+    let is_revocable =
+        |resources: &[v1::Resource]| resources.iter().any(|it| it.revocable.is_some());
     let mut all = Vec::new();
     for (key, executor) in state.executors.iter().filter(|(_, executor)| !executor.has_ended) {
         // The allowance of a command task is not deducted from offers.
@@ -114,6 +137,11 @@ fn running(state: &State, builtin: &str) -> Vec<Workload> {
             name: key.executor_id.clone(),
             containers: executor.running_containers(),
             namespace: namespace.map(str::to_owned),
+            is_builtin: builtin.is_empty() || key.framework_id == builtin,
+            is_borrower: is_revocable(&executor.info.resources)
+                || state
+                    .unfinished_of(key)
+                    .any(|task| is_revocable(&task.resources) || is_preemptible(task)),
             reservation: own.chain(of_tasks).filter(is_reserved).cloned().collect(),
         });
     }
@@ -124,6 +152,8 @@ fn running(state: &State, builtin: &str) -> Vec<Workload> {
                 name: id.clone(),
                 containers: vec![id.clone()],
                 namespace: None,
+                is_builtin: false,
+                is_borrower: false,
                 reservation: client.launch.resources.clone(),
             });
         }

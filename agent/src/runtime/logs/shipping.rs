@@ -33,7 +33,7 @@ pub(super) async fn run(root: PathBuf, hostname: String, feed: Feed) {
         let receiver = setting(&views.borrow_and_update());
         let shipping = async {
             let Some(receiver) = &receiver else { return std::future::pending().await };
-            let transport = Transport::new(&receiver.url, &hostname);
+            let transport = Transport::new(receiver, &hostname);
             Shipper { transport, feed: &feed, problem: None, loss: None }
                 .run(&root, receiver)
                 .await;

@@ -12,6 +12,7 @@ use http::header::CONTENT_TYPE;
 use http_client::Stream;
 use http_client::tls::Policy;
 use serde_json::Value;
+use task_logs::api::{Header, Receiver};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UdpSocket, lookup_host};
 use tokio::task::block_in_place;
@@ -35,6 +36,7 @@ pub(super) enum Delivery {
 pub(super) struct Transport {
     /// The masters have added its default port or path.
     url: String,
+    headers: Vec<Header>,
     hostname: String,
     client: Option<reqwest::Client>,
     connection: Option<Box<dyn Stream>>,
@@ -43,9 +45,10 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn new(url: &str, hostname: &str) -> Self {
+    pub(super) fn new(receiver: &Receiver, hostname: &str) -> Self {
         Self {
-            url: url.to_owned(),
+            url: receiver.url.clone(),
+            headers: receiver.headers.clone(),
             hostname: hostname.to_owned(),
             client: None,
             connection: None,
@@ -92,11 +95,19 @@ impl Transport {
         let client = match self.client.take() {
             Some(client) => client,
             None => block_in_place(|| {
-                http_client::external(Policy::Public.config()).no_proxy().build()
+                let mut builder = http_client::external(Policy::Public.config()).no_proxy();
+                if !self.headers.is_empty() {
+                    // A redirect would send the credentials to another server.
+                    builder = builder.redirect(reqwest::redirect::Policy::none());
+                }
+                builder.build()
             })?,
         };
-        let request =
+        let mut request =
             self.client.insert(client).post(&self.url).header(CONTENT_TYPE, "application/json");
+        for Header { name, value } in &self.headers {
+            request = request.header(name, value);
+        }
         let mut response = request.body(formats::otlp(lines, &self.hostname)).send().await?;
         let cause = format!("the receiver returned {}", response.status());
         match response.status().as_u16() {

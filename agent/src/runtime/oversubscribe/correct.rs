@@ -13,6 +13,11 @@ const LOAD: &str = "/proc/loadavg";
 
 /// Selects revocable containers to preempt in favor of non-revocable workloads.
 pub(crate) trait QosController: Debug + Send + Sync {
+    /// Returns false if it is known to have no correction.
+    fn is_due(&self) -> bool {
+        true
+    }
+
     /// Returns the containers to preempt now.
     fn corrections(&self, holders: &[Holder]) -> Vec<Correction>;
 }
@@ -66,11 +71,7 @@ impl QosController for Load {
             tracing::warn!("cannot read the load average from {LOAD}; no containers are preempted");
             return Vec::new();
         };
-        let correct = |holder: &Holder| Correction {
-            executor: holder.executor.clone(),
-            container_id: holder.container_id.clone(),
-        };
-        revocable.into_iter().filter(|_| reached).map(correct).collect()
+        revocable.into_iter().filter(|_| reached).map(Holder::correction).collect()
     }
 }
 
@@ -78,6 +79,7 @@ impl QosController for Load {
 mod tests {
     use agent_model::keys::ExecutorKey;
 
+    use super::super::{Root, Tenure};
     use super::*;
     use crate::testing::oversubscription_flags as flags;
 
@@ -87,7 +89,8 @@ mod tests {
             resources[0].revocable = Some(protocol::v1::resource::RevocableInfo::default());
         }
         let executor = ExecutorKey { framework_id: "f".to_owned(), executor_id: name.to_owned() };
-        Holder { executor, container_id: name.to_owned(), resources }
+        let root = Root { container_id: name.to_owned(), cpus: 1.0, tenure: Tenure::Owner };
+        Holder { executor, container_id: name.to_owned(), resources, root }
     }
 
     /// Checks the thresholds against load averages of 2 over 5 minutes and 1 over 15 minutes.

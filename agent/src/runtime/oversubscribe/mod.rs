@@ -2,20 +2,24 @@
 
 mod correct;
 mod estimate;
+mod idle;
 mod module;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_config::oversubscription::OversubscriptionFlags;
-use agent_core::decide::Input;
+use agent_core::decide::{Correction, Input};
+use agent_core::idle_cpus::Tenure;
 use agent_core::state::State;
+use agent_model::allocation::scalar;
 use agent_model::keys::ExecutorKey;
 use protocol::resource::TextError;
 use protocol::v1;
+use task_launch::LaunchMessage;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub(crate) use self::correct::QosController;
 pub(crate) use self::estimate::ResourceEstimator;
@@ -23,6 +27,8 @@ use super::event_loop::SharedData;
 
 /// Minimum interval between controller checks. The kernel updates the load average only every 5 s.
 const CORRECTION_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// How late an estimate may be before the previous one is withdrawn.
+const STALE_DELAY: Duration = Duration::from_secs(15);
 
 /// An invalid oversubscription configuration.
 #[derive(Debug, thiserror::Error)]
@@ -53,9 +59,44 @@ pub(crate) struct Holder {
     pub(crate) container_id: String,
     /// Its resources and those of its default executor.
     pub(crate) resources: Vec<v1::Resource>,
+    root: Root,
+}
+
+/// The container of an executor, which includes those of a task group.
+#[derive(Debug, Clone, PartialEq)]
+struct Root {
+    container_id: String,
+    /// The allocated CPUs, without the allowance of a command task.
+    cpus: f64,
+    tenure: Tenure,
+}
+
+impl Root {
+    fn of(state: &State, key: &ExecutorKey) -> Option<Self> {
+        let share = state.share_of(key);
+        let is_preemptible = |task: &v1::TaskInfo| {
+            LaunchMessage::of(task, None).is_ok_and(|message| message.is_preemptible)
+        };
+        let tenure = if share.reserved().iter().any(|resource| resource.revocable.is_some()) {
+            Tenure::Revocable
+        } else if state.unfinished_of(key).any(|task| is_preemptible(task)) {
+            Tenure::Preemptible
+        } else {
+            Tenure::Owner
+        };
+        Some(Self {
+            container_id: state.executors.get(key)?.container_id.clone(),
+            cpus: scalar(share.reserved(), "cpus"),
+            tenure,
+        })
+    }
 }
 
 impl Holder {
+    fn correction(&self) -> Correction {
+        Correction { executor: self.executor.clone(), container_id: self.container_id.clone() }
+    }
+
     /// Returns whether it uses any revocable resource.
     pub(crate) fn is_revocable(&self) -> bool {
         self.resources.iter().any(|resource| resource.revocable.is_some())
@@ -99,16 +140,26 @@ impl Oversubscription {
         loop {
             sleep(self.estimate_pause).await;
             let (this, data) = (Arc::clone(self), data.clone());
-            let estimate = spawn_blocking(move || this.estimate(&data)).await.unwrap_or_default();
-            if inputs.send(Input::Estimated(estimate)).await.is_err() {
+            let mut pending = spawn_blocking(move || this.estimate(&data));
+            let estimate =
+                timeout(STALE_DELAY, &mut pending).await.map(Result::unwrap_or_default).ok();
+            let is_stale = estimate.is_none();
+            if inputs.send(Input::Estimated(estimate.unwrap_or_default())).await.is_err() {
                 return;
+            }
+            if is_stale {
+                tracing::warn!("cannot estimate the revocable resources in time; offering none");
+                let _ = pending.await;
             }
         }
     }
 
     async fn keep_correcting(self: &Arc<Self>, data: &SharedData, inputs: &mpsc::Sender<Input>) {
-        while self.controller.is_some() {
+        while let Some(controller) = &self.controller {
             sleep(self.correction_pause).await;
+            if !controller.is_due() {
+                continue;
+            }
             let holders = holders(&data.read().state);
             let this = Arc::clone(self);
             let correct = move || this.controller.as_ref().map(|it| it.corrections(&holders));
@@ -128,7 +179,7 @@ fn holders(state: &State) -> Vec<Holder> {
         if let Some(default) = state.executors.get(&executor).filter(|it| it.is_default()) {
             resources.extend(default.info.resources.iter().cloned());
         }
-        Holder { executor, container_id, resources }
+        Some(Holder { root: Root::of(state, &executor)?, executor, container_id, resources })
     };
-    state.containers().into_iter().map(holder).collect()
+    state.containers().into_iter().filter_map(holder).collect()
 }

@@ -2,25 +2,33 @@
 
 use std::sync::Arc;
 
-use agent_config::oversubscription::{ControllerKind, EstimatorKind, OversubscriptionFlags};
+use agent_config::oversubscription::{ControllerKind, EstimatorKind, IDLE, OversubscriptionFlags};
 use agent_containers::containerizer::Containerizer;
 use agent_core::decide::Correction;
 use modules::{LoadError, Module, api};
 use protocol::{resource, v1};
 
-use super::{Holder, Oversubscription, QosController, ResourceEstimator};
+use super::idle::Idle;
+use super::{Holder, Oversubscription, QosController, ResourceEstimator, STALE_DELAY};
 use crate::runtime::modules::AgentModules;
+use crate::runtime::usage::Meter;
 
 const RESOURCE_NAMES_MAX: usize = 100;
 
 impl Oversubscription {
-    /// Installs the modules that the flags select.
+    /// Installs the modules that the flags select, or the built-in `idle` unless a module has that name.
     pub(crate) fn with_modules(
         mut self,
         flags: &OversubscriptionFlags,
         modules: &AgentModules,
-        containerizer: Arc<dyn Containerizer>,
+        meter: Meter,
     ) -> Result<Self, LoadError> {
+        let containerizer: Arc<dyn Containerizer> = meter.containerizer.clone();
+        let idle = Idle::new(
+            meter,
+            &modules.info.resources,
+            self.estimate_pause.saturating_add(STALE_DELAY),
+        );
         let select = move |flag, name: &str, method| {
             let module = modules.all.select(flag, name, method)?;
             let total = modules.info.resources.clone();
@@ -30,16 +38,30 @@ impl Oversubscription {
                 containerizer: Arc::clone(&containerizer),
             })
         };
-        if let EstimatorKind::Module(name) = &flags.resource_estimator {
-            self.estimator = Box::new(select(
-                "resource-estimator",
-                name,
-                api::ResourceEstimator::ESTIMATE.name,
-            )?);
+        let is_idle = |name: &str| name == IDLE && !modules.all.contains(name);
+        match &flags.resource_estimator {
+            EstimatorKind::Module(name) if is_idle(name) => {
+                self.estimator = Box::new(Arc::clone(&idle))
+            }
+            EstimatorKind::Module(name) => {
+                self.estimator = Box::new(select(
+                    "resource-estimator",
+                    name,
+                    api::ResourceEstimator::ESTIMATE.name,
+                )?);
+            }
+            EstimatorKind::Noop | EstimatorKind::Fixed => {}
         }
-        if let ControllerKind::Module(name) = &flags.qos_controller {
-            self.controller =
-                Some(Box::new(select("qos-controller", name, api::QosController::CORRECT.name)?));
+        match &flags.qos_controller {
+            ControllerKind::Module(name) if is_idle(name) => self.controller = Some(Box::new(idle)),
+            ControllerKind::Module(name) => {
+                self.controller = Some(Box::new(select(
+                    "qos-controller",
+                    name,
+                    api::QosController::CORRECT.name,
+                )?));
+            }
+            ControllerKind::Noop | ControllerKind::Load => {}
         }
         Ok(self)
     }
@@ -90,12 +112,7 @@ impl QosController for UsageModule {
         let victims = holders
             .iter()
             .filter(|it| it.is_revocable() && response.kill.contains(&it.container_id));
-        victims
-            .map(|it| Correction {
-                executor: it.executor.clone(),
-                container_id: it.container_id.clone(),
-            })
-            .collect()
+        victims.map(Holder::correction).collect()
     }
 }
 

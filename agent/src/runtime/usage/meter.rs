@@ -17,6 +17,7 @@ const NO_LIMIT: u64 = 1 << 60;
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) key: Key,
+    pub(super) executor_id: String,
     pub(super) container_id: String,
     /// Its containers that have processes.
     containers: Vec<String>,
@@ -33,7 +34,7 @@ pub(super) struct Reading {
     pub(super) peak_bytes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Meter {
     pub(crate) cgroups: Option<Arc<Cgroups>>,
     pub(crate) containerizer: Arc<MesosContainerizer>,
@@ -43,6 +44,7 @@ pub(super) fn running(state: &State) -> Vec<Target> {
     let executors = state.executors.iter().filter(|(_, executor)| !executor.has_ended);
     let targets = executors.map(|(key, executor)| Target {
         key: Key::of_executor(&key.framework_id, &key.executor_id),
+        executor_id: key.executor_id.clone(),
         container_id: executor.container_id.clone(),
         containers: executor.running_containers(),
     });
@@ -71,14 +73,9 @@ impl Meter {
         files::number(&cgroups.directory(Subsystem::Memory, id), file)
     }
 
-    fn cpu_ms(&self, id: &str) -> Option<u64> {
-        let cgroups = self.cgroups.as_ref()?;
-        let directory = cgroups.directory(Subsystem::Cpuacct, id);
-        Some(if cgroups.is_unified() {
-            Numbers::read(&directory, "cpu.stat")?.get("usage_usec")? / 1000
-        } else {
-            files::number(&directory, "cpuacct.usage")? / 1_000_000
-        })
+    /// Returns the CPU time of a container's cgroup.
+    pub(crate) fn cpu_ms(&self, id: &str) -> Option<u64> {
+        self.cgroups.as_ref()?.cpu_ms(id)
     }
 
     /// Returns the memory that eviction also counts, and the limit or 0.
@@ -87,7 +84,7 @@ impl Meter {
         let directory = cgroups.directory(Subsystem::Memory, id);
         let file = if cgroups.is_unified() { "memory.max" } else { "memory.limit_in_bytes" };
         let limit = files::number(&directory, file)?;
-        Some((cgroups.resident_bytes(&directory), if limit < NO_LIMIT { limit } else { 0 }))
+        Some((cgroups.used_bytes(&directory), if limit < NO_LIMIT { limit } else { 0 }))
     }
 
     /// Counts the processes that were OOM-killed in a container and in those nested in it.

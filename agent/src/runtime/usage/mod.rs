@@ -16,12 +16,18 @@ use super::event_loop::SharedData;
 use super::periodic::repeat;
 
 /// Starts the threads, which run until the result is dropped.
-pub(crate) fn start(recorder: &Arc<Recorder>, data: &SharedData) -> [mpsc::Sender<()>; 2] {
+pub(crate) fn start(
+    recorder: &Arc<Recorder>,
+    data: &SharedData,
+    feed: agent_channel::Feed,
+) -> [mpsc::Sender<()>; 2] {
     let mut disk = DiskSampler::new(Arc::clone(recorder), data.clone());
     let (recorder, data) = (Arc::clone(recorder), data.clone());
     let sample = move || {
         let running = meter::running(&data.read().state);
-        recorder.sample(running)
+        let pause = recorder.sample(running);
+        feed.report(|all| &mut all.load, &recorder.load());
+        pause
     };
     [repeat("usage-sample", sample), repeat("usage-disk", move || disk.measure())]
 }

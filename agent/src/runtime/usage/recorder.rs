@@ -14,6 +14,8 @@ use protocol_server::metrics::{Kind, Labelled, Metrics};
 use task_samples::frame::{Frame, INTERVAL_MS, Key, Totals};
 use task_samples::store::{BYTES_MAX, Store, Writer};
 use task_samples::table::{Rows, Selection};
+use task_usage::load::{Load, Use};
+use task_usage::names::uuid_of;
 
 use super::meter::{Meter, Reading, Target};
 
@@ -37,6 +39,7 @@ pub(crate) struct Recorder {
 #[derive(Debug, Default)]
 struct Latest {
     frame: Frame,
+    load: Load,
     /// The last readings, by container.
     readings: BTreeMap<String, (Key, Reading)>,
     disk_bytes: BTreeMap<String, u64>,
@@ -63,6 +66,13 @@ impl Latest {
     fn counted_kills(&self, id: &str) -> u64 {
         let sampled = self.readings.get(id).map(|(_, reading)| reading.oom_kills);
         self.exits.get(id).copied().or(sampled).unwrap_or(0)
+    }
+
+    /// Returns what a container has used during the frame, unless it started within it.
+    fn mean_use(&self, id: &str, reading: &Reading) -> Option<Use> {
+        let cpu_ms = reading.cpu_ms.saturating_sub(self.readings.get(id)?.1.cpu_ms);
+        let millicpus = (cpu_ms * 1000).checked_div(self.frame.end - self.frame.start)?;
+        Some(Use { millicpus, memory_mb: reading.memory_bytes >> 20 })
     }
 
     fn add_reading(&mut self, id: &str, key: &Key, reading: &Reading) {
@@ -101,6 +111,10 @@ impl Recorder {
     /// Completes the current frame, and returns the pause until the end of the next one.
     pub(super) fn sample(&self, running: Vec<Target>) -> Duration {
         let now = now_ms();
+        let services = running.iter().filter(|target| uuid_of(&target.executor_id).is_some());
+        let services: Vec<_> = services
+            .map(|target| (target.executor_id.clone(), target.container_id.clone()))
+            .collect();
         let read =
             |it: Target| self.meter.read(&it).map(|reading| (it.container_id, (it.key, reading)));
         let mut readings: BTreeMap<_, _> = running.into_iter().filter_map(read).collect();
@@ -114,11 +128,16 @@ impl Recorder {
         };
         if (1..=FRAME_MS_MAX).contains(&end.saturating_sub(latest.frame.start)) {
             latest.frame.end = end;
+            let used = services.into_iter().filter_map(|(executor, id)| {
+                Some((executor, latest.mean_use(&id, &readings.get(&id)?.1)?))
+            });
+            latest.load = Load { instances: used.collect() };
             for (id, (key, reading)) in &readings {
                 latest.add_reading(id, key, reading);
             }
         } else {
             // The counters cover an unknown time, as after the agent's start, so they are only the baseline.
+            latest.load = Load::default();
             next.rows = std::mem::take(&mut latest.frame.rows);
         }
         latest.counters.retain(|key, (time, _)| {
@@ -134,6 +153,11 @@ impl Recorder {
         drop(latest);
         self.write(&complete);
         Duration::from_millis(due.saturating_sub(now_ms()).min(2 * INTERVAL_MS))
+    }
+
+    /// Returns what the instances of services used during the last frame.
+    pub(super) fn load(&self) -> Load {
+        self.latest().load.clone()
     }
 
     /// Stores the requests and OOM kills of the current frame, before the agent stops.

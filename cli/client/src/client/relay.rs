@@ -134,7 +134,7 @@ impl AgentTarget {
     /// Asks the masters whether they relay the access that `query` names. If they are too old or cannot, and the agents
     /// serve users, the route is direct.
     pub(crate) async fn reach(&self, query: &str) -> Result<AgentRoute, RouteError> {
-        let has_token = trust::token().is_some();
+        let has_token = trust::has_token();
         if IS_DIRECT.load(Ordering::Relaxed)
             || matches!(&self.agent, Located::Address(it) if !has_token && has_route(it).await)
         {

@@ -240,6 +240,12 @@ pub(super) fn token() -> Option<&'static Bearer> {
     token.filter(|_| credential().is_none())
 }
 
+/// Returns whether the client authenticates with a token, also as the secret of a credential. Only masters verify those.
+pub(super) fn has_token() -> bool {
+    token().is_some()
+        || credential().is_some_and(|credential| Bearer::in_header(&credential.header()).is_some())
+}
+
 /// Returns the `Authorization` header for a server. An agent never receives a token, which it could use at the masters.
 pub(super) fn authorization(server: &Address) -> Option<String> {
     let token = token().filter(|_| !server.is_agent()).map(|it| format!("Bearer {}", it.expose()));

@@ -36,7 +36,7 @@ impl ServiceError {
         Self { code, message, fields: details }
     }
 
-    /// Rewrites the description of each invalid field of a rejection for which `word` returns one.
+    /// Rewrites the description of each invalid field of a rejection for which `word` returns one. Refused fields are printed.
     pub(crate) fn reword(
         mut error: anyhow::Error,
         word: impl Fn(&InvalidField) -> Option<String>,
@@ -44,7 +44,10 @@ impl ServiceError {
         if let Some(rejection) =
             error.downcast_mut::<Self>().filter(|rejection| !rejection.fields.is_empty())
         {
-            rejection.message = describe_fields(&rejection.fields, word);
+            rejection.message = match rejection.code {
+                ErrorCode::Forbidden => list_refusals(&rejection.fields, word),
+                _ => describe_fields(&rejection.fields, word),
+            };
         }
         error
     }
@@ -113,11 +116,40 @@ pub(super) async fn accepted(master: &Address, response: HttpResponse) -> anyhow
     Err(ServiceError { code, message, fields: problem.details }.into())
 }
 
-fn describe(Problem { message, details, deployments, .. }: &Problem) -> String {
+fn describe(Problem { code, message, details, deployments }: &Problem) -> String {
     if let Some(lock) = deployments.first() {
         return format!("deployment {} is still running; wait for it, or pass --force", lock.id);
     }
-    if details.is_empty() { message.clone() } else { describe_fields(details, |_| None) }
+    if *code == ErrorCode::Forbidden {
+        // The message has only the first refusal.
+        let others = details
+            .iter()
+            .skip(1)
+            .map(|field| format!("also {}: {}", field.path, field.errors.join(", ")));
+        [message.clone()].into_iter().chain(others).collect::<Vec<_>>().join("; ")
+    } else if details.is_empty() {
+        message.clone()
+    } else {
+        describe_fields(details, |_| None)
+    }
+}
+
+/// Prints each refused field on a line of its own, and returns their summary.
+fn list_refusals(
+    fields: &[InvalidField],
+    word: impl Fn(&InvalidField) -> Option<String>,
+) -> String {
+    for field in fields {
+        let text =
+            word(field).unwrap_or_else(|| format!("{}: {}", field.path, field.errors.join(", ")));
+        crate::say::say(&format!("error: {text}"));
+    }
+    let settings = if fields.len() == 1 {
+        "this setting".into()
+    } else {
+        format!("these {} settings", fields.len())
+    };
+    format!("Not authorized to use {settings} without being an administrator")
 }
 
 fn describe_fields(

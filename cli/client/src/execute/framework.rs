@@ -8,10 +8,10 @@ use protocol::duration_text;
 use protocol::v1::framework_info::{Capability, capability};
 use protocol::v1::offer::Operation;
 use protocol::v1::scheduler::{Call, call};
-use protocol::v1::{Filters, FrameworkInfo, Offer, OfferId, TaskId, TaskStatus};
+use protocol::v1::{Filters, FrameworkInfo, OfferId, TaskId, TaskStatus};
 
 use super::job::Job;
-use super::offers::volume_id;
+use super::offers::{has_revocable, volume_id};
 
 /// How long the task outlives this client if it dies without a teardown, and how long a new leader waits for it.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,7 +79,7 @@ impl FrameworkFlags {
             (Type::PartitionAware, self.partition_aware != Some(false)),
             (Type::GpuResources, job.resources().any(|it| it.name == "gpus")),
             (Type::SharedResources, job.resources().any(|it| volume_id(it).is_some())),
-            (Type::RevocableResources, job.resources().any(|it| it.revocable.is_some())),
+            (Type::RevocableResources, has_revocable(job.resources())),
         ];
         let mut kinds: BTreeSet<_> = implied.iter().filter(|it| it.1).map(|it| it.0).collect();
         kinds.extend(self.framework_capabilities.iter().copied());
@@ -113,9 +113,9 @@ pub(super) fn kill(task_id: &TaskId) -> Call {
     Call { kill: Some(kill), ..of(call::Type::Kill) }
 }
 
-pub(super) fn launch(offer: &Offer, operation: Operation) -> Call {
+pub(super) fn launch(offer_ids: Vec<OfferId>, operation: Operation) -> Call {
     let accept = call::Accept {
-        offer_ids: vec![offer.id.clone()],
+        offer_ids,
         operations: vec![operation],
         filters: Some(Filters { refuse_seconds: Some(REFUSE_SECONDS) }),
     };

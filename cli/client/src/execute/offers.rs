@@ -1,10 +1,31 @@
-//! Selects a task's resources from an offer.
+//! Selects a task's resources from the offers of an agent.
 
-use protocol::v1::Resource;
+use std::collections::BTreeMap;
+
 use protocol::v1::value::{Range, Ranges, Scalar, Set};
+use protocol::v1::{Offer, Resource};
 
 /// Scalars have three decimals; all arithmetic is on thousandths.
 const THOUSANDTHS: f64 = 1000.0;
+
+/// Returns for each agent one offer with all its resources, and the offers that it consists of.
+pub(super) fn combine(offers: Vec<Offer>) -> Vec<(Offer, Vec<Offer>)> {
+    let (mut groups, mut positions) = (Vec::<(Offer, Vec<Offer>)>::new(), BTreeMap::new());
+    for offer in offers {
+        let position = *positions.entry(offer.agent_id.value.clone()).or_insert(groups.len());
+        if let Some((combined, parts)) = groups.get_mut(position) {
+            combined.resources.extend_from_slice(&offer.resources);
+            parts.push(offer);
+        } else {
+            groups.push((offer.clone(), vec![offer]));
+        }
+    }
+    groups
+}
+
+pub(super) fn has_revocable<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> bool {
+    resources.into_iter().any(|resource| resource.revocable.is_some())
+}
 
 /// Removes the needed resources from the pool, in its order, or names the first that it lacks.
 pub(super) fn take(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Resource>, String> {
@@ -118,6 +139,19 @@ mod tests {
         check("", "cpus:0.1", Err("cpus"));
         check("cpus:2", "cpus(a):1", Err("cpus"));
         check("ports:[1-4,6-9]", "ports:[4-6]", Err("ports"));
+    }
+
+    #[test]
+    fn only_the_offers_of_one_agent_are_combined() {
+        let offer = |agent: &str, text| Offer {
+            agent_id: agent.into(),
+            resources: parse(text),
+            ..Offer::default()
+        };
+        let groups = combine(vec![offer("b", "cpus:1"), offer("a", "mem:8"), offer("b", "mem:64")]);
+        let found: Vec<_> =
+            groups.into_iter().map(|(combined, parts)| (combined.resources, parts.len())).collect();
+        assert_eq!(found, [(parse("cpus:1;mem:64"), 2), (parse("mem:8"), 1)]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use protocol::v1::{FrameworkInfo, Offer, OfferId, TaskId, TaskState, TaskStatus}
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::job::{EXECUTOR_ID, Job};
+use super::offers::{combine, has_revocable};
 use super::waiting::WaitReporter;
 use super::work::Work;
 use super::{exit_status, framework};
@@ -30,6 +31,8 @@ const OUTPUT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between KILL calls, which a failover can lose.
 const KILL_RETRY: Duration = Duration::from_secs(10);
+/// How long a revocable offer waits for its agent's other resources. It exceeds the filter of a declined offer.
+const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of the launch.
 enum Phase {
@@ -52,6 +55,9 @@ struct Runner<'a> {
     /// Terminal updates, in order of arrival.
     outcomes: Vec<TaskStatus>,
     reporter: WaitReporter,
+    /// Revocable offers that are insufficient alone. The master offers the other resources separately.
+    kept: Vec<Offer>,
+    kept_deadline: Option<Instant>,
     offer_deadline: Option<Instant>,
     kill_deadline: Option<Instant>,
 }
@@ -81,6 +87,8 @@ pub async fn run(leader: Leader, work: &Work, command: &[String]) -> anyhow::Res
         sandboxes: BTreeMap::new(),
         outcomes: Vec::new(),
         offer_deadline: from_now(flags.offer_timeout),
+        kept: Vec::new(),
+        kept_deadline: None,
         kill_deadline: None,
     });
     Box::pin(runner.run()).await
@@ -153,6 +161,12 @@ impl Runner<'_> {
                     self.diagnose().await;
                     return Ok(End::Done);
                 }
+                () = expiry(self.kept_deadline) => {
+                    let kept = std::mem::take(&mut self.kept);
+                    self.kept_deadline = None;
+                    self.decline(subscription, kept).await;
+                    continue;
+                }
                 () = expiry(self.kill_deadline) => {
                     self.call_per_task(subscription, framework::kill).await;
                     self.kill_deadline = from_now(Some(KILL_RETRY));
@@ -184,11 +198,14 @@ impl Runner<'_> {
     ) -> anyhow::Result<Option<End>> {
         if let Some(subscribed) = event.subscribed {
             self.info.id = Some(subscribed.framework_id);
+            self.kept.clear();
             if !matches!(self.phase, Phase::Waiting) {
                 self.call_per_task(subscription, framework::reconcile).await;
             }
         } else if let Some(offers) = event.offers {
             self.handle_offers(subscription, offers.offers).await;
+        } else if let Some(rescind) = event.rescind {
+            self.kept.retain(|offer| offer.id != rescind.offer_id);
         } else if let Some(event::Update { status }) = event.update {
             return Ok(self.update(subscription, status).await);
         } else if let Some(event::Error { message }) = event.error {
@@ -197,29 +214,39 @@ impl Runner<'_> {
         Ok(None)
     }
 
-    /// Launches on the first sufficient offer and declines the others.
-    async fn handle_offers(&mut self, subscription: &Subscription, offers: Vec<Offer>) {
-        let mut unwanted: Vec<OfferId> = Vec::new();
-        let mut shortage = None;
-        for offer in offers {
-            let fit = self.job.place(&offer, &self.info);
-            let fit = fit.map_err(|resource| shortage = Some((offer.hostname.clone(), resource)));
+    /// Launches on the first agent whose offers suffice together, and declines the others.
+    async fn handle_offers(&mut self, subscription: &Subscription, mut offers: Vec<Offer>) {
+        offers.append(&mut self.kept);
+        let (mut unwanted, mut shortage) = (Vec::new(), None);
+        for (combined, parts) in combine(offers) {
+            let fit = self.job.place(&combined, &self.info);
+            let fit =
+                fit.map_err(|resource| shortage = Some((combined.hostname.clone(), resource)));
             let (Phase::Waiting, Ok(operation)) = (&self.phase, fit) else {
-                unwanted.push(offer.id);
+                unwanted.extend(parts);
                 continue;
             };
-            let agent = agent_address(&offer);
+            let agent = agent_address(&combined);
             self.phase = Phase::Requested(agent.clone());
-            if self.call(subscription, framework::launch(&offer, operation)).await {
+            if self.call(subscription, framework::launch(ids(parts), operation)).await {
                 self.phase = Phase::Launched(agent);
                 self.call(subscription, framework::suppress()).await;
             }
         }
-        if !unwanted.is_empty() {
-            if let (Phase::Waiting, Some((hostname, resource))) = (&self.phase, shortage) {
-                self.reporter.declined(&hostname, &resource);
+        if let (Phase::Waiting, Some((hostname, resource))) = (&self.phase, shortage) {
+            self.reporter.declined(&hostname, &resource);
+            if has_revocable(self.job.resources()) {
+                (self.kept, unwanted) =
+                    unwanted.into_iter().partition(|offer| has_revocable(&offer.resources));
+                self.kept_deadline = self.kept_deadline.or(from_now(Some(KEEP_TIMEOUT)));
             }
-            self.call(subscription, framework::decline(unwanted)).await;
+        }
+        self.decline(subscription, unwanted).await;
+    }
+
+    async fn decline(&self, subscription: &Subscription, offers: Vec<Offer>) {
+        if !offers.is_empty() {
+            self.call(subscription, framework::decline(ids(offers))).await;
         }
     }
 
@@ -349,6 +376,10 @@ impl Runner<'_> {
         }
         code
     }
+}
+
+fn ids(offers: Vec<Offer>) -> Vec<OfferId> {
+    offers.into_iter().map(|offer| offer.id).collect()
 }
 
 fn from_now(delay: Option<Duration>) -> Option<Instant> {

@@ -175,7 +175,8 @@ pub(super) fn state(agent: &Agent) -> &'static str {
 
 /// Sums the scalars with this name, rounded to three decimals.
 fn amount(resources: &[Resource], name: &str) -> f64 {
-    let named = resources.iter().filter(|resource| resource.name == name);
+    let named =
+        resources.iter().filter(|resource| resource.name == name && resource.revocable.is_none());
     let sum: f64 = named.filter_map(|resource| resource.scalar).map(|scalar| scalar.value).sum();
     // Adding zero turns the -0 of an empty sum into 0.
     (sum * 1000.0).round() / 1000.0 + 0.0

@@ -106,11 +106,12 @@ fn rounded(value: f64) -> f64 {
 
 /// Formats resources as `name:amount;…`, summing scalars by name.
 pub fn shown<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> String {
-    let mut sums: BTreeMap<&str, f64> = BTreeMap::new();
+    let mut sums: BTreeMap<String, f64> = BTreeMap::new();
     let mut others = Vec::new();
     for resource in resources {
         if let Some(scalar) = &resource.scalar {
-            let sum = sums.entry(&resource.name).or_default();
+            let suffix = if resource.revocable.is_some() { "_revocable" } else { "" };
+            let sum = sums.entry(format!("{}{suffix}", resource.name)).or_default();
             *sum = rounded(*sum + scalar.value);
         } else if let Some(ranges) = &resource.ranges {
             let ranges: Vec<_> =

@@ -76,7 +76,7 @@ enum Verb {
         #[arg(required = true, value_name = "MACHINE")]
         machines: Vec<String>,
     },
-    /// Mark scheduled machines down: their agents are shut down and cannot register
+    /// Mark scheduled machines down: their tasks stop, jobs are requeued, and agents other than managed nodes are shut down
     Start {
         /// HOSTNAME/IP, or the id of an agent
         #[arg(required = true, value_name = "MACHINE")]
@@ -84,7 +84,7 @@ enum Verb {
     },
     /// Mark machines up and remove them from the schedule
     Stop {
-        /// HOSTNAME/IP
+        /// HOSTNAME/IP, or the id of a managed node's agent
         #[arg(required = true, value_name = "MACHINE")]
         machines: Vec<String>,
     },
@@ -159,6 +159,7 @@ async fn change(leader: &Leader, verb: Verb) -> anyhow::Result<()> {
         Verb::Start { machines } => {
             let start = StartMaintenance { machines: resolve(leader, &machines).await? };
             warn_about_unknown(leader, &start.machines).await;
+            warn_about_tasks(leader, &start.machines).await;
             let call = of_type(Type::StartMaintenance);
             Call { start_maintenance: Some(start), ..call }
         }
@@ -218,6 +219,26 @@ async fn warn_about_unknown(leader: &Leader, machines: &[MachineId]) {
         let tip =
             similar.map(|it| format!("; did you mean {}/{}?", it.0, it.1)).unwrap_or_default();
         say(&format!("warning: no registered agent matches {hostname}/{ip}{tip}"));
+    }
+}
+
+/// Warns about the tasks that stop when these machines go down.
+async fn warn_about_tasks(leader: &Leader, machines: &[MachineId]) {
+    let Ok(response) = leader.operate(Type::GetAgents).await else { return };
+    for agent in response
+        .get_agents
+        .unwrap_or_default()
+        .agents
+        .iter()
+        .filter(|agent| !agent.allocated_resources.is_empty())
+    {
+        let own = agent.agent_info.id.as_ref().and_then(|id| machine_of(agent, &id.value));
+        if own.is_some_and(|own| machines.iter().any(|machine| key(machine) == key(&own))) {
+            say(&format!(
+                "warning: {} still runs tasks; they stop, jobs are requeued, and services with volumes wait for `maintenance stop`",
+                agent.agent_info.hostname
+            ));
+        }
     }
 }
 

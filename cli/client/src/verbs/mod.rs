@@ -31,6 +31,7 @@ mod maintenance;
 mod man;
 mod namespace;
 mod network;
+mod network_references;
 pub mod node;
 pub(crate) mod node_add;
 pub(crate) mod node_upgrade;

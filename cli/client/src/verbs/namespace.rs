@@ -5,7 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
-use routes::types::{self, DefineNamespace, Member, MemberLevel, SetMember, SharedDirectory};
+use routes::types::{
+    self, DefineNamespace, GrantedPorts, Member, MemberLevel, SetMember, SharedDirectory,
+};
 use serde::Serialize;
 
 use super::details::{fields, section};
@@ -86,12 +88,33 @@ enum Verb {
         /// Absolute path on the hosts
         path: String,
     },
+    /// Let members publish ports that are otherwise reserved, such as those below 1024
+    GrantPort(Ports),
+    /// Revoke granted ports that no service publishes
+    RevokePort(Ports),
+    /// Reject connections between the projects of a namespace, also on their default networks
+    Isolate {
+        /// Namespace name
+        name: String,
+        /// Open the default networks again
+        #[arg(long)]
+        off: bool,
+    },
     /// Delete an empty namespace with its memberships
     #[command(visible_alias = "rm")]
     Remove {
         /// Namespace name
         name: String,
     },
+}
+
+#[derive(Debug, Args)]
+struct Ports {
+    /// Namespace name
+    name: String,
+    /// Port on the hosts, for both TCP and UDP
+    #[arg(required = true, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    numbers: Vec<u16>,
 }
 
 #[derive(Debug, Args)]
@@ -192,6 +215,21 @@ impl Namespace {
                     let revoked = leader.call(routes::UNSHARE.at(&name).with(&body)).await;
                     revoked.context("cannot revoke the directory")?;
                 }
+                Verb::GrantPort(ports) => ports.grant(leader).await?,
+                Verb::RevokePort(Ports { name, numbers }) => {
+                    let request =
+                        routes::REVOKE_PORTS.at(&name).with(&GrantedPorts { ports: numbers });
+                    leader.call(request).await.context("cannot revoke the ports")?;
+                }
+                Verb::Isolate { name, off } => {
+                    let route =
+                        if off { routes::OPEN_NAMESPACE } else { routes::ISOLATE_NAMESPACE };
+                    leader.call(route.at(&name)).await.context("cannot change the isolation")?;
+                    say(&format!(
+                        "the projects of {name} are {}isolated",
+                        if off { "no longer " } else { "" }
+                    ));
+                }
                 Verb::Remove { name } => {
                     leader
                         .call(routes::DELETE_NAMESPACE.at(&name))
@@ -203,6 +241,10 @@ impl Namespace {
             Ok(ExitCode::SUCCESS)
         }))
     }
+}
+
+fn port_list(ports: &[u16]) -> String {
+    ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn mount_flag(share: &SharedDirectory) -> String {
@@ -217,6 +259,18 @@ async fn warn_if_unmanaged(leader: &Leader) {
     if leader.call(routes::ADMINISTRATORS).await.is_ok_and(|it| !it.managed) {
         say("this cluster was not created by `init`: memberships apply only to authenticated \
              clients, and only --acls limits principals that are not members");
+    }
+}
+
+impl Ports {
+    async fn grant(self, leader: &Leader) -> anyhow::Result<()> {
+        let body = GrantedPorts { ports: self.numbers };
+        leader
+            .call(routes::GRANT_PORTS.at(&self.name).with(&body))
+            .await
+            .context("cannot grant the ports")?;
+        say(&format!("members of {} can publish {}", self.name, port_list(&body.ports)));
+        Ok(())
     }
 }
 
@@ -338,6 +392,8 @@ impl fmt::Display for Shown {
                 ("Job usage", &super::job::describe_usage(&it.job_usage)),
                 ("Quota", if quota.is_empty() { "unlimited" } else { &quota }),
                 ("Shared", &it.shares.iter().map(mount_flag).collect::<Vec<_>>().join(", ")),
+                ("Ports", &port_list(&it.ports)),
+                ("Projects", if it.isolated { "isolated" } else { "" }),
                 ("Unconfined", &it.unconfined.join(", ")),
             ],
         )?;

@@ -50,6 +50,11 @@ enum Verb {
         #[arg(long, value_name = "BYTES")]
         mtu: Option<u32>,
     },
+    /// List the definitions that name a service of another project, and whether they may connect to it
+    References {
+        #[command(flatten)]
+        json: table::JsonFlag,
+    },
     /// Check the name, the policy, the endpoints, the tunnels and the port of a connection; exit with 1 if one fails
     Explain {
         /// Service or job that connects
@@ -85,6 +90,10 @@ impl Network {
                         .call(routes::CONFIGURE_NETWORK.with(&settings))
                         .await
                         .context("cannot change the network")?;
+                }
+                Verb::References { json } => {
+                    let found = super::network_references::list(leader).await;
+                    table::print(&found.context("cannot list the references")?, json.is_set)?;
                 }
                 Verb::Explain { from, to, json } => {
                     let request = routes::EXPLAIN_CONNECTION.query("from", &from).query("to", &to);

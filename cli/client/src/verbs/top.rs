@@ -1,12 +1,14 @@
 //! `mesolith top`: what instances use now, or used in a period.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use task_samples::api::{POINTS_MAX, Sample, Series, Usage};
+use task_samples::api::{POINTS_MAX, Reservation, Sample, Series, Usage};
+use task_samples::recommendation::recommend;
 
 use super::{Masters, block_on, details};
 use crate::say::say;
@@ -17,11 +19,16 @@ use crate::times;
 const RECENT_MS: u64 = 30_000;
 /// The period of `--steps` without `--since`.
 const STEPS_MS: u64 = 3_600_000;
+/// The period that recommendations are based on without `--since`, and its number of steps.
+const HISTORY_MS: u64 = 86_400_000;
+const HISTORY_STEPS: u64 = 96;
 const MISSING_LISTED_MAX: usize = 5;
 
 const EXAMPLES: &str = "\
 CPUS, MEMORY and DISK are means. PEAK and LIMIT are the highest of any one instance. ERRORS are the
 requests through the ingress with a 5xx status. Agents keep a week, also of deleted services.
+RESERVED is the CPUs and memory that are allocated now. RECOMMENDED is what one instance should
+reserve, judging by its workload's last day, or by the period of --since.
 
 Examples:
   mesolith top                              # the last 30 seconds
@@ -86,17 +93,37 @@ struct Line<'a> {
     hostname: &'a str,
     #[serde(flatten)]
     sample: &'a Sample,
+    reserved: Option<Reservation>,
+    recommended: Option<Reservation>,
 }
 
 impl Row for Line<'_> {
     const HEADINGS: &'static [&'static str] = &[
-        "TASK", "WORKLOAD", "HOST", "CPUS", "MEMORY", "PEAK", "LIMIT", "DISK", "OOM", "REQUESTS",
+        "TASK",
+        "WORKLOAD",
+        "HOST",
+        "CPUS",
+        "MEMORY",
+        "RESERVED",
+        "RECOMMENDED",
+        "PEAK",
+        "LIMIT",
+        "DISK",
+        "OOM",
+        "REQUESTS",
         "ERRORS",
     ];
 
     fn cells(&self) -> Vec<String> {
         let names = [self.instance, self.workload, self.hostname].map(or_dash);
-        names.into_iter().chain(self.sample.cells().into_iter().skip(1)).collect()
+        let amounts = [self.reserved, self.recommended].map(|amounts| {
+            amounts.map_or_else(
+                || "-".into(),
+                |amounts| reservation(amounts, !self.workload.is_empty()),
+            )
+        });
+        let figures = self.sample.cells();
+        [&names[..], &figures[1..3], &amounts[..], &figures[3..]].concat()
     }
 }
 
@@ -118,6 +145,20 @@ impl Row for Sample {
         cells.extend([self.oom_kills, self.requests, self.errors].map(|it| it.to_string()));
         cells
     }
+}
+
+/// Formats a reservation as `0.5/128MB`, or that of a workload's three instances as `3*0.5/128MB`.
+fn reservation(
+    Reservation { instances, cpus, memory_bytes }: Reservation,
+    is_workload: bool,
+) -> String {
+    let count = if is_workload { instances.max(1) } else { 1 };
+    let each = format!(
+        "{}/{}MB",
+        (cpus * 1000.0 / f64::from(count)).round() / 1000.0,
+        (memory_bytes / u64::from(count)) >> 20
+    );
+    if count > 1 { format!("{count}*{each}") } else { each }
 }
 
 /// Rounds a size to a form that flags accept.
@@ -142,19 +183,24 @@ impl Order {
 
 impl Top {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let usage = block_on(self.read()).context("cannot read the usage")?;
+        let (by, last) =
+            if self.steps.is_some() { ("total", STEPS_MS) } else { (&*self.by, RECENT_MS) };
+        let usage = block_on(self.read(by, last, self.steps.unwrap_or(1)))
+            .context("cannot read the usage")?;
         warn_of_gaps(&usage);
         if self.steps.is_some() {
             let samples = usage.series.first().map_or(&[][..], |it| &it.samples);
             table::print(samples, self.json.is_set)?;
         } else {
-            let mut lines = Vec::new();
-            for Series { workload, instance, hostname, samples } in &usage.series {
+            let (mut lines, recommendations) = (Vec::new(), self.recommendations(&usage));
+            for Series { workload, instance, hostname, samples, reserved } in &usage.series {
                 lines.extend(samples.first().map(|sample| Line {
                     instance,
                     workload,
                     hostname,
                     sample,
+                    reserved: *reserved,
+                    recommended: recommendations.get(workload).copied(),
                 }));
             }
             lines.sort_by_key(|it| Reverse(self.sort.key(it.sample)));
@@ -173,13 +219,28 @@ impl Top {
         Ok(ExitCode::SUCCESS)
     }
 
-    async fn read(&self) -> anyhow::Result<Usage> {
-        let (by, last) =
-            if self.steps.is_some() { ("total", STEPS_MS) } else { (&*self.by, RECENT_MS) };
-        let mut route = routes::USAGE
-            .query("by", &by)
-            .query("last", &last)
-            .query("points", &self.steps.unwrap_or(1));
+    /// Reads the history of the listed workloads. Without it, the other columns are still printed.
+    fn recommendations(&self, listed: &Usage) -> BTreeMap<String, Reservation> {
+        if listed.series.iter().all(|series| series.workload.is_empty()) {
+            return BTreeMap::new();
+        }
+        let cause = match block_on(self.read("workload", HISTORY_MS, HISTORY_STEPS)) {
+            Ok(history) if history.truncated => "too many workloads match; give a name".to_owned(),
+            Ok(history) => {
+                let named = history.series.into_iter().filter(|series| !series.workload.is_empty());
+                return named
+                    .filter_map(|series| Some((series.workload, recommend(&series.samples)?)))
+                    .collect();
+            }
+            Err(error) => format!("{error:#}"),
+        };
+        say(&format!("warning: cannot recommend reservations: {cause}"));
+        BTreeMap::new()
+    }
+
+    async fn read(&self, by: &str, last: u64, points: u64) -> anyhow::Result<Usage> {
+        let mut route =
+            routes::USAGE.query("by", &by).query("last", &last).query("points", &points);
         let [since, until] = [self.since, self.until].map(|it| it.as_ref().map(u64::to_string));
         for (name, value) in
             [("name", &self.name), ("host", &self.host), ("since", &since), ("until", &until)]

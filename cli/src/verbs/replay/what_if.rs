@@ -7,23 +7,24 @@ use master::config::{AllocationFlags, AllocatorModuleFlags, Weights, quantities}
 use master::leader::AllocatorSession;
 use modules::Modules;
 use protocol::role;
-use replay::{Amounts, Changes, Forecast, Journal, Moment, Time, what_if, what_if_with_policy};
+use replay::{Amounts, Changes, Journal, Moment, Outlook, Scenario, Time};
 
 use super::source::Source;
 
 /// Maximum count of one `--add-agent`.
 const ADDED_MAX: usize = 10_000;
 
-/// Maximum number of faults and claims that are named.
+/// Maximum number of faults, and of rejected requests, that are named.
 const EXCLUSIONS_MAX: usize = 10;
 
 const EXAMPLES: &str = "\
-Replays the recorded workload through the real allocator in simulated time. Each task is pending
-from the earliest time consistent with the journal, and runs as long as it really did. Run it without
+Replays the recorded services, jobs and frameworks through the real scheduler and allocator, in
+simulated time. Queued runs count too, and each task runs as long as it really did. Run it without
 changes to see the simulation's error. Master flags are not journaled: pass any allocator flags that
 differed from the defaults.
 
 Examples:
+  mesolith replay what-if DIR --from 2026-11-20 --copy-agent node1
   mesolith replay what-if DIR --from 2026-11-20T14:00:00Z --to 2026-11-20T15:00:00Z --weight eng=3
   mesolith replay what-if DIR --from 1200 --limit 'batch=cpus:16' --guarantee 'eng=cpus:8;mem:8192'
   mesolith replay what-if DIR --from 1200 --modules modules.json --allocator priority
@@ -63,6 +64,10 @@ pub(super) struct WhatIf {
     #[arg(long, value_name = "[COUNT*]QUANTITIES", value_parser = agents)]
     add_agent: Vec<(usize, Amounts)>,
 
+    /// Add one agent, or COUNT agents, with the resources and attributes of this id or hostname (repeatable)
+    #[arg(long, value_name = "[COUNT*]ID", value_parser = counted)]
+    copy_agent: Vec<(usize, String)>,
+
     #[command(flatten)]
     json: table::JsonFlag,
 
@@ -79,16 +84,22 @@ fn of_role(text: &str) -> Result<(String, Amounts), String> {
     Ok((role.to_owned(), quantities(amounts).map_err(|error| error.to_string())?))
 }
 
-fn agents(text: &str) -> Result<(usize, Amounts), String> {
-    let (count, resources) = text.split_once('*').unwrap_or(("1", text));
+fn counted(text: &str) -> Result<(usize, String), String> {
+    let (count, rest) = text.split_once('*').unwrap_or(("1", text));
     let count = count.trim().parse().ok().filter(|count| (1..=ADDED_MAX).contains(count));
     let count = count.ok_or_else(|| format!("the count must be from 1 to {ADDED_MAX}"))?;
-    Ok((count, quantities(resources).map_err(|error| error.to_string())?))
+    Ok((count, rest.to_owned()))
 }
 
-/// Names the faults and claims, which the simulation applies as they were recorded.
+fn agents(text: &str) -> Result<(usize, Amounts), String> {
+    let (count, resources) = counted(text)?;
+    Ok((count, quantities(&resources).map_err(|error| error.to_string())?))
+}
+
+/// Names the faults, which the simulation applies as they were recorded. It makes its own claims.
 fn report_exclusions(journal: &Journal, (first, last): (u64, u64)) -> anyhow::Result<()> {
-    let periods = history::exclusions::periods(journal, first.saturating_sub(1), last)?;
+    let mut periods = history::exclusions::periods(journal, first.saturating_sub(1), last)?;
+    periods.retain(|period| period.exclusion.name() != "CLAIMED");
     if periods.is_empty() {
         return Ok(());
     }
@@ -100,7 +111,7 @@ fn report_exclusions(journal: &Journal, (first, last): (u64, u64)) -> anyhow::Re
         say(&format!("agent {agent} is not offered from {from} to {until}: {}", it.exclusion));
     }
     if periods.len() > EXCLUSIONS_MAX {
-        say(&format!("{} more faults and claims apply", periods.len() - EXCLUSIONS_MAX));
+        say(&format!("{} more faults apply", periods.len() - EXCLUSIONS_MAX));
     }
     Ok(())
 }
@@ -117,7 +128,8 @@ impl WhatIf {
                 .flat_map(|(count, resources)| vec![resources.clone(); *count])
                 .collect(),
         };
-        let forecast = self.forecast(journal, &changes)?;
+        let outlook = self.simulate(journal, changes)?;
+        let forecast = &outlook.forecast;
         let (range, begin) = (journal.range(self.from, self.to)?, forecast.entries.0);
         for (first, last) in
             journal.gaps().filter(|(_, last)| range.contains(last) && *last < begin)
@@ -125,19 +137,34 @@ impl WhatIf {
             say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
         report_exclusions(journal, forecast.entries)?;
-        Ok(table::print_report(&forecast, self.json.is_set)?)
+        if outlook.estimated_tasks > 0 {
+            say(&format!(
+                "{} simulated tasks have no recorded end; they run like others of their job, or to the end",
+                outlook.estimated_tasks
+            ));
+        }
+        for cause in outlook.rejected_requests.iter().take(EXCLUSIONS_MAX) {
+            say(&format!("warning: cannot repeat a recorded request: {cause}"));
+        }
+        Ok(table::print_report(&outlook, self.json.is_set)?)
     }
 
-    fn forecast(&self, journal: &Journal, changes: &Changes) -> anyhow::Result<Forecast> {
-        let (period, settings) = ((self.from, self.to), self.allocation.settings());
+    fn simulate(&self, journal: &Journal, changes: Changes) -> anyhow::Result<Outlook> {
+        let (period, mut scenario) =
+            ((self.from, self.to), Scenario::new(changes, self.allocation.settings()));
+        scenario.copied_agents.clone_from(&self.copy_agent);
         let Some(name) = self.modules.module() else {
-            return Ok(what_if(journal, period, changes, settings)?);
+            return Ok(scenario.simulate(journal, period, None)?);
         };
         let modules = Modules::start_one(&self.modules.manifests, "allocator", name)?;
         let mut session = AllocatorSession::select(&modules, name)?;
-        Ok(what_if_with_policy(journal, period, changes, settings, &mut |state, now| {
-            session.propose_all(state, now).map(Into::into).map_err(|error| error.to_string())
-        })?)
+        Ok(scenario.simulate(
+            journal,
+            period,
+            Some(&mut |state, now| {
+                session.propose_all(state, now).map(Into::into).map_err(|error| error.to_string())
+            }),
+        )?)
     }
 }
 

@@ -1,7 +1,9 @@
-//! `POST /api/workloads/compose`: plans or deploys a self-contained Compose file. It makes the requests of
+//! `POST /api/workloads/compose`: plans or deploys a self-contained Compose file, or an edit of a stored one. It makes the requests of
 //! `mesolith compose up` with the client's permissions, so each is validated and authorized like any other.
 
+mod edit;
 mod project;
+pub(super) mod source;
 
 use std::sync::Arc;
 
@@ -28,7 +30,7 @@ pub(super) struct Client<'a> {
 }
 
 pub(super) fn is_route(api: Api, request: &Request) -> bool {
-    api == Api::Workloads && request.segments() == ["compose"]
+    api == Api::Workloads && request.segments().first() == Some(&"compose")
 }
 
 fn interrupted() -> Error {
@@ -39,7 +41,10 @@ fn interrupted() -> Error {
 
 impl Client<'_> {
     pub(super) async fn handle(&self, request: &Request, body: Bytes) -> Result<Value, Response> {
-        if request.method != "POST" {
+        let has_id = request.segments().len() > 1;
+        if has_id && request.method == "GET" {
+            return Ok(self.show(request.clone()).await?);
+        } else if has_id || request.method != "POST" {
             return Err(Error::MethodNotAllowed.into());
         } else if let Some((name, _)) =
             request.query.iter().find(|it| !PARAMETERS.contains(&&*it.0))
@@ -51,9 +56,11 @@ impl Client<'_> {
         }
         let (force, is_dry_run) = (request.flag("force", false)?, request.flag("dryRun", false)?);
         let permissions = self.permissions.clone();
-        let translation = builtin::read(self.master, move |master, snapshot| {
-            Translated::of(snapshot.context(master, &permissions), &body)
-        });
+        let permit = self.master.builtin.translations.enter(&permissions).await?;
+        let translation =
+            builtin::read_with(self.master, permit.clone(), move |master, snapshot| {
+                Translated::of(master, snapshot.context(master, &permissions), &body)
+            });
         let project = translation.await.ok_or_else(interrupted)??;
         // The dry runs come first, so that a client without permission learns nothing about versions.
         let mut response = self.define(&project, force, true).await?;
@@ -70,12 +77,28 @@ impl Client<'_> {
             response["version"] = version.into();
         } else {
             self.store(&project, false).await?;
+            let jobs = response["jobs"].take();
             response = self.define(&project, force, false).await?;
+            if !project.jobs.is_empty() {
+                response["jobs"] = jobs;
+            }
         }
         response["secrets"] = project.secrets.keys().cloned().collect();
         response["warnings"] = project.warnings.into();
         response["group"] = project.group.into();
         Ok(response)
+    }
+
+    async fn show(&self, request: Request) -> Result<Value, Error> {
+        let permissions = self.permissions.clone();
+        let permit = self.master.builtin.translations.enter(&permissions).await?;
+        let read = builtin::read_with(self.master, permit, move |master, snapshot| {
+            source::show(master, snapshot.context(master, &permissions), &request)
+        });
+        Ok(json!(
+            read.await
+                .ok_or_else(|| Error::Unavailable("the master is shutting down".into()))??
+        ))
     }
 
     /// Stores the secrets and the files. No service changes until it is deployed.
@@ -90,7 +113,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Deploys the services, and then defines the jobs.
+    /// Starts the release. Older masters have none, so for them it deploys the services, and then defines the jobs.
     async fn define(
         &self,
         project: &Translated,
@@ -106,7 +129,32 @@ impl Client<'_> {
                 .collect()
         };
         let mut response = json!({});
-        if !project.services.is_empty() || !project.remove.is_empty() {
+        let has_services = !project.services.is_empty() || !project.remove.is_empty();
+        if project.is_release && (has_services || !project.jobs.is_empty()) {
+            let body = json!({
+                "services": definitions(&project.services, absent), "remove": project.remove, "jobs": definitions(&project.jobs, absent),
+                "snapshot": project.snapshot, "source": project.source.as_ref().filter(|_| !is_dry_run),
+            });
+            let mut query: Vec<_> =
+                query(&[&project.conditions.0[..], &project.conditions.1].concat());
+            query.extend(project.declared.iter().map(|id| ("sharesWith".to_owned(), id.clone())));
+            let sent = self
+                .put(format!("releases{}", project.group), query, body.to_string().into())
+                .await;
+            response = sent.map_err(|error| {
+                locate(
+                    locate(error, "services", &project.services, absent),
+                    "jobs",
+                    &project.jobs,
+                    absent,
+                )
+            })?;
+            // The clients of this route follow a deployment even if nothing has changed.
+            if response["isNew"] != false || !response["deploymentId"].is_null() {
+                return Ok(response);
+            }
+        }
+        if has_services {
             let body = json!({"services": definitions(&project.services, absent), "remove": project.remove});
             let path = format!("groups{}", project.group);
             let mut query: Vec<_> = query(&project.conditions.0);
@@ -138,6 +186,14 @@ impl Client<'_> {
             request.attachment = Some(
                 secrets::attachment(leader, &self.permissions, (upload, &request), content).await?,
             );
+        } else {
+            request.attachment = source::attachment(
+                (self.master, self.term),
+                &self.permissions,
+                &request,
+                body.clone(),
+            )
+            .await?;
         }
         let permissions = self.permissions.clone();
         let pending = PendingChange { api: Api::Workloads, request, body, key: None, permissions };

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use compose::{Diagnostic, Existing, Names, Place, Project, Source, Target, Workload};
+use compose::{Diagnostic, Existing, Input, Names, Place, Project, Source, Target, Workload};
 use scheduler_api::types::{ComposeFile, VolumeState, Volumes};
 use scheduler_api::{Api, Context, Error, Request};
 use scheduler_core::template::{Mount, MountSource};
 use serde_json::json;
 use statemachine::Time;
+
+use super::edit::Base;
+use crate::service::master::Master;
 
 /// The maximum number of errors in a response.
 const ERRORS_MAX: usize = 50;
@@ -18,6 +21,10 @@ const CONTENT_MODE: u32 = 0o444;
 /// A translated project, and the versions that it would replace.
 pub(super) struct Translated {
     pub(super) group: String,
+    /// Whether all masters carry out releases.
+    pub(super) is_release: bool,
+    pub(super) snapshot: bool,
+    pub(super) source: Option<String>,
     pub(super) services: Vec<Workload>,
     pub(super) jobs: Vec<Workload>,
     /// The services to delete.
@@ -40,13 +47,15 @@ fn invalid(errors: &[Diagnostic]) -> Error {
 }
 
 fn content(source: &Source, place: &Place) -> Result<Bytes, Error> {
-    let Source::Content(text) = source else {
-        return Err(invalid(&[place.report("it needs a local file; use `mesolith compose up`")]));
-    };
-    Ok(text.clone().into())
+    match source {
+        Source::Content(text) => Ok(text.clone().into()),
+        Source::Path(path) => {
+            Err(invalid(&[place.report(format!("it needs {path}; use `mesolith compose up`"))]))
+        }
+    }
 }
 
-fn load(body: &[u8]) -> Result<(ComposeFile, Project), Error> {
+fn parse(body: &[u8]) -> Result<ComposeFile, Error> {
     let bytes_max = routes::COMPOSE.route().bytes_max;
     if body.len() > bytes_max {
         let limit = bytes_max >> 20;
@@ -54,31 +63,63 @@ fn load(body: &[u8]) -> Result<(ComposeFile, Project), Error> {
             "the request exceeds {limit} MiB; use `mesolith compose up`"
         )));
     }
-    let pasted: ComposeFile = serde_json::from_slice(body)
-        .map_err(|error| Error::BadRequest(format!("Invalid JSON: {error}")))?;
-    let project = Project::from_text(&pasted.file, pasted.name.clone(), &pasted.variables)
-        .map_err(|it| invalid(&[it]))?;
-    let services = project.model.get("services");
-    let mut builds = project.service_names.iter().filter_map(|it| services?.get(it)?.get("build"));
-    if let Some(build) = builds.next() {
-        let cause =
-            "a master builds no images; name an `image` instead, or use `mesolith compose up`";
-        return Err(invalid(&[build.place.report(cause)]));
-    }
-    Ok((pasted, project))
+    serde_json::from_slice(body)
+        .map_err(|error| Error::BadRequest(format!("Invalid JSON: {error}")))
+}
+
+fn load(pasted: &ComposeFile, base: Option<&Base<'_>>) -> Result<Project, Error> {
+    let loaded = match base {
+        Some(base) => Project::from_bundle(&base.bundle, &pasted.variables),
+        None => Project::from_text(&pasted.file, pasted.name.clone(), &pasted.variables),
+    };
+    let project = loaded.map_err(|error| invalid(&[error]))?;
+    project
+        .service_names
+        .iter()
+        .filter(|_| base.is_none())
+        .try_for_each(|name| reject_build(&project, name))?;
+    Ok(project)
+}
+
+fn reject_build(project: &Project, service: &str) -> Result<(), Error> {
+    let cause = "a master builds no images; name an `image` instead, or use `mesolith compose up`";
+    let build = project.model.get("services").and_then(|all| all.get(service)?.get("build"));
+    build.map_or(Ok(()), |build| Err(invalid(&[build.place.report(cause)])))
+}
+
+/// Returns the values of the secrets to store. Those that the edited release had keep their value.
+fn secrets(
+    project: &Project,
+    names: &Names,
+    base: Option<&Base<'_>>,
+    all: &[compose::Secret],
+) -> Result<BTreeMap<String, Bytes>, Error> {
+    let entries = project.model.entries_of("secrets");
+    let kept = entries.filter(|&(key, entry)| {
+        base.is_some_and(|base| base.bundle.has(Input::Secret { key, entry }))
+    });
+    let kept: std::collections::BTreeSet<String> = kept.map(|(key, _)| names.secret(key)).collect();
+    let given = all.iter().filter(|secret| {
+        matches!(secret.source, Source::Content(_)) || !kept.contains(&secret.name)
+    });
+    given.map(|secret| Ok((secret.name.clone(), content(&secret.source, &secret.place)?))).collect()
 }
 
 /// Returns the project's volumes and mounts that the principal may view.
 fn existing(context: Context<'_>, names: &Names) -> Existing {
     let request = Request { path: "volumes".into(), ..Request::default() };
     let response = scheduler_api::read(context, Api::Workloads, request);
-    let Volumes { volumes, accepts_metadata } =
+    let Volumes { volumes, accepts_metadata, has_level_7 } =
         serde_json::from_slice(&response.body).unwrap_or_default();
-    let kept = volumes.into_iter().filter(|it| {
+    let kept = volumes.iter().filter(|it| {
         it.shared && it.service == names.group() && it.state != VolumeState::Destroying
     });
-    let mut existing =
-        Existing::new(kept.map(|it| (it.name, it.origin)).collect(), accepts_metadata);
+    let mut existing = Existing::new(
+        kept.clone().map(|it| (it.name.clone(), it.origin.clone())).collect(),
+        accepts_metadata,
+    );
+    existing.kinds = kept.filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
+    existing.lacks_level_7 = !has_level_7;
     for it in context.state.services.values() {
         if !it.is_removed
             && names.of_service(it.id.as_str()).is_some()
@@ -106,9 +147,16 @@ fn existing(context: Context<'_>, names: &Names) -> Existing {
 /// Mounts the inline configs of a workload, and adds their contents to `files`.
 fn mount_configs(
     workload: &mut Workload,
+    base: Option<&Base<'_>>,
     files: &mut BTreeMap<String, Bytes>,
 ) -> Result<(), Error> {
+    let (name, id) = (workload.name.clone(), workload.id.clone());
     workload.mount_uploads(|upload| {
+        if let Source::Path(path) = &upload.source
+            && let Some(mount) = base.and_then(|base| base.upload(&name, &id, path, upload))
+        {
+            return Ok(mount);
+        }
         let content = content(&upload.source, &upload.place)?;
         let (path, digest) = (upload.target.clone(), pki::fingerprint(&content));
         files.insert(digest.clone(), content);
@@ -122,21 +170,32 @@ fn condition(name: &str, version: Option<Time>) -> String {
 }
 
 impl Translated {
-    pub(super) fn of(context: Context<'_>, body: &[u8]) -> Result<Self, Error> {
+    pub(super) fn of(master: &Master, context: Context<'_>, body: &[u8]) -> Result<Self, Error> {
         scheduler_api::authorize_any_change(context)?;
-        let ((pasted, project), state) = (load(body)?, context.state);
+        let (pasted, state) = (parse(body)?, context.state);
+        if pasted.snapshot {
+            context.require_level_7("A snapshot")?;
+        }
+        let base = Base::of(master, context, &pasted)?;
+        let (project, base) = (load(&pasted, base.as_ref())?, base.as_ref());
         let names = Names::new(pasted.namespace.as_deref(), &project.name);
-        let target = Target {
+        let mut target = Target {
             namespace: pasted.namespace,
             existing: existing(context, &names),
             ..Target::default()
         };
+        if let Some(base) = base {
+            base.add_mounts(context, &mut target.existing);
+        }
         let mut application = project.translate(&target).map_err(|it| invalid(&it))?;
         let mut files = BTreeMap::new();
-        application.workloads.iter_mut().try_for_each(|it| mount_configs(it, &mut files))?;
-        let secrets = application.secrets.iter();
-        let secrets = secrets.map(|it| Ok((it.name.clone(), content(&it.source, &it.place)?)));
-        let secrets = secrets.collect::<Result<BTreeMap<_, _>, Error>>()?;
+        for workload in &mut application.workloads {
+            mount_configs(workload, base, &mut files)?;
+            if !base.is_some_and(|base| base.reuse_image(&project, workload)) {
+                reject_build(&project, &workload.name)?;
+            }
+        }
+        let secrets = secrets(&project, &names, base, &application.secrets)?;
         let diagnostics = project.warnings.iter().chain(&application.warnings);
         let mut warnings: Vec<String> =
             diagnostics.chain(&application.notes).map(ToString::to_string).collect();
@@ -147,10 +206,12 @@ impl Translated {
                 && names.of_service(it.id.as_str()).is_some()
                 && context.may_view_service(it)
         });
-        let is_declared = |id: &String| {
-            project.service_names.iter().any(|it| names.service(it) == *id)
-                && !jobs.iter().any(|it| names.service(&it.name) == *id)
-        };
+        let mut kept: std::collections::BTreeSet<_> =
+            project.service_names.iter().map(|it| names.service(it)).collect();
+        for job in &jobs {
+            kept.remove(&names.service(&job.name));
+        }
+        let is_declared = |id: &String| kept.contains(id);
         let mut remove: Vec<String> =
             own.map(|it| it.id.to_string()).filter(|it| !is_declared(it)).collect();
         if !pasted.remove_orphans {
@@ -171,6 +232,10 @@ impl Translated {
         let declared = declared.filter(is_declared).collect();
         let group = names.group();
         Ok(Self {
+            is_release: context.view.has_level_7(),
+            snapshot: pasted.snapshot,
+            source: Some(json!(project.source).to_string())
+                .filter(|text| text.len() <= platform_state::projects::SOURCE_BYTES_MAX),
             group,
             services,
             jobs,

@@ -1,9 +1,10 @@
-//! Authorizes access to one task or volume, by the ACLs or by membership in its namespace.
+//! Authorizes access to one task or volume, by the ACLs, by membership in its namespace, or as its framework.
 
 use protocol::access::Action;
 use scheduler_api::{Error, TaskAccess};
 use scheduler_core::volumes::Listed;
 use statemachine::TaskKey;
+use statemachine::framework::Framework;
 use statemachine::task::Task;
 
 use crate::auth::Permissions;
@@ -98,6 +99,26 @@ impl Named<'_> {
             _ => Err(ApiError::Forbidden(denial)),
         }
     }
+}
+
+/// Returns whether a framework runs under the client's principal, which `framework create` has created. It may read its
+/// tasks' sandboxes. An ACL could not express that, because frameworks can share a Unix user.
+pub(super) fn is_own_framework(
+    master: &Master,
+    permissions: &Permissions,
+    framework: &Framework,
+) -> bool {
+    permissions.principal().is_some_and(|principal| {
+        framework.description.principal.as_deref() == Some(principal)
+            && master
+                .committed
+                .machines()
+                .scheduler
+                .platform
+                .namespaces
+                .frameworks()
+                .contains_key(principal)
+    })
 }
 
 /// Authorizes the export or the import of a volume. Its files can belong to any user, and an archive chooses their owners.

@@ -18,7 +18,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, TaskKey};
 
 use super::agent::{Link, pair};
-use super::authorize::Named;
+use super::authorize::{Named, is_own_framework};
 use super::calls::{self, Effect};
 use super::relay::{Payload, Relay};
 use crate::auth::Permissions;
@@ -50,6 +50,8 @@ struct Target<'a> {
     task: Option<Arc<Task>>,
     user: String,
     container: Option<ContainerId>,
+    /// Whether the client has launched it as a framework.
+    is_own: bool,
 }
 
 pub(super) async fn handle(
@@ -105,8 +107,10 @@ impl<'a> Target<'a> {
             .find_map(|it| it.container_status?.container_id);
         let permissions = caller::permissions(master, parts);
         let named = Named { framework, task: id, user: &user };
-        let is_visible = permissions.can_view_framework(owner)
-            && permissions.may(Action::ViewTasks, Some(&user))
+        let is_own = is_own_framework(master, &permissions, owner);
+        let is_visible = is_own
+            || permissions.can_view_framework(owner)
+                && permissions.may(Action::ViewTasks, Some(&user))
             || named.check_member(master, &permissions, TaskAccess::Read, String::new()).is_ok();
         is_visible.then_some(Self {
             master,
@@ -118,6 +122,7 @@ impl<'a> Target<'a> {
             task,
             user,
             container,
+            is_own,
         })
     }
 
@@ -139,6 +144,7 @@ impl<'a> Target<'a> {
         let (named, master, permissions) = (self.named(), self.master, &self.permissions);
         let task = || self.task.as_deref().ok_or_else(|| ApiError::Conflict(NOT_RUNNING.into()));
         let has_volumes = match effect {
+            Effect::Reads if self.is_own => true,
             Effect::Reads => named.check_read(master, permissions)?,
             Effect::Runs(user) => named
                 .check_enter(master, permissions, (task()?, user.as_deref()))

@@ -21,7 +21,7 @@ use crate::service::builtin::{self, Snapshot};
 use crate::service::conditions;
 use crate::service::master::Master;
 use crate::service::queries::Queries;
-use crate::wire::builtin::BuiltinWire;
+use crate::wire::builtin::WIRE;
 
 /// The start of these endpoints.
 pub(super) const PREFIX: &str = "workloads/";
@@ -78,7 +78,7 @@ fn render(
     request: &Request,
 ) -> Result<Response<Body>, query::Error> {
     let states = engine.states(request)?;
-    let view = View { cluster: &states.cluster, settings, now: states.time, wire: &BuiltinWire };
+    let view = View { cluster: &states.cluster, settings, now: states.time, wire: &WIRE };
     // A namespace of the same name may have been another team's.
     let same = permissions.namespaces().filter(|(name, _)| {
         let created_at = states.scheduler.platform.namespaces.created_at(name);

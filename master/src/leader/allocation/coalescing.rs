@@ -32,7 +32,10 @@ impl Coalescer {
     pub(super) fn is_coalescing(&mut self, state: &State, agent: AgentId) -> bool {
         let Some(window) = self.window(state.cluster.now, agent) else { return false };
         let Some(known) = state.agents.get(&agent) else { return false };
-        if Quantities::of(&known.used).share_of(&Quantities::of(&known.total)) > 0.5 {
+        if Quantities::of(&known.used)
+            .share_of(&Quantities::of(known.total.iter().filter(|it| !it.revocable)))
+            > 0.5
+        {
             self.busy.insert(agent, window);
         }
         let is_free = known.used.is_empty() && known.offers.is_empty();

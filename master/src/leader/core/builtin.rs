@@ -8,11 +8,11 @@ use scheduler_core::services::{
     Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
 use scheduler_core::{
-    Event as SchedulerEvent, Host, RESCIND_CAUSE, Record, SESSION, Scheduler, View,
+    Event as SchedulerEvent, Host, LEND_CAUSE, RESCIND_CAUSE, Record, SESSION, Scheduler, View,
 };
-use statemachine::allocator::{Allocate, Exclusions};
+use statemachine::allocator::{Allocate, Exclusions, ProposeOffers};
 use statemachine::cluster::FeatureLevel;
-use statemachine::offer::OffersRescinded;
+use statemachine::offer::{OffersMade, OffersRescinded};
 use statemachine::task::Update;
 use statemachine::{
     AgentId, Command, Directive, Effect, Event, FrameworkMessage, Rejection, Reply, Session, State,
@@ -21,7 +21,7 @@ use statemachine::{
 
 use super::{Caller, Core, Decided, Input, Iteration};
 use crate::leader::plan::Plan;
-use crate::wire::builtin::BuiltinWire;
+use crate::wire::hooks::LaunchHooks;
 
 /// An input of the leader.
 #[derive(Debug)]
@@ -214,13 +214,28 @@ impl<T> RecordingHost for IterationHost<'_, T> {
     }
 }
 
+impl<T> IterationHost<'_, T> {
+    /// Records an event that has no command. `Command` is a released enum, so it cannot gain a variant.
+    fn apply(&mut self, cause: &str, event: Event) -> Vec<Event> {
+        let mut effects = Vec::new();
+        statemachine::apply(&mut self.core.state, self.turn.now, &event, &mut effects);
+        let (cause, events) = (cause.to_owned(), vec![event.clone()]);
+        let record = statemachine::Record { cause, principal: None, origin: None, events };
+        if self.core.append(self.turn, record).is_err() {
+            return Vec::new();
+        }
+        self.turn.decided.push(Decided { ticket: None, outcome: Ok(Reply::Done), effects });
+        vec![event]
+    }
+}
+
 impl<T> Host for IterationHost<'_, T> {
     fn view(&self) -> View<'_> {
         View {
             cluster: &self.core.state,
             settings: &self.core.settings,
             now: self.turn.now,
-            wire: &BuiltinWire,
+            wire: &self.core.wire,
         }
     }
 
@@ -260,17 +275,18 @@ impl<T> Host for IterationHost<'_, T> {
         }
     }
 
-    // `Command` is a released enum, so it cannot gain a variant for this.
+    fn propose(&mut self, proposed: ProposeOffers, exclusions: Exclusions) {
+        self.core.step_exclusions = Some(exclusions);
+        self.core.decide(self.turn, &proposed.into(), Caller::default(), None);
+        self.core.step_exclusions = None;
+    }
+
+    fn offer(&mut self, made: OffersMade) {
+        self.apply(LEND_CAUSE, made.into());
+    }
+
     fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<Event> {
-        let (event, mut effects) = (Event::from(OffersRescinded { offers }), Vec::new());
-        statemachine::apply(&mut self.core.state, self.turn.now, &event, &mut effects);
-        let (cause, events) = (RESCIND_CAUSE.to_owned(), vec![event.clone()]);
-        let record = statemachine::Record { cause, principal: None, origin: None, events };
-        if self.core.append(self.turn, record).is_err() {
-            return Vec::new();
-        }
-        self.turn.decided.push(Decided { ticket: None, outcome: Ok(Reply::Done), effects });
-        vec![event]
+        self.apply(RESCIND_CAUSE, OffersRescinded { offers }.into())
     }
 
     fn order(&mut self, agent: AgentId, order: task_orders::Order) {
@@ -289,5 +305,6 @@ impl<T> Host for IterationHost<'_, T> {
 
     fn is_full(&self) -> bool {
         self.turn.is_full()
+            || self.core.wire.hooks.as_ref().is_some_and(LaunchHooks::is_over_budget)
     }
 }

@@ -31,6 +31,7 @@ use super::notices;
 use super::unhealthy::AgentFaults;
 use crate::config::Whitelist;
 use crate::telemetry::counters::Meter;
+use crate::wire::builtin::BuiltinWire;
 
 /// Maximum number of uncommitted batches. While the window is full, the next batch grows instead.
 pub const WINDOW_BATCHES: usize = 8;
@@ -102,6 +103,8 @@ pub struct Proposal {
 pub struct Core<T> {
     state: State,
     pub(super) scheduler: Scheduler,
+    /// Renders the scheduler's launches. Its hook modules, if any, are the only I/O of an iteration.
+    pub(super) wire: BuiltinWire,
     /// Wraps an order of the scheduler for its release. `Effect` is a released enum, so it cannot gain a variant for that.
     pub(super) order_ticket: Option<fn(statemachine::Session, Box<task_orders::Order>) -> T>,
     /// The scheduler's exclusions, during a cycle that it runs while it is taken out.
@@ -135,6 +138,7 @@ impl<T> Core<T> {
         Self {
             state: committed,
             scheduler: Scheduler::default(),
+            wire: BuiltinWire::default(),
             order_ticket: None,
             step_exclusions: None,
             demand: Demand::new(settings.allocation_interval_ms),
@@ -230,6 +234,9 @@ impl<T> Core<T> {
     ) -> (Option<Proposal>, Option<Release<T>>) {
         let now = clock.max(self.state.cluster.now);
         self.follow_discovery(now);
+        if let Some(hooks) = &self.wire.hooks {
+            hooks.renew_budget();
+        }
         let mut turn = Iteration::new(now, seed, self.state.clone());
         let mut inputs = inputs.into_iter();
         while !turn.is_full()

@@ -64,19 +64,25 @@ pub(crate) fn collect(master: &Master, state: &State, view: View<'_>) -> Finding
     let mut findings = crate::quorum::problems::findings(&master.journal);
     add_agents(master, state, view, &mut findings);
     for link in links::broken(master) {
-        findings.add(Code::LINK_FAILING.of(&link.from, &link.describe()));
+        findings.add(Problem {
+            peers: vec![link.to.as_str().into()],
+            ..Code::LINK_FAILING.of(&link.from, &link.describe())
+        });
     }
     for (name, _) in state.platform.nodes.nodes() {
         findings.report(Code::NODE_CLONED, name, Some(Vec::from_iter(master.nodes.clone_of(name))));
     }
     for (id, cause) in failing_requests(master) {
         let service = id.parse::<Path>().ok().and_then(|id| state.services.get(&id));
-        if let Some(route) = service.and_then(|service| routes(service).first()) {
+        if let Some(route) = service.and_then(|service| routes(service).first().copied()) {
             findings.add(Problem {
                 host: Some(route.host.as_str().into()),
                 ..Code::REQUESTS_FAILING.of(&id, &cause)
             });
         }
+    }
+    for (id, cause) in &master.ingress.lock().invalid_logins {
+        findings.add(Code::LOGINS_INVALID.of(id.as_str(), cause));
     }
     let takeover = takeover::status(master);
     if takeover.has_conflict {
@@ -96,6 +102,7 @@ fn add_agents(master: &Master, state: &State, view: View<'_>, findings: &mut Fin
     let (feed, platform) = (&master.feed, &state.platform);
     let (silent, ingress_hosts) =
         (feed.silent.borrow().clone(), feed.published.borrow().ingress_hosts.clone());
+    let unusable = crate::service::log_shipping::headers(master, platform).err();
     // The condition of an unreachable agent replaces those of its reports.
     for agent in view.cluster.agents.values().filter(|agent| agent.unreachable_since.is_none()) {
         let (id, host) = (agent.id, &*agent.description.hostname);
@@ -110,8 +117,19 @@ fn add_agents(master: &Master, state: &State, view: View<'_>, findings: &mut Fin
                 findings.unknown(Code::LINK_FAILING, host);
             }
         }
+        let shortages = [
+            (Code::MEMORY_LOW, feed.report(id, |all| &all.memory_shortage)),
+            (Code::DISK_LOW, feed.report(id, |all| &all.disk_shortage)),
+        ];
+        for (code, cause) in shortages {
+            findings.report(
+                code,
+                host,
+                cause.map(|cause| Vec::from_iter((!cause.is_empty()).then_some(cause))),
+            );
+        }
         if platform.logs.url.is_some() {
-            let cause = feed.report(id, |all| &all.log_shipping);
+            let cause = unusable.clone().or_else(|| feed.report(id, |all| &all.log_shipping));
             findings.report(
                 Code::LOG_SHIPPING_FAILING,
                 host,

@@ -6,8 +6,8 @@ use ingress::config::{self, Endpoint, Guard};
 use ingress::password::Password;
 use platform_state::secrets::{context, normalize};
 use protocol::v1::TaskStatus;
-use scheduler_core::ingress::{is_canary, routes};
-use scheduler_core::model::{Instance, Service};
+use scheduler_core::ingress::{is_canary, is_taken_over, routes};
+use scheduler_core::model::{Instance, Scale, Service};
 use scheduler_core::services::may_serve;
 use scheduler_core::template::{Network, Route, RouteProtocol, Sticky};
 
@@ -21,9 +21,14 @@ pub(super) fn describe(
     machines: &Machines,
     service: &Service,
 ) -> (config::Service, bool) {
-    let mut is_incomplete = false;
-    let own =
-        routes(service).iter().filter(|it| may_serve(&machines.scheduler, &service.id, &it.host));
+    // Another service can take a dropped route at any time.
+    let mut is_incomplete = routes(service).len() > service.current.spec.template.routes.len();
+    let is_stopped =
+        service.current.spec.lifecycle.stopped || service.current.scale == Scale::Count(0);
+    let own = routes(service).into_iter().filter(|route| {
+        may_serve(&machines.scheduler, &service.id, &route.host)
+            && !is_taken_over(&machines.scheduler, service, route)
+    });
     let describe = |route: &Route| {
         let mut endpoints = Vec::new();
         for instance in service.endpoints().filter(|_| route.redirect.is_none()) {
@@ -56,7 +61,12 @@ pub(super) fn describe(
                 Sticky::Cookie => config::Sticky::Cookie,
                 Sticky::Address => config::Sticky::Address,
             }),
-            redirect: route.redirect.as_deref().map(|it| it.trim_end_matches('/').to_owned()),
+            redirect: route.redirect.as_deref().map(|url| {
+                if route.redirect_exact { url } else { url.trim_end_matches('/') }.to_owned()
+            }),
+            is_redirect_exact: route.redirect_exact,
+            hold_ms: if is_stopped { 0 } else { route.hold.map_or(Route::HOLD_MS, |hold| hold.ms) },
+            error_page: route.error_page.clone(),
             hsts_seconds: route.hsts.map(|it| it.ms / 1000),
             compresses: route.compress,
             timeout_ms: route.timeout.map(|it| it.ms),
@@ -74,7 +84,12 @@ fn password(
     name: &str,
 ) -> Option<Password> {
     let name = normalize(name);
-    let version = *service.current.spec.secrets.get(name)?;
+    let version = *service
+        .current
+        .spec
+        .secrets
+        .get(name)
+        .or_else(|| service.outgoing()?.spec.secrets.get(name))?;
     let sealed = machines.scheduler.platform.secrets.value(name, version)?;
     let lines = master.keyring.open(&context(name), sealed).ok()?;
     // The ciphertext has a random nonce, and is the same for every leader.
@@ -91,14 +106,14 @@ fn address(
     let (cluster, template) =
         (&machines.cluster.state, &service.version_of(instance).spec.template);
     // While an update renames or renumbers the port, an old instance serves from the port that it has.
-    let earlier = || {
-        let same = template
-            .routes
-            .iter()
-            .find(|it| it.host == route.host && it.prefix() == route.prefix());
-        template.routed_port(same?)
-    };
-    let position = template.routed_port(route).or_else(earlier)?;
+    let mut own =
+        service.policy_of(instance).template.routes.iter().filter(|own| own.redirect.is_none());
+    let route =
+        own.find(|own| own.host == route.host && own.prefix() == route.prefix()).unwrap_or(route);
+    if instance.closed_ports.is_some() && instance.awaits_port(&template.entrance(route)?.port) {
+        return None;
+    }
+    let position = template.routed_port(route)?;
     let port = *scheduler_render::bind(template, &instance.ports).get(position)?;
     if let Some(number) = port.host {
         let agent: SocketAddr =

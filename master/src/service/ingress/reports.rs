@@ -61,7 +61,7 @@ pub(super) fn version(published: ingress::config::Version) -> Version {
 }
 
 /// Takes in the latest reports of the ingress hosts, and returns what each has confirmed.
-pub(super) fn observe(master: &Master, state: &State) -> Vec<Proxy> {
+pub(crate) fn observe(master: &Master, state: &State) -> Vec<Proxy> {
     // Reports are read under the lock, so that older tallies never follow newer ones.
     let (proxies, now) = (&mut *master.ingress.lock(), Instant::now());
     for (id, host) in &mut proxies.agents {

@@ -61,6 +61,9 @@ impl Source for IngressSource {
             self.agents = machines.cluster.state.agents.len();
             select_agents(master, table);
         }
+        if self.refreshed_at.is_none() {
+            master.ingress.lock().invalid_logins.clear();
+        }
         let mut ids: Vec<_> = changed(&self.services, services).collect();
         ids.extend(
             self.routed.iter().filter(|(_, lacks)| is_due || **lacks).map(|(id, _)| id.clone()),
@@ -89,8 +92,10 @@ impl Source for IngressSource {
         let first = Withdrawal { version: proxies.version, at: Instant::now() };
         for id in ids {
             let earlier = proxies.withdrawn.remove(&id).unwrap_or_default();
-            let service =
-                services.get(&id).filter(|it| !it.current.spec.template.routes.is_empty());
+            let service = services.get(&id).filter(|it| {
+                !scheduler_core::ingress::routes(it).is_empty()
+                    || !it.current.spec.template.routes.is_empty()
+            });
             let instances = service.into_iter().flat_map(|it| it.instances.values());
             let waiting =
                 instances.filter(|it| it.stopping.is_some_and(|it| it.kill_at > master.now()));
@@ -114,9 +119,16 @@ impl IngressSource {
         id: &Path,
         table: &mut Table,
     ) {
-        let service =
-            machines.scheduler.service(id).filter(|it| !it.current.spec.template.routes.is_empty());
-        if let Some((service, is_incomplete)) = service.map(|it| describe(master, machines, it)) {
+        let service = machines
+            .scheduler
+            .service(id)
+            .filter(|it| !scheduler_core::ingress::routes(it).is_empty());
+        let described = service.map(|it| describe(master, machines, it));
+        match described.as_ref().and_then(|(service, _)| invalid_logins(service)) {
+            Some(cause) => master.ingress.lock().invalid_logins.insert(id.clone(), cause),
+            None => master.ingress.lock().invalid_logins.remove(id),
+        };
+        if let Some((service, is_incomplete)) = described {
             self.routed.insert(id.clone(), is_incomplete);
             table.set(&key("service", id.as_str()), &Entry::Service(service));
         } else if self.routed.remove(id).is_some() {
@@ -181,6 +193,13 @@ impl IngressSource {
             }
         }
     }
+}
+
+fn invalid_logins(service: &config::Service) -> Option<String> {
+    service.routes.iter().find_map(|route| {
+        let cause = route.guard.password.as_ref()?.problem.as_ref()?;
+        Some(format!("cannot use the logins of {}{}: {cause}", route.host, route.prefix))
+    })
 }
 
 fn select_agents(master: &Master, table: &mut Table) {

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use controllers::network::settings_of;
-use network::model::{self, HostPort, Published, Workload};
+use network::model::{self, Boundary, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
 use scheduler_core::jobs::peer_name;
-use scheduler_core::model::{Instance, Job, Path, Run, Scale, Service};
+use scheduler_core::model::{Instance, Job, Path, Run, Scale, Service, Spec};
+use scheduler_core::services::former_aliases;
 use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
 
@@ -46,11 +47,48 @@ impl States<'_> {
         container_address(self.cluster, &key).filter(|it| subnet.contains(it))
     }
 
-    /// Returns whether a service that is not removed has this path as its id or as an alias.
+    /// Returns whether a service that is not removed has this path as its id or as an alias, or publishes this port.
     fn is_taken(self, path: &str) -> bool {
         let pairs = self.scheduler.network_names.range((path.to_owned(), Path::root())..);
         let owners = pairs.take_while(|(name, _)| name == path).map(|(_, owner)| owner.clone());
-        owners.chain(path.parse::<Path>().ok()).any(|id| self.scheduler.service(&id).is_some())
+        owners
+            .chain(path.parse::<Path>().ok().filter(|_| path.starts_with('/')))
+            .any(|id| self.scheduler.service(&id).is_some())
+    }
+
+    fn boundary(self, workload: &Workload, is_private: bool) -> Option<Boundary> {
+        let isolated =
+            self.scheduler.platform.is_isolated(workload.group()).then_some(Boundary::Isolated);
+        isolated.or(is_private.then_some(Boundary::Private))
+    }
+
+    /// Adds the aliases and published ports that old instances still need, unless another service has taken them.
+    /// Returns whether there are any.
+    fn add_former_names(self, service: &Service, workload: &mut Workload) -> bool {
+        let (aliases, group) =
+            (former_aliases(self.scheduler, service), workload.group().to_owned());
+        let is_free =
+            |alias: &&&String| !self.is_taken(&format!("{group}/{}", alias.to_ascii_lowercase()));
+        workload.aliases.extend(aliases.iter().filter(is_free).map(|alias| (*alias).clone()));
+        // An agent of release 0.4.0 has one target per port, which must be that of the oldest endpoint.
+        let oldest = service
+            .endpoints()
+            .min_by_key(|instance| instance.version)
+            .map(|instance| service.policy_of(instance));
+        let mut has_former = !aliases.is_empty();
+        for former in oldest.into_iter().flat_map(published_by) {
+            if let Some(current) =
+                workload.published.iter_mut().find(|current| current.port == former.port)
+            {
+                *current = former;
+            } else {
+                has_former = true;
+                workload
+                    .published
+                    .extend((!self.is_taken(&former.port.to_string())).then_some(former));
+            }
+        }
+        has_former
     }
 
     pub(super) fn service(self, service: &Service) -> Option<Described> {
@@ -62,6 +100,7 @@ impl States<'_> {
                 && service.instances.values().any(|it| it.accepts_traffic()),
             ..workload(id.to_owned(), settings_of(service)?)
         };
+        workload.boundary = self.boundary(&workload, service.current.spec.is_private());
         if service.is_removed {
             // Another service may take them at once. Until then, its stopping dependants need its names.
             let group = workload.group().to_owned();
@@ -71,6 +110,7 @@ impl States<'_> {
             workload.published.clear();
         }
         let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
+        is_incomplete |= !service.is_removed && self.add_former_names(service, &mut workload);
         let prefixes = container_prefixes(&workload);
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
         // Agents reset the connections to an instance that is no longer listed.
@@ -87,6 +127,10 @@ impl States<'_> {
             };
             let is_ready = endpoints.contains(&instance.id);
             workload.instances.push(model::Instance { address, is_ready, index: instance.index });
+            let own = published_by(service.policy_of(instance));
+            if !workload.published.is_empty() && own != workload.published {
+                workload.instance_ports.insert(address, own);
+            }
             let Some(replica) = instance.replica else { continue };
             let numbered = prefixes.iter().map(|prefix| format!("{prefix}-{}", replica.number));
             for name in numbered.chain([replica.hostname()]) {
@@ -107,6 +151,7 @@ impl States<'_> {
         let settings = current.or_else(|| job.started().find_map(|it| network(it)))?;
         let mut workload =
             Workload { namespace: namespace.map(ToString::to_string), ..workload(path, settings) };
+        workload.boundary = self.boundary(&workload, job.spec.task.is_private());
         let mut is_incomplete = false;
         let runs = job.started().filter(|it| network(it).is_some());
         for (run, attempt) in runs.flat_map(|run| run.running.values().map(move |it| (run, it))) {
@@ -134,19 +179,42 @@ fn container_prefixes(workload: &Workload) -> BTreeSet<String> {
     aliases.chain([own]).flat_map(spell).collect()
 }
 
+fn port(declared: PublishedPort) -> Published {
+    Published {
+        port: HostPort { number: declared.port, is_udp: declared.protocol == Transport::Udp },
+        target: declared.target,
+        is_loopback: declared.loopback,
+    }
+}
+
+fn published_by(spec: &Spec) -> Vec<Published> {
+    spec.template
+        .network
+        .cluster()
+        .into_iter()
+        .flat_map(|settings| &settings.published)
+        .copied()
+        .map(port)
+        .collect()
+}
+
 fn workload(path: String, settings: &ClusterNetwork) -> Workload {
-    let ClusterNetwork { aliases, segments, allow, published, internal, joins: _ } =
-        settings.clone();
-    let port = |it: PublishedPort| Published {
-        port: HostPort { number: it.port, is_udp: it.protocol == Transport::Udp },
-        target: it.target,
-        is_loopback: it.loopback,
-    };
+    let ClusterNetwork {
+        aliases,
+        segments,
+        shared,
+        private: _,
+        allow,
+        published,
+        internal,
+        joins: _,
+    } = settings.clone();
     let published = published.into_iter().map(port).collect();
     Workload {
         path,
         aliases,
         segments,
+        shared,
         allow,
         published,
         is_internal: internal,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use controllers::network::changed;
@@ -58,7 +59,13 @@ impl NetworkSource {
         let (old, new) = (&before.platform, &after.platform);
         let has_lost_host = changed(&old.network.hosts, &new.network.hosts)
             .any(|it| !new.network.hosts.contains_key(&it));
-        if has_lost_host || !old.namespaces.names().eq(new.namespaces.names()) {
+        let has_other_isolation = old.namespaces.isolated() != new.namespaces.isolated()
+            || !Arc::ptr_eq(&old.projects.projects, &new.projects.projects)
+                && !old.projects.isolated().eq(new.projects.isolated());
+        if has_lost_host
+            || has_other_isolation
+            || !old.namespaces.names().eq(new.namespaces.names())
+        {
             self.services.extend(after.services.keys().cloned());
             self.jobs.extend(after.jobs.keys().cloned());
         }

@@ -21,7 +21,20 @@ macro_rules! kinds {
     };
 }
 
-kinds!(network, findings, links, ingress, volumes, memory, disk, log_shipping);
+kinds!(
+    network,
+    findings,
+    links,
+    ingress,
+    volumes,
+    memory,
+    disk,
+    log_shipping,
+    load,
+    excesses,
+    memory_shortage,
+    disk_shortage
+);
 
 fn limited<P: prost::Message>(kind: &str, report: Option<P>) -> Option<P> {
     report.filter(|report| fits(kind, report.encoded_len()))
@@ -44,6 +57,9 @@ fields!(ingress::report::Traffic => Traffic { responses, latencies, latency_sum_
 entries!(backup::orders::Report => VolumeReport);
 variants!(backup::orders::Status => VolumeStatus in volume_status { Running(progress), Done(snapshot), Failed(cause) });
 
+fields!(task_usage::load::Load => LoadReport { instances });
+fields!(task_usage::load::Use => MeasuredUse { millicpus, memory_mb });
+entries!(task_usage::load::Excesses => ExcessReport);
 entries!(task_usage::Report => UsageReport);
 fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers });
 
@@ -70,12 +86,12 @@ impl Convert<proto::LinkFaults> for Vec<Fault> {
     }
 }
 
-impl Convert<proto::LogShippingReport> for String {
-    fn write(self) -> proto::LogShippingReport {
-        proto::LogShippingReport { problem: self }
+impl Convert<proto::ProblemReport> for String {
+    fn write(self) -> proto::ProblemReport {
+        proto::ProblemReport { problem: self }
     }
 
-    fn read(proto: proto::LogShippingReport) -> Option<Self> {
+    fn read(proto: proto::ProblemReport) -> Option<Self> {
         Some(proto.problem)
     }
 }

@@ -226,6 +226,7 @@ impl Generator {
             memory: self.maybe(Self::usage),
             disk: self.maybe(Self::usage),
             log_shipping: self.maybe(Self::text),
+            ..Reports::default()
         }
     }
 

@@ -140,3 +140,21 @@ fn a_truncated_message_is_an_error_and_a_corrupt_one_causes_no_panic() {
         }
     }
 }
+
+#[test]
+fn only_the_typed_dialect_has_the_measurements_of_services() {
+    use task_usage::load::{Load, Use};
+    let used = |name: &str| [(name.to_owned(), Use { millicpus: 250, memory_mb: 600 })].into();
+    let reports = Reports {
+        load: Some(Load { instances: used("web.instance-1") }),
+        excesses: Some(used("/web")),
+        memory_shortage: Some(String::new()),
+        disk_shortage: Some("other files".into()),
+        ..Reports::default()
+    };
+    for dialect in DIALECTS {
+        let received = dialect.decode_reports(dialect.encode_reports(reports.clone()).into());
+        let expected = if dialect == Dialect::Typed { reports.clone() } else { Reports::default() };
+        assert_eq!(received.expect("valid"), expected);
+    }
+}

@@ -93,6 +93,12 @@ impl Ledger {
         self.budget.includes_sockets.load(Relaxed)
     }
 
+    /// Returns this worker's memory for held requests. They get at most half of the budget and of the `connections`.
+    pub(super) fn hold_limit(&self, connections: usize) -> usize {
+        let by_count = connections.saturating_mul(SESSION_BYTES + EXCHANGE_BYTES);
+        self.budget.limit.load(Relaxed).min(by_count) / 2 / self.budget.workers
+    }
+
     /// Sheds connections whenever another worker finds the budget exceeded, and ends each release.
     pub(super) async fn watch(self: Rc<Self>) {
         loop {

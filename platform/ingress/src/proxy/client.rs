@@ -13,6 +13,7 @@ use tokio_rustls::TlsAcceptor;
 use super::access::Guesses;
 use super::budget::{Account, CONNECTION_BYTES, Charge, HEAD_COPIES, Ledger, TLS_BYTES};
 use super::gate::Permit;
+use super::hold::HeldRequests;
 use super::limits::Limits;
 use super::table::Table;
 use super::upstream::Login;
@@ -25,6 +26,7 @@ pub(super) struct Shared {
     pub(super) ledger: Rc<Ledger>,
     pub(super) table: RefCell<Table>,
     pub(super) guesses: RefCell<Guesses>,
+    pub(super) held: HeldRequests,
     pub(super) is_retired: Cell<bool>,
 }
 

@@ -1,7 +1,8 @@
-//! Sends a request to an instance, and to another one only if the first has not processed it.
+//! Sends a request to an instance, and to another one only if the first has not processed it. Holds it while there is none.
 
 use std::error::Error;
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -13,10 +14,12 @@ use hyper::client::conn::TrySendError;
 use tokio::time::timeout_at;
 
 use super::body::Source;
+use super::budget::{EXCHANGE_BYTES, HEAD_COPIES, SESSION_BYTES};
 use super::client::{Client, Tunnel};
 use super::compress::Gzip;
 use super::headers;
 use super::hints::Hints;
+use super::hold::Hold;
 use super::limits::ATTEMPTS_MAX;
 use super::log_line::LogLine;
 use super::reply::{INVALID, Refusal, Reply};
@@ -31,6 +34,8 @@ const UNREACHABLE: Refusal = Refusal(StatusCode::BAD_GATEWAY, "Cannot connect to
 const BROKEN: Refusal = Refusal(StatusCode::BAD_GATEWAY, "The service sent no valid response\n");
 const NO_INSTANCE: Refusal =
     Refusal(StatusCode::SERVICE_UNAVAILABLE, "The service has no healthy instance\n");
+const CROWDED: Refusal =
+    Refusal(StatusCode::SERVICE_UNAVAILABLE, "Too many requests are waiting for the service\n");
 const OVERLOADED: Refusal =
     Refusal(StatusCode::SERVICE_UNAVAILABLE, "The proxy is out of memory\n");
 const LATE: Refusal = Refusal(StatusCode::GATEWAY_TIMEOUT, "The service did not respond in time\n");
@@ -57,6 +62,7 @@ pub(super) struct Exchange {
     pub(super) timeout: Option<Duration>,
     pub(super) is_upgrade: bool,
     pub(super) accepts_gzip: bool,
+    pub(super) accepts_html: bool,
 }
 
 impl Exchange {
@@ -67,8 +73,13 @@ impl Exchange {
         mut inform: impl Inform,
         line: &mut LogLine,
     ) -> Result<Reply, Refusal> {
-        let (mut upstream, mut tried) = (self.first.take().ok_or(NO_INSTANCE)?, Vec::new());
-        let mut reused = self.private.take().or_else(|| upstream.reuse(self.began));
+        let (mut tried, mut hold) = (Vec::new(), None);
+        let (mut upstream, mut reused) = if let Some(first) = self.first.take() {
+            let reused = self.private.take().or_else(|| first.reuse(self.began));
+            (first, reused)
+        } else {
+            (Box::pin(self.next(client, &request, &mut tried, &mut hold)).await?, None)
+        };
         let hints = Hints::default();
         while !client.account.is_shed() {
             let is_new = reused.is_none();
@@ -103,14 +114,47 @@ impl Exchange {
             }
             if is_new {
                 tried.push(upstream.address);
-                let (table, now) = (client.shared.table.borrow(), Instant::now());
-                let target = table.find_again(&self.rule).filter(|_| tried.len() < ATTEMPTS_MAX);
-                let next = target.and_then(|it| it.choose(now, &tried, &self.affinity));
-                upstream = next.ok_or(UNREACHABLE)?;
-                reused = upstream.reuse(now);
+                // A held request must not keep a withdrawn instance busy.
+                drop(upstream);
+                upstream = Box::pin(self.next(client, &request, &mut tried, &mut hold)).await?;
+                reused = upstream.reuse(Instant::now());
             }
         }
         Err(OVERLOADED)
+    }
+
+    /// Chooses an instance that the request has not `tried`. If there is none, it holds the request, and starts again.
+    async fn next<'a>(
+        &mut self,
+        client: &'a Client,
+        request: &Request<RequestBody>,
+        tried: &mut Vec<SocketAddr>,
+        hold: &mut Option<Hold<'a>>,
+    ) -> Result<Rc<Upstream>, Refusal> {
+        let shared = &client.shared;
+        loop {
+            let refusal = if tried.is_empty() { NO_INSTANCE } else { UNREACHABLE };
+            {
+                let table = shared.table.borrow();
+                let target = table.find_again(&self.rule).ok_or(refusal)?;
+                self.rule = target.rule.clone();
+                if tried.len() < ATTEMPTS_MAX
+                    && let Some(next) = target.choose(Instant::now(), tried, &self.affinity)
+                {
+                    return Ok(next);
+                }
+            }
+            let remaining = self.rule.gap.remaining(self.began).ok_or(refusal)?;
+            if hold.is_none() {
+                let target = request.uri().path_and_query().map_or(0, |whole| whole.as_str().len());
+                let head = (target + headers::size(request.headers())) * HEAD_COPIES;
+                let bytes = SESSION_BYTES + EXCHANGE_BYTES + head + self.upload.backlog();
+                let limit = shared.ledger.hold_limit(client.limits().connections);
+                *hold = shared.held.admit(&self.rule.service, bytes, limit);
+            }
+            hold.as_mut().ok_or(CROWDED)?.wait(&self.rule.gap, remaining, !tried.is_empty()).await;
+            tried.clear();
+        }
     }
 
     /// Waits for the head of a response. The timeout starts when the client has sent its body.
@@ -160,6 +204,7 @@ impl Exchange {
         sender: Sender,
     ) -> Result<Reply, Refusal> {
         self.upload.keep(false);
+        self.rule.gap.end();
         *response.version_mut() = Version::HTTP_11;
         let route = &self.rule.route;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {

@@ -15,11 +15,11 @@ use super::exchange::{Exchange, Inform};
 use super::headers::{self, FORWARDED_PREFIX};
 use super::log_line::LogLine;
 use super::origin::Origin;
-use super::reply::{INVALID, Refusal, Reply, plain, redirect};
+use super::reply::{INVALID, Refusal, Reply, plain, redirect, redirect_to};
 use super::sticky::Affinity;
 use super::table::Target;
 use super::upload::{Inbound, RequestBody, Upload};
-use super::{access, compress};
+use super::{access, compress, error_page};
 use crate::config::Route;
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
@@ -78,7 +78,10 @@ impl Routed {
             Step::Reply(reply) => *reply,
             Step::Send(mut exchange, request) => {
                 let reply = exchange.send(client, request, inform, &mut self.line).await;
-                let reply = reply.unwrap_or_else(|it| self.line.refuse(it));
+                let reply = reply.unwrap_or_else(|refusal| {
+                    let own = exchange.rule.error_page.as_ref();
+                    error_page::apply(self.line.refuse(refusal), own, exchange.accepts_html)
+                });
                 let latency_us = exchange.began.elapsed().as_micros() as u64;
                 exchange.rule.traffic.borrow_mut().record(
                     self.line.instance.clone(),
@@ -144,23 +147,22 @@ fn route(
     }
     access::check_password(&guards, &origin, &mut parts.headers, &client.shared.guesses)?;
     let rest = without_prefix(whole, route).ok_or(INVALID)?;
-    match &route.redirect {
-        Some(url) if url.contains("://") => redirect(url, rest.as_str()).map(Step::from),
-        Some(place) => {
-            redirect(&https_url(place, settings.https_port), rest.as_str()).map(Step::from)
-        }
-        None => {
-            let uri = target_for_instance(rest, &host, route).ok_or(INVALID)?;
-            let exchange = prepare(client, target, &mut parts, body, (host, origin));
-            if is_streamed && !route.is_h2c {
-                parts.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-            }
-            parts.uri = uri;
-            parts.version = if route.is_h2c { Version::HTTP_2 } else { Version::HTTP_11 };
-            let request = Request::from_parts(parts, exchange.upload.body());
-            Ok(Step::Send(exchange, request))
-        }
+    if let Some(place) = &route.redirect {
+        let has_scheme = place.starts_with("http://") || place.starts_with("https://");
+        let url = if has_scheme { place.clone() } else { https_url(place, settings.https_port) };
+        let reply =
+            if route.is_redirect_exact { redirect_to(url) } else { redirect(&url, rest.as_str()) };
+        return reply.map(Step::from);
     }
+    let uri = target_for_instance(rest, &host, route).ok_or(INVALID)?;
+    let exchange = prepare(client, target, &mut parts, body, (host, origin));
+    if is_streamed && !route.is_h2c {
+        parts.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    }
+    parts.uri = uri;
+    parts.version = if route.is_h2c { Version::HTTP_2 } else { Version::HTTP_11 };
+    let request = Request::from_parts(parts, exchange.upload.body());
+    Ok(Step::Send(exchange, request))
 }
 
 /// Chooses the instance, and rewrites the headers for it.
@@ -193,6 +195,7 @@ fn prepare(
         accepts_gzip: route.compresses
             && parts.method != Method::HEAD
             && compress::is_accepted(&parts.headers),
+        accepts_html: error_page::is_accepted(&parts.headers),
         is_upgrade: headers::for_instance(parts, host, origin, route.is_h2c),
     };
     if route.strips_prefix

@@ -10,9 +10,9 @@ use std::time::SystemTime;
 
 use bytes::Buf;
 use h2::server::{Builder, SendResponse};
-use h2::{Reason, SendStream};
-use http::header::DATE;
-use http::{HeaderValue, Response};
+use h2::{Reason, RecvStream, SendStream};
+use http::header::{DATE, USER_AGENT};
+use http::{HeaderValue, Request, Response};
 use hyper::body::Body;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
@@ -28,6 +28,17 @@ use super::wire::Wire;
 
 /// The concurrent streams of a connection while memory is short. A client can safely retry the others.
 const PRESSED_STREAMS_MAX: u32 = 4;
+/// The same as nginx's. With HTTP/2's default, which is one byte less, old clients end up sending frames of one byte.
+const INITIAL_WINDOW_BYTES: u32 = 64 << 10;
+/// The clients whose streams get [`CLIENT_WINDOW_BYTES`]. Others keep the initial window: with a larger
+/// window, Debian 12's libcurl can repeat parts of an upload, and programs such as Git use it under their own names.
+const FAST_UPLOADERS: [&str; 3] = ["Mozilla/", "grpc-", "Go-http-client/"];
+
+fn is_fast_upload(request: &Request<RecvStream>) -> bool {
+    let agent = request.headers().get(USER_AGENT).map_or(&[][..], HeaderValue::as_bytes);
+    FAST_UPLOADERS.iter().any(|name| agent.starts_with(name.as_bytes()))
+        && !request.body().is_end_stream()
+}
 
 pub(super) async fn serve(wire: Wire) {
     let (client, batch) = (wire.client.clone(), Batch::new(wire));
@@ -36,13 +47,13 @@ pub(super) async fn serve(wire: Wire) {
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(HEAD_BYTES_MAX as u32)
         .max_send_buffer_size(STREAM_BUFFER_BYTES)
-        .initial_window_size(CLIENT_WINDOW_BYTES)
+        .initial_window_size(INITIAL_WINDOW_BYTES)
         .initial_connection_window_size(CLIENT_WINDOW_BYTES)
         .handshake(batch.clone());
     let opening = Box::pin(timeout(client.limits().head, batch.drive(handshake)));
     let Ok(Some(Ok(mut connection))) = opening.await else { return };
     let (mut reading, mut idle) = (Standstill::default(), Standstill::default());
-    let mut is_closing = false;
+    let (mut is_closing, mut needs_window, mut has_window) = (false, false, false);
     loop {
         let (requests, limits) = (client.requests.get(), client.limits());
         let quiet = idle.observe(client.active.get() == 0, requests);
@@ -57,7 +68,17 @@ pub(super) async fn serve(wire: Wire) {
         let accepting = async {
             let mut accept = |cx: &mut Context<'_>| {
                 ready!(client.account.poll_released(cx));
-                connection.poll_accept(cx)
+                let accepted = connection.poll_accept(cx);
+                needs_window |= matches!(&accepted, Poll::Ready(Some(Ok((request, _)))) if is_fast_upload(request));
+                // It fails until the client has acknowledged the first settings.
+                if needs_window
+                    && !has_window
+                    && connection.set_initial_window_size(CLIENT_WINDOW_BYTES).is_ok()
+                {
+                    has_window = true;
+                    cx.waker().wake_by_ref();
+                }
+                accepted
             };
             while let Some(Ok((request, mut responder))) = poll_fn(&mut accept).await
                 && !client.account.is_shed()

@@ -38,7 +38,10 @@ pub(super) fn plain(status: StatusCode, text: Bytes) -> Reply {
 
 /// Redirects to `target` below `base`, which is a URL without a trailing slash.
 pub(super) fn redirect(base: &str, target: &str) -> Result<Reply, Refusal> {
-    let location = format!("{base}{}", if target.starts_with('/') { target } else { "/" });
+    redirect_to(format!("{base}{}", if target.starts_with('/') { target } else { "/" }))
+}
+
+pub(super) fn redirect_to(location: String) -> Result<Reply, Refusal> {
     let mut reply = plain(StatusCode::PERMANENT_REDIRECT, Bytes::new());
     reply.headers_mut().insert(LOCATION, location.try_into().map_err(|_| INVALID)?);
     Ok(reply)

@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use http::HeaderValue;
 
+use super::hold::Gap;
 use super::sticky::{self, Affinity};
 use super::upstream::Upstream;
 use crate::config::{Config, Endpoint, Entry, Route, Service, Settings};
@@ -52,6 +54,8 @@ pub(super) struct Rule {
     /// The value of `Strict-Transport-Security`.
     pub(super) hsts: Option<HeaderValue>,
     pub(super) traffic: Rc<RefCell<Counts>>,
+    pub(super) gap: Gap,
+    pub(super) error_page: Option<Bytes>,
 }
 
 /// The responses of a service since the last report.
@@ -131,11 +135,17 @@ impl Table {
                 let group = if is_apart { &mut canaries } else { &mut stable };
                 group.members.push(self.upstream(endpoint, route.is_h2c));
             }
-            let route =
+            let gap = Gap::new(
+                Duration::from_millis(route.hold_ms),
+                route.all_endpoints().next().is_some(),
+            );
+            let mut route =
                 Route { endpoints: Vec::new(), guarded_endpoints: Vec::new(), ..route.clone() };
             let hsts = route.hsts_seconds.and_then(|it| format!("max-age={it}").try_into().ok());
             let rule = Rc::new(Rule {
                 service: service.id.as_str().into(),
+                gap,
+                error_page: route.error_page.take().map(Bytes::from),
                 route,
                 hsts,
                 traffic: traffic.clone(),
@@ -166,12 +176,16 @@ impl Table {
         Some((all.iter().find(is_below)?, all))
     }
 
-    /// Finds the current instances of a route that a request matched earlier.
+    /// Finds the current instances of a route that a request matched earlier, unless the route would now treat it differently.
     pub(super) fn find_again(&self, rule: &Rule) -> Option<&Target> {
         let targets = self.hosts.get(&rule.route.host)?;
         let is_same = |it: &&Rc<Target>| {
             let (new, old) = (&it.rule.route, &rule.route);
-            new.prefix == old.prefix && new.is_h2c == old.is_h2c
+            new.prefix == old.prefix
+                && new.is_h2c == old.is_h2c
+                && new.strips_prefix == old.strips_prefix
+                && new.guard == old.guard
+                && new.redirect.is_none()
         };
         targets.iter().find(is_same).map(AsRef::as_ref)
     }
@@ -200,6 +214,12 @@ impl Table {
             .values()
             .filter_map(Weak::upgrade)
             .for_each(|it| it.close_idle_connections(now));
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        self.rule.gap.replaced.notify_waiters();
     }
 }
 

@@ -115,6 +115,14 @@ impl Upload {
         self.0.is_none()
     }
 
+    /// Returns how much the client can send before an instance reads.
+    pub(super) fn backlog(&self) -> usize {
+        self.0
+            .as_ref()
+            .and_then(|state| Some(state.borrow().receiving.as_ref()?.backlog))
+            .unwrap_or(0)
+    }
+
     /// Starts or stops keeping a copy. It must start before anything is read.
     pub(super) fn keep(&self, keeps: bool) {
         if let Some(state) = &self.0 {

@@ -15,6 +15,7 @@ use super::budget::{Account, Budget, Ledger};
 use super::client::Shared;
 use super::connection;
 use super::gate::{self, Permit};
+use super::hold::HeldRequests;
 use super::limits::{Limits, POOL_IDLE};
 use super::table::Table;
 use crate::config::Config;
@@ -51,6 +52,7 @@ pub(super) fn spawn(
             ledger: Rc::new(Ledger::new(budget)),
             table: RefCell::new(Table::new(index)),
             guesses: RefCell::default(),
+            held: HeldRequests::default(),
             is_retired: Cell::new(false),
         });
         runtime.spawn_local(close_idle_connections(shared.clone()));

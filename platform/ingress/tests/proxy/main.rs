@@ -5,6 +5,7 @@ mod balancing;
 mod caddy;
 mod fixture;
 mod forwarding;
+mod gaps;
 mod isolation;
 mod load_balancers;
 mod protocols;

@@ -191,3 +191,23 @@ async fn a_retired_proxy_answers_the_next_request_of_an_idle_connection() {
     drop(stream);
     eventually(async || it.proxy.connections() == 0).await;
 }
+
+#[tokio::test]
+async fn only_known_clients_get_a_large_window_for_uploads() {
+    let fixture =
+        Fixture::new(vec![Route { hold_ms: 600_000, ..route(&[]) }], Limits::default()).await;
+    for (agent, is_large) in [("git/2.39.5", false), ("Mozilla/5.0", true)] {
+        let mut sender = crate::fixture::http2(fixture.http).await;
+        let upload = http::Request::post("http://shop.test/").header("user-agent", agent).body(());
+        let (_response, mut stream) =
+            sender.send_request(upload.expect("a request"), false).expect("a stream");
+        // The round trips complete the exchange of settings.
+        for _ in 0..4 {
+            sender = sender.ready().await.expect("a connection");
+            let other = http::Request::get("http://other.test/").body(()).expect("a request");
+            sender.send_request(other, true).expect("a stream").0.await.expect("a response");
+        }
+        stream.reserve_capacity(200_000);
+        assert_eq!(stream.capacity() > 1 << 16, is_large, "{agent}");
+    }
+}

@@ -269,3 +269,16 @@ async fn a_proxy_that_ignores_guards_serves_nothing_of_a_guarded_host() {
         assert_has(&it.get(path, "").await, &[" 503 "]);
     }
 }
+
+#[tokio::test]
+async fn an_exact_redirect_appends_nothing() {
+    let redirect = Some("new.test/page.html?from=old".into());
+    let exact = Route { prefix: "/old".into(), redirect, is_redirect_exact: true, ..route(&[]) };
+    let fixture = Fixture::new(vec![exact], Limits::default()).await;
+    for path in ["/old", "/old/a?b"] {
+        assert_has(
+            &fixture.get(path, "").await,
+            &["location: https://new.test/page.html?from=old\r\n"],
+        );
+    }
+}

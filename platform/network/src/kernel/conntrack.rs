@@ -18,6 +18,10 @@ use super::netlink::Netlink;
 
 /// `TCP_CONNTRACK_ESTABLISHED`.
 const ESTABLISHED: u8 = 3;
+/// `TCP_CONNTRACK_FIN_WAIT` and `TCP_CONNTRACK_CLOSE_WAIT`, in which one side has finished sending.
+const HALF_CLOSED: [u8; 2] = [4, 5];
+/// `IP_CT_TCP_FLAG_CLOSE_INIT`, which marks that side.
+const CLOSE_INIT: u8 = 4;
 
 /// One direction of a tracked flow.
 #[derive(Debug, Default)]
@@ -25,7 +29,7 @@ pub(super) struct Direction {
     pub(super) is_datagram: bool,
     /// Whether a packet has passed in this direction. Set only for the reply.
     pub(super) is_seen: bool,
-    /// Whether it is a TCP connection that neither side has closed. Set only for the original.
+    /// Whether it is a TCP connection that the server has not closed. Set only for the original.
     pub(super) is_established: bool,
     pub(super) source: Option<IpAddr>,
     pub(super) source_port: u16,
@@ -99,9 +103,12 @@ pub(super) fn delete(
 
 fn is_established(part: &ConntrackAttribute) -> bool {
     let ConntrackAttribute::CtaProtoInfo(all) = part else { return false };
-    all.iter().any(
-        |it| matches!(it, ProtoInfo::TCP(tcp) if tcp.contains(&ProtoInfoTCP::State(ESTABLISHED))),
-    )
+    all.iter().any(|info| {
+        let ProtoInfo::TCP(tcp) = info else { return false };
+        let has_state = |state| tcp.contains(&ProtoInfoTCP::State(state));
+        let is_from_client = |part: &ProtoInfoTCP| matches!(part, ProtoInfoTCP::OriginalFlags(own) if own.flags & CLOSE_INIT != 0);
+        has_state(ESTABLISHED) || HALF_CLOSED.into_iter().any(has_state) && tcp.iter().any(is_from_client)
+    })
 }
 
 fn direction(tuples: &[Tuple]) -> Direction {

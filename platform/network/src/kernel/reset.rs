@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::SocketAddrV4;
+use std::time::Duration;
 
 use rustix::net::{
     AddressFamily, SendFlags, SocketFlags, SocketType, ipproto, sendto, socket_with,
@@ -12,12 +13,14 @@ use rustix::net::{
 
 /// Keeps the SYN from creating a conntrack entry. No real SYN has an empty window.
 pub(super) const RULE: &str = "tcp flags == syn tcp window 0 notrack";
+/// The pause before each SYN. Nothing retransmits any of the three packets, and clients limit the rate of such ACKs.
+const DELAYS_SECONDS: [u64; 5] = [0, 1, 2, 4, 8];
 const TCP: u8 = 6;
 const HEADER_BYTES: u8 = 20;
 const SYN: u8 = 2;
 
 /// Takes pairs of a client and the address that it has connected to.
-pub(super) fn provoke(connections: &[(SocketAddrV4, SocketAddrV4)]) -> io::Result<()> {
+pub(super) fn provoke(connections: Vec<(SocketAddrV4, SocketAddrV4)>) -> io::Result<()> {
     if connections.is_empty() {
         return Ok(());
     }
@@ -27,16 +30,17 @@ pub(super) fn provoke(connections: &[(SocketAddrV4, SocketAddrV4)]) -> io::Resul
         SocketFlags::CLOEXEC,
         Some(ipproto::RAW),
     )?;
-    for (client, server) in connections {
-        // The client may be gone too. If the packet is lost, the client's next one has the same effect.
-        let _ = sendto(
-            &socket,
-            &syn(*server, *client),
-            SendFlags::empty(),
-            &SocketAddrV4::new(*client.ip(), 0),
-        );
-    }
-    Ok(())
+    let send = move || {
+        for seconds in DELAYS_SECONDS {
+            std::thread::sleep(Duration::from_secs(seconds));
+            for (client, server) in &connections {
+                let to = SocketAddrV4::new(*client.ip(), 0);
+                // The client may be gone too.
+                let _ = sendto(&socket, &syn(*server, *client), SendFlags::empty(), &to);
+            }
+        }
+    };
+    std::thread::Builder::new().name("reset".into()).spawn(send).map(drop)
 }
 
 /// Builds the IP packet. The kernel fills in its length, id and header checksum.

@@ -207,21 +207,17 @@ impl Desired<'_> {
     fn add_ports(&self, ruleset: &mut Ruleset, workload: &Workload, endpoints: &[Ipv4Addr]) {
         for published in &workload.published {
             let (port, verdict) = (published.port, Term::Forward(published.port));
-            let endpoints = endpoints.iter().enumerate();
-            let endpoints: Vec<_> =
-                endpoints.map(|(index, it)| format!("{index} : {it}")).collect();
+            let mut targets = BTreeMap::<u16, Vec<Ipv4Addr>>::new();
+            for &address in endpoints {
+                if let Some(target) = workload.target(address, *published) {
+                    targets.entry(target).or_default().push(address);
+                }
+            }
             // Without a rule, the socket that reserves the port refuses connections.
-            if endpoints.is_empty() || ruleset.chains.contains_key(&verdict.chain()) {
+            if targets.is_empty() || ruleset.chains.contains_key(&verdict.chain()) {
                 continue;
             }
-            let rule = format!(
-                "meta l4proto {} dnat to numgen random mod {} map {{ {} }} : {}",
-                port.protocol(),
-                endpoints.len(),
-                endpoints.join(", "),
-                published.target
-            );
-            ruleset.chains.insert(verdict.chain(), rule);
+            ruleset.chains.insert(verdict.chain(), forward(port, &targets));
             let map = if published.is_loopback { "loopback_ports" } else { "ports" };
             if self.ports.contains(&port) {
                 ruleset.add(map, Term::Port(port), Some(verdict));
@@ -234,14 +230,10 @@ impl Desired<'_> {
 
     /// Groups the workloads into zones that the policy treats alike, and lists the zones that each container may reach.
     fn add_policy(&self, ruleset: &mut Ruleset) {
-        let clients = self.containers.values();
-        let segmented: BTreeSet<&str> =
-            clients.filter(|it| !it.segments.is_empty()).map(|it| it.group()).collect();
+        let zone_of = policy::zones(self.containers.values().copied());
         let mut zones = BTreeMap::<_, Vec<&Workload>>::new();
         for it in self.directory.workloads.values().filter(|it| !it.instances.is_empty()) {
-            let group = Some(it.group())
-                .filter(|group| !it.segments.is_empty() || segmented.contains(group));
-            zones.entry((&it.namespace, group, &it.segments, &it.allow)).or_default().push(it);
+            zones.entry(zone_of(it)).or_default().push(it);
         }
         let mut numbers = BTreeSet::new();
         for (key, members) in zones {
@@ -262,6 +254,28 @@ impl Desired<'_> {
             }
         }
     }
+}
+
+/// Returns the rules that balance a published port over its endpoints, which are grouped by their own ports.
+fn forward(port: HostPort, targets: &BTreeMap<u16, Vec<Ipv4Addr>>) -> String {
+    let (mut rules, mut remaining) = (Vec::new(), targets.values().map(Vec::len).sum::<usize>());
+    for (target, addresses) in targets {
+        let (protocol, count) = (port.protocol(), addresses.len());
+        let share = if count < remaining {
+            format!("numgen random mod {remaining} < {count} ")
+        } else {
+            String::new()
+        };
+        let entries: Vec<_> = addresses
+            .iter()
+            .enumerate()
+            .map(|(index, address)| format!("{index} : {address}"))
+            .collect();
+        let entries = entries.join(", ");
+        rules.push(format!("meta l4proto {protocol} {share}dnat to numgen random mod {count} map {{ {entries} }} : {target}"));
+        remaining -= count;
+    }
+    rules.join("\n")
 }
 
 /// Returns the chains that accept and refuse a connection.

@@ -85,7 +85,7 @@ impl Flows {
             let client = SocketAddrV4::new(v4(it.source)?, it.source_port);
             Some((client, SocketAddrV4::new(v4(it.destination)?, it.port as u16)))
         });
-        reset::provoke(&connections.collect::<Vec<_>>())
+        reset::provoke(connections.collect())
     }
 
     /// Returns whether a connection leads to an instance that no longer exists, and is this host's to reset.

@@ -239,11 +239,21 @@ fn waiting_clients_are_reset_once_their_instance_is_gone() {
             (&client, direct, PORT),
             (namespace, db, PORT),
             (&cluster.outside, host.address, 8080),
+            (&cluster.outside, host.address, 8080),
+            (namespace, host.address, 8080),
+            (namespace, Ipv4Addr::LOCALHOST, 8080),
         ];
         let sessions =
             paths.map(|(from, to, port)| from.connect(to, port).expect("a connection").0);
         let (unrelated, _) = namespace.connect(web, PORT).expect("a connection");
         cluster.outside.sh("ip link set h2 down");
+        // One client has finished sending, and the first packet to another is lost.
+        sessions[4].shutdown(std::net::Shutdown::Write).expect("shut down");
+        let lossy = sessions[3].local_addr().expect("an address").port();
+        cluster.outside.sh(&format!(
+            "nft 'add table ip loss; add chain ip loss in {{ type filter hook input priority 0; }}; \
+             add rule ip loss in tcp dport {lossy} tcp flags syn numgen inc mod 9 0 drop'"
+        ));
         cluster.service("/db").instances.clear();
         let _replacement = has_replacement.then(|| cluster.start("/db", 0, "new"));
         for (index, mut session) in sessions.into_iter().enumerate() {

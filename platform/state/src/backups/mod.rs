@@ -21,6 +21,7 @@ pub use self::decide::Command;
 pub(crate) use self::decide::decide;
 pub use self::event::Event;
 use crate::Sealed;
+use crate::namespaces::prefix_of;
 
 /// The context in which the repository's secrets are sealed.
 pub const SECRETS_CONTEXT: &str = "backups/secrets";
@@ -28,6 +29,8 @@ pub const SECRETS_CONTEXT: &str = "backups/secrets";
 pub const CLUSTER: &str = "/cluster";
 pub const REPOSITORY: &str = "/repository";
 pub const DELETION: &str = "/deletion";
+/// How many backups of its volumes a team may request in a day, beyond which they would crowd the catalog.
+const DAILY_BACKUPS_MAX: usize = 500;
 /// The delay before a failed backup is tried again, unless one is requested.
 const RETRY_MS: u64 = 600_000;
 
@@ -252,6 +255,19 @@ impl State {
     pub fn latest_times(&self) -> BTreeMap<Cow<'_, str>, Time> {
         let all = self.catalog.values();
         all.flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.at))).collect()
+    }
+
+    /// Rejects a member's request for a backup of a path, if its namespace has had too many within a day.
+    pub fn check_allowance(&self, path: &str, now: Time) -> Result<(), String> {
+        let is_own = |volume: &Volume| prefix_of(&volume.owner) == prefix_of(path);
+        let recent =
+            self.catalog.values().filter(|backup| now.since_ms(backup.at) < retention::DAY_MS);
+        match recent.filter(|backup| backup.volumes().iter().any(is_own)).count() {
+            count @ DAILY_BACKUPS_MAX.. => Err(format!(
+                "the namespace has had {count} backups within a day, which is the limit"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the backups of blobs, by the blobs' names.

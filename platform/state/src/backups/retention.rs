@@ -7,7 +7,7 @@ use statemachine::Time;
 
 use super::{Content, State};
 
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 
 impl State {
     /// Lists the backups beyond the policy. All of the last day stay, the last of each earlier day for the retention period,

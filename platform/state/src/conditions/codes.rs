@@ -46,14 +46,19 @@ macro_rules! codes {
 codes! {
     SERVICE_DOWN = "service-down", "service", Viewers, State;
     SERVICE_DEGRADED = "service-degraded", "service", Viewers, State;
+    LOGINS_INVALID = "logins-invalid", "service", Viewers, Collected;
     REQUESTS_FAILING = "requests-failing", "service", Viewers, Collected;
     UPDATE_STALLED = "update-stalled", "service", Viewers, State;
     UPDATE_FAILED = "update-failed", "service", Viewers, State;
     UPDATE_ROLLED_BACK = "update-rolled-back", "service", Viewers, State;
+    SCALING_LIMITED = "scaling-limited", "service", Viewers, State;
     JOB_FAILED = "job-failed", "job", Viewers, State;
     AGENT_DISCONNECTED = "agent-disconnected", "host", Everyone, State;
     AGENT_UNREACHABLE = "agent-unreachable", "host", Everyone, State;
     AGENT_UNHEALTHY = "agent-unhealthy", "host", Everyone, State;
+    MEMORY_LOW = "memory-low", "host", Everyone, Report;
+    DISK_LOW = "disk-low", "host", Everyone, Report;
+    AGENT_MAINTENANCE = "agent-maintenance", "host", Everyone, State;
     NODE_CLONED = "node-cloned", "host", Members, Collected;
     NETWORK_FAILING = "network-failing", "host", Members, Report;
     LINK_FAILING = "link-failing", "host", Members, Report;
@@ -65,6 +70,7 @@ codes! {
     RESTORE_UNCONFIRMED = "restore-unconfirmed", "cluster", Everyone, State;
     CERTIFICATE_FAILING = "certificate-failing", "certificate", Viewers, State;
     CERTIFICATE_EXPIRED = "certificate-expired", "certificate", Viewers, State;
+    ROLLBACK_INCOMPLETE = "rollback-incomplete", "group", Members, State;
     BACKUPS_OFF = "backups-off", "group", Members, State;
     BACKUP_OVERDUE = "backup-overdue", "backup", Members, State;
     IMAGE_UNAVAILABLE = "image-unavailable", "image", Members, Collected;

@@ -37,6 +37,9 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<Arc<str>>,
     pub cause: Arc<str>,
+    /// The first hosts that it cannot reach, if it is about network links.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<Arc<str>>,
 }
 
 /// A period in which an object has a problem.
@@ -66,6 +69,7 @@ impl Code {
             owner: matches!(self.kind, "service" | "job").then(|| object.into()),
             host: (self.kind == "host").then(|| object.into()),
             cause: cause.into(),
+            peers: Vec::new(),
         }
     }
 }

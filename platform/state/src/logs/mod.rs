@@ -22,6 +22,9 @@ pub struct State {
     pub url: Option<Arc<str>>,
     /// When it was turned on. A corrected URL keeps that, and so receives the backlog.
     pub since: Option<Time>,
+    /// The name of the secret with the headers that authenticate to the receiver.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers_secret: Option<Arc<str>>,
 }
 
 named! {
@@ -29,7 +32,7 @@ named! {
     #[derive(Clone, Debug)]
     pub enum Command {
         /// Sets the receiver, or turns shipping off.
-        ConfigureLogShipping { url: Option<Arc<str>> },
+        ConfigureLogShipping { url: Option<Arc<str>>, headers_secret: Option<Arc<str>> },
     }
 }
 
@@ -38,7 +41,11 @@ named! {
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     pub enum Event {
         /// The receiver was set, or shipping was turned off.
-        LogShippingConfigured { url: Option<Arc<str>> },
+        LogShippingConfigured {
+            url: Option<Arc<str>>,
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            headers_secret: Option<Arc<str>>,
+        },
     }
 }
 
@@ -47,10 +54,17 @@ pub(crate) fn decide(
     _: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let Command::ConfigureLogShipping { url } = command;
+    let Command::ConfigureLogShipping { url, headers_secret } = command;
     let url = url.as_deref().map(complete).transpose();
     let url = url.map_err(|cause| Rejection::Invalid(format!("invalid receiver: {cause}")))?;
-    Ok(Vec::from_iter((state.as_ref().url != url).then_some(Event::LogShippingConfigured { url })))
+    if headers_secret.is_some() && !url.as_ref().is_some_and(|url| url.starts_with("http")) {
+        return Err(Rejection::Invalid(
+            "syslog has no headers; use the receiver's URL for OTLP".into(),
+        ));
+    }
+    let (current, headers_secret) = (state.as_ref(), headers_secret.clone());
+    let is_changed = current.url != url || current.headers_secret != headers_secret;
+    Ok(Vec::from_iter(is_changed.then_some(Event::LogShippingConfigured { url, headers_secret })))
 }
 
 /// Validates a URL, and adds its default port or path.
@@ -60,7 +74,7 @@ fn complete(text: &str) -> Result<Arc<str>, &'static str> {
     let mut url = url.ok_or(EXPECTED)?;
     if !url.username().is_empty() || url.password().or(url.query()).or(url.fragment()).is_some() {
         return Err(
-            "the journal would show a login or a query; let a collector add the credentials",
+            "the journal would show a login or a query; pass credentials with --headers-secret",
         );
     }
     let has_path = url.path().len() > 1;
@@ -80,16 +94,23 @@ fn complete(text: &str) -> Result<Arc<str>, &'static str> {
 }
 
 impl State {
-    pub(crate) fn apply(&mut self, at: Time, Event::LogShippingConfigured { url }: &Event) {
+    pub(crate) fn apply(
+        &mut self,
+        at: Time,
+        Event::LogShippingConfigured { url, headers_secret }: &Event,
+    ) {
         self.since = url.as_ref().map(|_| self.since.unwrap_or(at));
         self.url.clone_from(url);
+        self.headers_secret.clone_from(headers_secret);
     }
 }
 
 impl Event {
     pub(crate) fn facts(&self) -> Facts {
-        let Self::LogShippingConfigured { url } = self;
-        vec![("url", url.as_deref().unwrap_or("off").to_owned())]
+        let Self::LogShippingConfigured { url, headers_secret } = self;
+        let mut facts = vec![("url", url.as_deref().unwrap_or("off").to_owned())];
+        facts.extend(headers_secret.as_ref().map(|name| ("headers_secret", name.to_string())));
+        facts
     }
 }
 

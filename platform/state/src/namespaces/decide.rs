@@ -1,6 +1,6 @@
 //! Decides the commands about namespaces and administrators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::Time;
 
@@ -49,6 +49,16 @@ pub(crate) fn decide(
             check_share(state, &namespace, path, *mode)?;
             Ok(vec![Event::ShareChanged { namespace, path: path.clone(), mode: *mode }])
         }
+        Command::SetPortGrants { namespace, ports, is_granted } => {
+            set_ports(state, &find(state, namespace)?, ports, *is_granted)
+        }
+        Command::SetIsolation { namespace, is_isolated } => {
+            let (namespace, is_isolated) = (find(state, namespace)?, *is_isolated);
+            let is_change = state.isolated.contains(&namespace) != is_isolated;
+            Ok(Vec::from_iter(
+                is_change.then_some(Event::NamespaceIsolationChanged { namespace, is_isolated }),
+            ))
+        }
         Command::SetFrameworkGrant { principal, grant } => {
             admit(state, [principal].into_iter())?;
             check_framework(state, principal, grant.as_ref())?;
@@ -76,6 +86,28 @@ pub(crate) fn decide(
 /// Returns the name under which a grant is stored. Release 0.3.0 kept the capitals of an email address.
 fn stored_name(member: &Member, is_stored: bool) -> Member {
     if is_stored { member.clone() } else { normalized(member).into() }
+}
+
+fn set_ports(
+    state: &State,
+    namespace: &Name,
+    ports: &BTreeSet<u16>,
+    is_granted: bool,
+) -> Result<Vec<Event>, Rejection> {
+    if ports.is_empty() || ports.contains(&0) {
+        return Err(Rejection::Invalid("expected ports from 1 to 65535".into()));
+    }
+    let (changed, unchanged): (Vec<u16>, Vec<u16>) =
+        ports.iter().partition(|port| state.has_port(namespace, **port) != is_granted);
+    if is_granted && state.ports_of(namespace).count() + changed.len() > GRANTED_MAX {
+        return Err(Rejection::Conflict(format!(
+            "a namespace can have at most {GRANTED_MAX} granted ports"
+        )));
+    } else if let Some(port) = unchanged.first().filter(|_| !is_granted) {
+        return Err(Rejection::NotFound(format!("granted port {port} of '{namespace}'")));
+    }
+    let event = |port| Event::PortGrantChanged { namespace: namespace.clone(), port, is_granted };
+    Ok(changed.into_iter().map(event).collect())
 }
 
 fn check_share(

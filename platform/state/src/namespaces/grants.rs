@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of a namespace's shared directories, and of a framework's users.
+/// The maximum number of a namespace's shared directories and granted ports, and of a framework's users.
 pub(super) const GRANTED_MAX: usize = 100;
 const PATH_BYTES_MAX: usize = 4096;
 

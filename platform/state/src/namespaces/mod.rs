@@ -6,7 +6,7 @@ mod names;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -50,6 +50,12 @@ pub struct State {
     shares: OrdMap<Name, OrdMap<Arc<str>, ShareMode>>,
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     frameworks: OrdMap<Member, FrameworkGrant>,
+    /// The reserved ports that each namespace may publish.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    ports: OrdMap<Name, OrdSet<u16>>,
+    /// The namespaces whose projects cannot connect to each other.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    isolated: OrdSet<Name>,
 }
 
 named! {
@@ -68,6 +74,10 @@ named! {
         SetShare { namespace: Name, path: Arc<str>, mode: Option<ShareMode> },
         /// Lets a principal run a framework. `None` revokes that.
         SetFrameworkGrant { principal: Member, grant: Option<FrameworkGrant> },
+        /// Lets a namespace publish reserved ports, or revokes that.
+        SetPortGrants { namespace: Name, ports: BTreeSet<u16>, is_granted: bool },
+        /// Closes the projects of a namespace to each other, or opens them.
+        SetIsolation { namespace: Name, is_isolated: bool },
     }
 }
 
@@ -87,6 +97,10 @@ named! {
         ShareChanged { namespace: Name, path: Arc<str>, mode: Option<ShareMode> },
         /// A principal got or lost the permissions of a framework. Requires feature level 6.
         FrameworkGrantChanged { principal: Member, grant: Option<FrameworkGrant> },
+        /// A namespace got or lost a reserved port. Requires feature level 7.
+        PortGrantChanged { namespace: Name, port: u16, is_granted: bool },
+        /// The projects of a namespace were closed or opened to each other. Requires feature level 7.
+        NamespaceIsolationChanged { namespace: Name, is_isolated: bool },
     }
 }
 
@@ -144,6 +158,21 @@ impl State {
     /// Returns how a namespace may mount exactly this directory. A path in it could be a member's symlink.
     pub fn share_of(&self, name: &str, path: &str) -> Option<ShareMode> {
         self.shares.get(name)?.get(path.trim_end_matches('/')).copied()
+    }
+
+    /// Iterates over the reserved ports that a namespace may publish.
+    pub fn ports_of(&self, name: &str) -> impl Iterator<Item = u16> {
+        self.ports.get(name).into_iter().flatten().copied()
+    }
+
+    /// Returns whether an administrator has granted a port to a namespace.
+    pub fn has_port(&self, name: &str, port: u16) -> bool {
+        self.ports.get(name).is_some_and(|granted| granted.contains(&port))
+    }
+
+    /// Returns the namespaces whose projects cannot connect to each other.
+    pub fn isolated(&self) -> &OrdSet<Name> {
+        &self.isolated
     }
 
     /// Returns the principals that may run frameworks.
@@ -210,6 +239,11 @@ impl State {
         if let Some(it) = self.administrators().find(|it| !self.memberships.contains_key(*it)) {
             return Err(format!("administrator '{it}' would keep its access after its removal"));
         }
+        if let Some(name) =
+            self.ports.keys().chain(&self.isolated).find(|name| !self.contains(name))
+        {
+            return Err(format!("a later namespace '{name}' would inherit ports or its isolation"));
+        }
         for (member, own) in &self.memberships {
             names::check_member(member)?;
             if let Some(name) = own.keys().find(|it| !self.contains(it)) {
@@ -227,6 +261,8 @@ impl State {
             Event::NamespaceDeleted { name } => {
                 self.namespaces.remove(name);
                 self.shares.remove(name);
+                self.ports.remove(name);
+                self.isolated.remove(name);
                 let members: Vec<Member> =
                     self.members_of(name).map(|(member, _)| member.clone()).collect();
                 for member in members {
@@ -253,6 +289,18 @@ impl State {
                     Some(mode) => own.insert(path.clone(), *mode),
                     None => own.remove(path),
                 };
+            }
+            Event::PortGrantChanged { namespace, port, is_granted: true } => {
+                self.ports.entry(namespace.clone()).or_default().insert(*port);
+            }
+            Event::PortGrantChanged { namespace, port, is_granted: false } => {
+                self.ports.entry(namespace.clone()).or_default().remove(port);
+            }
+            Event::NamespaceIsolationChanged { namespace, is_isolated: true } => {
+                self.isolated.insert(namespace.clone());
+            }
+            Event::NamespaceIsolationChanged { namespace, is_isolated: false } => {
+                self.isolated.remove(namespace);
             }
             Event::FrameworkGrantChanged { principal, grant } => {
                 self.memberships.entry(principal.clone()).or_default();
@@ -287,6 +335,14 @@ impl Event {
                     ("path", path.to_string()),
                     ("mode", mode.into()),
                 ]
+            }
+            Self::PortGrantChanged { namespace, port, is_granted } => vec![
+                ("namespace", namespace.to_string()),
+                ("port", port.to_string()),
+                ("granted", is_granted.to_string()),
+            ],
+            Self::NamespaceIsolationChanged { namespace, is_isolated } => {
+                vec![("namespace", namespace.to_string()), ("isolated", is_isolated.to_string())]
             }
             Self::FrameworkGrantChanged { principal, grant } => {
                 let mut facts = vec![("member", principal.to_string())];

@@ -31,6 +31,13 @@ fn command() -> impl Strategy<Value = Command> {
                 level
             }
         ),
+        (select(NAMES), 0..3_u16, any::<bool>()).prop_map(|(name, port, is_granted)| {
+            Command::SetPortGrants { namespace: name.into(), ports: [port].into(), is_granted }
+        }),
+        (select(NAMES), any::<bool>()).prop_map(|(name, is_isolated)| Command::SetIsolation {
+            namespace: name.into(),
+            is_isolated
+        }),
         (select(MEMBERS), any::<bool>()).prop_map(|(member, is_administrator)| {
             Command::SetAdministrator { member: member.into(), is_administrator }
         }),
@@ -44,6 +51,7 @@ proptest! {
     fn permissions_follow_the_accepted_commands(commands in proptest::collection::vec(command(), 0..80)) {
         let mut state = crate::State::default();
         let (mut levels, mut administrators, mut known) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut granted, mut isolated) = (BTreeMap::new(), BTreeMap::new());
         for command in commands {
             if run(&mut state, command.clone()) {
                 match command {
@@ -51,7 +59,15 @@ proptest! {
                         levels.extend(members.into_iter().map(|(it, level)| ((it, name.clone()), Some(level))));
                     }
                     Command::SetShare { .. } | Command::SetFrameworkGrant { .. } => {}
-                    Command::DeleteNamespace { name } => levels.retain(|(_, it), _| *it != name),
+                    Command::SetPortGrants { namespace, ports, is_granted } => {
+                        granted.extend(ports.into_iter().map(|port| ((namespace.to_string(), port), is_granted)));
+                    }
+                    Command::SetIsolation { namespace, is_isolated } => isolated.extend([(namespace.to_string(), is_isolated)]),
+                    Command::DeleteNamespace { name } => {
+                        levels.retain(|(_, it), _| *it != name);
+                        granted.retain(|(owner, _), _| **owner != *name);
+                        isolated.remove(&*name);
+                    }
                     Command::SetMember { namespace, member, level } => drop(levels.insert((member, namespace), level)),
                     Command::SetAdministrator { member, is_administrator: true } => drop(administrators.insert(member)),
                     Command::SetAdministrator { member, .. } => drop(administrators.remove(&member)),
@@ -63,6 +79,9 @@ proptest! {
             let found = state.namespaces.memberships_of("ann", ["dev"]);
             prop_assert_eq!(found.is_some(), own.iter().any(|it| known.contains(*it)));
             for name in NAMES {
+                let ports = (1..3).filter(|port| granted.get(&((*name).to_owned(), *port)) == Some(&true));
+                prop_assert!(state.namespaces.ports_of(name).eq(ports));
+                prop_assert_eq!(state.namespaces.isolated().contains(*name), isolated.get(*name) == Some(&true));
                 let level = |member: &&str| levels.get(&((*member).into(), (*name).into())).copied().flatten();
                 let found = found.as_ref().and_then(|it| it.get(*name)).copied();
                 prop_assert_eq!(found, own.iter().filter_map(level).max());

@@ -1,6 +1,7 @@
 //! What a Compose project retains apart from its workloads: the digests of its pulled images, and the hosts on which its
 //! removed services have left files. A project is named by its group, such as `/shop`.
 
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
+pub use self::sources::{SOURCE_BYTES_MAX, Sources};
 use crate::namespaces::prefix_of;
 use crate::{Facts, Rejection};
 
@@ -26,6 +28,8 @@ const SHA256_DIGITS: usize = 64;
 #[serde(default)]
 pub struct State {
     pub projects: Arc<BTreeMap<Arc<str>, Arc<Project>>>,
+    #[serde(skip_serializing_if = "Sources::is_empty")]
+    pub sources: Sources,
 }
 
 /// The records of one project.
@@ -36,6 +40,8 @@ pub struct Project {
     pub images: BTreeMap<String, String>,
     /// By the last segment of a service's id.
     pub homes: BTreeMap<String, Home>,
+    /// Whether it neither reaches other projects, nor they it.
+    pub is_isolated: bool,
 }
 
 /// The host paths that a service has written to.
@@ -51,6 +57,7 @@ pub struct Home {
 pub enum Record {
     Image { name: String, digest: Option<String> },
     Home { service: String, home: Option<Home> },
+    Isolation { is_isolated: bool },
 }
 
 named! {
@@ -59,6 +66,8 @@ named! {
     pub enum Command {
         /// Sets or deletes some records of a project.
         ChangeProject { project: Arc<str>, records: Vec<Record> },
+        /// Deletes what remains of a project. The scheduler checks that it has no workload.
+        DeleteProject { project: Arc<str> },
     }
 }
 
@@ -68,6 +77,8 @@ named! {
     pub enum Event {
         /// A record was set or deleted.
         ProjectRecordChanged { project: Arc<str>, record: Record },
+        /// The records of a project were deleted, with the definitions of its removed services.
+        ProjectDeleted { project: Arc<str> },
     }
 }
 
@@ -76,7 +87,16 @@ pub(crate) fn decide(
     _: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let (all, Command::ChangeProject { project, records }) = (&state.as_ref().projects, command);
+    match command {
+        Command::ChangeProject { project, records } => change(state.as_ref(), project, records),
+        Command::DeleteProject { project } => {
+            Ok(vec![Event::ProjectDeleted { project: project.clone() }])
+        }
+    }
+}
+
+fn change(state: &State, project: &Arc<str>, records: &[Record]) -> Result<Vec<Event>, Rejection> {
+    let all = &state.projects;
     let mut changed = all.get(project).map(|known| Project::clone(known)).unwrap_or_default();
     let mut events = Vec::new();
     for record in records {
@@ -109,7 +129,7 @@ pub(crate) fn decide(
 impl Command {
     /// Returns the group of its project.
     pub fn project(&self) -> &str {
-        let Self::ChangeProject { project, .. } = self;
+        let (Self::ChangeProject { project, .. } | Self::DeleteProject { project }) = self;
         project
     }
 }
@@ -134,7 +154,7 @@ impl Record {
             Self::Home { home: Some(home), .. } if home.hosts.is_empty() => {
                 Err("a service needs at least one host")
             }
-            Self::Image { .. } | Self::Home { .. } => Ok(()),
+            Self::Image { .. } | Self::Home { .. } | Self::Isolation { .. } => Ok(()),
         }
     }
 }
@@ -154,6 +174,9 @@ impl Project {
         match record {
             Record::Image { name, digest } => put(&mut self.images, name, digest.as_ref()),
             Record::Home { service, home } => put(&mut self.homes, service, home.as_ref()),
+            Record::Isolation { is_isolated } => {
+                std::mem::replace(&mut self.is_isolated, *is_isolated) != *is_isolated
+            }
         }
     }
 
@@ -164,21 +187,27 @@ impl Project {
             self.images.keys().chain(self.images.values()).chain(self.homes.keys()).chain(of_homes);
         texts.map(|text| text.len() + TEXT_OVERHEAD).sum::<usize>()
             + name.len() * (self.images.len() + self.homes.len())
+            + usize::from(self.is_isolated) * (name.len() + TEXT_OVERHEAD)
     }
 }
 
 impl State {
-    pub(crate) fn apply(
-        &mut self,
-        _: Time,
-        Event::ProjectRecordChanged { project, record }: &Event,
-    ) {
+    pub(crate) fn apply(&mut self, _: Time, event: &Event) {
         let all = Arc::make_mut(&mut self.projects);
+        let (project, record) = match event {
+            Event::ProjectRecordChanged { project, record } => (project, record),
+            Event::ProjectDeleted { project } => return drop(all.remove(project)),
+        };
         let changed = Arc::make_mut(all.entry(project.clone()).or_default());
         changed.set(record);
         if *changed == Project::default() {
             all.remove(project);
         }
+    }
+
+    /// Iterates over the groups of the isolated projects.
+    pub fn isolated(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.projects.iter().filter(|(_, project)| project.is_isolated).map(|(group, _)| group)
     }
 
     /// Deletes the records in a namespace, which a later one with that name must not inherit.
@@ -189,13 +218,17 @@ impl State {
 
 impl Event {
     pub(crate) fn facts(&self) -> Facts {
-        let Self::ProjectRecordChanged { project, record } = self;
+        let (project, record) = match self {
+            Self::ProjectRecordChanged { project, record } => (project, record),
+            Self::ProjectDeleted { project } => return vec![("project", project.to_string())],
+        };
         let mut facts = vec![("project", project.to_string())];
         match record {
             Record::Image { name, digest } => {
                 facts.push(("image", name.clone()));
                 facts.extend(digest.clone().map(|digest| ("digest", digest)));
             }
+            Record::Isolation { is_isolated } => facts.push(("isolated", is_isolated.to_string())),
             Record::Home { service, home } => {
                 facts.push(("name", service.clone()));
                 facts.extend(home.as_ref().map(|home| ("hosts", home.hosts.join(","))));

@@ -53,6 +53,7 @@ impl State {
         self.people.visit_sealed(visit);
         self.ingress.visit_sealed(visit);
         self.backups.visit_sealed(visit);
+        self.projects.sources.visit_sealed(visit);
         let secrets = &mut self.secrets.secrets;
         for name in secrets.keys().cloned().collect::<Vec<_>>() {
             let Some(secret) = secrets.get_mut(&name) else { continue };

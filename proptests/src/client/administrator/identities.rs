@@ -156,6 +156,18 @@ pub(super) fn namespace(rng: &mut Rng) -> Order {
             let (path, mode) = ("/data".into(), Some(namespaces::ShareMode::ReadWrite));
             (namespaces::Command::SetShare { namespace: name, path, mode }, None)
         }
+        6 if level.is_none() => (
+            namespaces::Command::SetIsolation { namespace: name, is_isolated: rng.chance(700) },
+            None,
+        ),
+        6 if level == Some(Level::Viewer) => (
+            namespaces::Command::SetPortGrants {
+                namespace: name,
+                ports: [25, 53].into(),
+                is_granted: rng.chance(700),
+            },
+            None,
+        ),
         5 | 6 => (namespaces::Command::SetMember { namespace: name, member, level }, None),
         _ => {
             let is_administrator = rng.chance(500);

@@ -36,13 +36,16 @@ pub(super) fn reference(state: &State, rng: &mut Rng) -> Option<String> {
     rng.pick(&all).cloned()
 }
 
-/// Records or deletes the digest of a project's pulled image.
+/// Records or deletes the digest of a project's pulled image, and its isolation.
 pub(super) fn pull(rng: &mut Rng) -> platform_state::projects::Command {
     use platform_state::projects::{Command, Record};
     let digest = rng.chance(700).then(|| format!("sha256:{:064}", rng.below(3)));
     let project = if rng.chance(500) { "/shop" } else { "/blog/site" }.into();
     Command::ChangeProject {
         project,
-        records: vec![Record::Image { name: "web:1".into(), digest }],
+        records: vec![
+            Record::Isolation { is_isolated: digest.is_some() },
+            Record::Image { name: "web:1".into(), digest },
+        ],
     }
 }

@@ -55,8 +55,15 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
             Subject::Namespaces => Some(identities::namespace(rng)),
             Subject::Secrets => resources::secret(&scheduler, now, rng),
             Subject::Network if has_grants && rng.chance(100) => {
-                let url = rng.chance(700).then(|| one_of(&RECEIVERS, rng).into());
-                Some((platform_state::logs::Command::ConfigureLogShipping { url }.into(), None))
+                let url: Option<std::sync::Arc<str>> =
+                    rng.chance(700).then(|| one_of(&RECEIVERS, rng).into());
+                let is_otlp = url.as_deref().is_some_and(|url: &str| url.starts_with("http"));
+                let headers_secret = (is_otlp && now.0 % 2 == 0).then(|| "ops/logs".into());
+                Some((
+                    platform_state::logs::Command::ConfigureLogShipping { url, headers_secret }
+                        .into(),
+                    None,
+                ))
             }
             Subject::Network => Some(resources::network(&state.network, rng)),
             Subject::Certificates => {
@@ -66,6 +73,14 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
             Subject::Routes => {
                 route(quorum, env);
                 None
+            }
+            Subject::Images if now.0.is_multiple_of(8) => {
+                let id = one_of(&ROUTED, rng)
+                    .rsplit_once('/')
+                    .map(|(group, _)| group)
+                    .filter(|group| !group.is_empty());
+                let project = id.unwrap_or(super::compose_file::GROUP).into();
+                Some((platform_state::projects::Command::DeleteProject { project }.into(), None))
             }
             Subject::Images if rng.chance(150) => Some((images::pull(rng).into(), None)),
             Subject::Images => {

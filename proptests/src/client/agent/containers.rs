@@ -18,6 +18,7 @@ use super::settings::NullOutlet;
 use crate::client::compose_file::STEP;
 use crate::client::container::{Awaited, SERVICE};
 use crate::client::job_owner::SHORT_ARRAY;
+use crate::client::site::MONITOR_MS;
 use crate::client::{Container, ContainerEvent, ProcessState, Program};
 use crate::environment::Environment;
 use crate::invariants::launches;
@@ -210,7 +211,12 @@ impl Agent {
             None => ContainerEvent::Finish(task_id.to_owned(), state),
         };
         if program.as_ref().is_some_and(|it| it.crashes(self.number, env.healed)) {
-            self.schedule(id, CRASH_MS_MAX, exit(1 << 8, None), env);
+            let within_ms = if program.as_ref().is_some_and(Program::is_site) {
+                MONITOR_MS
+            } else {
+                CRASH_MS_MAX
+            };
+            self.schedule(id, within_ms, exit(1 << 8, None), env);
         } else if program.as_ref().is_some_and(|it| it.workload == SHORT_ARRAY) {
             // Some agents ignore the marker.
             if task_launch::LaunchMessage::of(task, None).is_ok_and(|message| message.may_be_slot)

@@ -53,6 +53,10 @@ impl Agent {
             task.health_check.as_ref().is_some_and(|it| it.grace_period_seconds() > 0.0);
         let startup_ms = if is_patient { env.rng.below(2_000) } else { 0 };
         container.healthy_at = (!crashes && !is_unhealthy).then_some(env.now + startup_ms);
+        if program.is_site() {
+            container.healthy_at =
+                (program.release != Release::Unhealthy).then(|| env.now + env.rng.below(1_500));
+        }
         let message = LaunchMessage::of(task, None).unwrap_or_default();
         let shared = message.mounts.values().find_map(|mount| match mount {
             Mount::Group(volume) => Some(volume.id.clone()),
@@ -129,23 +133,28 @@ impl Agent {
         }
     }
 
-    /// Runs a container's health check, and schedules the next.
+    /// Runs a container's health check or probes its port, and schedules the next.
     pub(super) fn probe(&mut self, id: &str, generation: Generation, env: &mut Environment) {
         let is_current = self.up && self.generation == generation;
         let Some(container) = self.containers.all.get_mut(id).filter(|_| is_current) else {
             return;
         };
         let Some(task) = &container.command else { return };
-        if !env.healed && env.rng.chance(3) {
+        let is_port = Program::of(task).is_some_and(|program| program.is_site());
+        if !is_port && !env.healed && env.rng.chance(3) {
             container.healthy_at = None;
         }
         let is_healthy = container.healthy_at.is_some_and(|at| at <= env.now);
-        env.oracle.workloads.probed(&task.task_id.value, is_healthy);
+        if !is_port {
+            env.oracle.workloads.probed(&task.task_id.value, is_healthy);
+        } else if is_healthy {
+            env.oracle.workloads.updates.opened(&task.task_id.value);
+        }
         self.inputs.push_back(Input::Checked {
             executor: container.executor.clone(),
             container_id: id.to_owned(),
             result: (
-                CheckKind::Health(0),
+                if is_port { CheckKind::Port(0) } else { CheckKind::Health(0) },
                 CheckResult::Connected(is_healthy),
                 CheckDetails::default(),
             ),

@@ -23,6 +23,9 @@ impl Oracle {
             secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
+        if record.is_some() {
+            all.updates.started(&process.start.program);
+        }
         let findings = [
             fetched.map(|it| process.secret = it),
             all.data.alone(&process, record.is_none(), all.processes.values()),
@@ -121,6 +124,7 @@ impl Oracle {
             secrets::deployed(all, states, &self.scheduled.1),
             self.acknowledged.check(states.scheduler),
             all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
+            all.updates.entry(states.scheduler, self.scheduled.0, &self.scheduled.1),
             all.retries.evicted(&self.scheduled.1),
             all.indexes.entry(&self.scheduled.1),
         ];

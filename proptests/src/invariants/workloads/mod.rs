@@ -15,6 +15,7 @@ mod retries;
 mod root;
 mod runs;
 pub(super) mod secrets;
+mod updates;
 
 use std::collections::BTreeMap;
 
@@ -52,6 +53,8 @@ pub struct Workloads {
     pub root: root::Root,
     /// The attempts of jobs.
     pub indexes: indexes::Indexes,
+    /// The releases of monitored servers.
+    pub updates: updates::Updates,
     /// By task id. A process that has ended stays until the masters know that.
     processes: BTreeMap<String, Process>,
     /// The highest instance count that was ever requested for each service.
@@ -138,6 +141,7 @@ impl Workloads {
         self.outages = outages::Outages::default();
         self.retries = retries::Retries::default();
         self.root.restored();
+        self.updates.restored();
         self.indexes.restored();
     }
 }

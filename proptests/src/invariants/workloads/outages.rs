@@ -9,6 +9,7 @@ use statemachine::Time;
 use crate::client::PULL_FAILURE;
 use crate::client::compose_file::STEP;
 use crate::client::definition::DEADLINE_MS;
+use crate::client::site::SERVERS;
 use crate::invariants::{Violation, require};
 
 /// The journal does not record exactly when its leader was lost.
@@ -53,6 +54,9 @@ impl Outages {
                 Event::ServiceDefined { service, deployment, .. } if service.as_str() == STEP => {
                     self.started.remove(deployment);
                 }
+                // Neither does the crash of a monitored server wait for one.
+                Event::DeploymentEnded { outcome: Outcome::Failed { service, .. }, .. }
+                    if SERVERS.contains(&service.as_str()) && events.iter().any(is_crash) => {}
                 // An agent's rejection does not wait for the deadline.
                 Event::DeploymentEnded { outcome: Outcome::Failed { cause, .. }, .. }
                     if cause.ends_with(PULL_FAILURE) => {}
@@ -70,4 +74,8 @@ impl Outages {
         }
         Ok(())
     }
+}
+
+fn is_crash(event: &Event) -> bool {
+    matches!(event, Event::FailureRecorded { failure, .. } if failure.state.is_terminal())
 }

@@ -32,6 +32,8 @@ pub enum SchedulerKind {
     Preemptible,
     /// An agent that is not offered because of a fault or a claim.
     Exclusion,
+    /// A retained release of a Compose project.
+    Release,
 }
 
 impl SchedulerKind {
@@ -42,6 +44,7 @@ impl SchedulerKind {
             Self::Group => "groups",
             Self::Deployment => "deployments",
             Self::Retained => "retained volumes",
+            Self::Release => "releases",
             Self::Job => "jobs",
             Self::Run => "runs",
             Self::Preemptible => "preemptible roles",
@@ -51,7 +54,7 @@ impl SchedulerKind {
 
     /// Returns the number of leading facts that identify an item of this kind.
     pub(super) fn name_facts(self) -> usize {
-        if self == Self::Run { 2 } else { 1 }
+        if matches!(self, Self::Run | Self::Release) { 2 } else { 1 }
     }
 }
 
@@ -82,6 +85,23 @@ pub(super) fn items(states: &States) -> Items<'_> {
     }
     for (id, it) in &state.deployments {
         add(SchedulerKind::Deployment, id.to_string(), 0, deployment(it), None, Vec::new());
+    }
+    for (project, history) in &state.projects {
+        for release in history.all() {
+            let facts = Builder::default()
+                .text("group", project)
+                .number("release", release.number)
+                .text("state", release.stage.name().to_uppercase())
+                .text("author", author(release.author.as_ref()));
+            add(
+                SchedulerKind::Release,
+                project.to_string(),
+                release.number,
+                facts,
+                None,
+                Vec::new(),
+            );
+        }
     }
     for (id, it) in &state.retained {
         let facts = Builder::default()

@@ -217,7 +217,8 @@ impl Draft {
         else {
             return;
         };
-        self.claimant = Some(claimant).filter(|it| search.may_view(it, eviction.at));
+        self.claimant = Some(claimant)
+            .filter(|it| eviction.framework.is_none() && search.may_view(it, eviction.at));
         let text = if self.claimant.is_some() {
             eviction.explain(victim)
         } else {
@@ -255,6 +256,9 @@ impl Draft {
                     }
                     _ => self.set("updated", "was updated"),
                 }
+            }
+            (Scheduled::ServiceAutoscaled { step, .. }, _) => {
+                self.set("scaled", &format!("scaled itself {step}"))
             }
             (Scheduled::JobDefined { .. }, _) => self.set("updated", "was defined"),
             (Scheduled::ServiceDeleted { .. } | Scheduled::JobDeleted { .. }, _) => {

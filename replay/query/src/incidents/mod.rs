@@ -5,6 +5,7 @@
 mod conditions;
 mod describe;
 mod merge;
+mod placements;
 mod scope;
 mod search;
 mod trace;
@@ -111,6 +112,9 @@ pub fn incidents(
         }
     }
     conditions::add(search, &mut report, question.limit.min(LIMIT_MAX));
+    if is_workload {
+        placements::add(search, &mut report, question.limit)?;
+    }
     // A deletion explains why nothing has happened since.
     if is_workload && report.actions.is_empty() {
         for name in scope
@@ -176,8 +180,14 @@ fn collect(
         None
     };
     let founding = founding.map(|(place, _)| place.index);
+    let mut moved = BTreeSet::new();
     for index in entries {
         let entry = search.entry(index)?;
+        for event in entry.scheduled.iter().flat_map(|record| &record.events) {
+            if let Event::MoveEnded { instance, failure: None, .. } = event {
+                moved.insert(*instance);
+            }
+        }
         for note in entry.notes() {
             let is_selected = match &note.object {
                 Object::Workload(name) => {
@@ -188,7 +198,8 @@ fn collect(
             };
             let is_stalled =
                 matches!(note.event, Recorded::Scheduler(it, _) if stalled_task(it).is_some());
-            if is_selected && !note.is_routine && !is_stalled {
+            let has_moved = matches!(note.event, Recorded::Scheduler(Event::InstanceWithdrawn { instance, .. }, _) if moved.contains(instance));
+            if is_selected && !note.is_routine && !is_stalled && !has_moved {
                 let draft = Draft::of(search, &entry, &note)?;
                 if scope.agents.is_empty()
                     || draft.agent.is_some_and(|it| scope.agents.contains(&it))

@@ -59,11 +59,11 @@ pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
             it.tasks.iter().filter(|key| frame.state.tasks.contains_key(*key)).count().into()
         }),
         ("resources", |_, it| it.total.to_string().into()),
-        ("cpus", |_, it| Cell::sum(&it.used, &Name::Cpus)),
+        ("cpus", |_, it| Cell::sum(&it.used.filtered(|resource| !resource.revocable), &Name::Cpus)),
         ("mem", |_, it| Cell::sum(&it.used, &Name::Mem)),
         ("disk", |_, it| Cell::sum(&it.used, &Name::Disk)),
         ("gpus", |_, it| Cell::sum(&it.used, &Name::Gpus)),
-        ("total_cpus", |_, it| Cell::sum(&it.total, &Name::Cpus)),
+        ("total_cpus", |_, it| Cell::sum(&it.firm(), &Name::Cpus)),
         ("total_mem", |_, it| Cell::sum(&it.total, &Name::Mem)),
         ("total_disk", |_, it| Cell::sum(&it.total, &Name::Disk)),
         ("total_gpus", |_, it| Cell::sum(&it.total, &Name::Gpus)),

@@ -17,7 +17,7 @@ use statemachine::{
 use super::before::Observer;
 use super::ending::Ending;
 use super::find::Launch;
-use super::motive::Motive;
+use super::motive::{Motive, choice};
 use super::recall::tasks;
 use super::{Step, duration_text, message_suffix, since};
 
@@ -209,6 +209,16 @@ impl<'a> Follower<'a> {
                 let what = if self.ending.is_complete() { None } else { self.what(event, context) };
                 if let Some(what) = what {
                     self.step(Some(index), batch.at, Some(record), what);
+                    if self.is_launch(event)
+                        && let Some(reasons) = choice(&self.key.task, scheduled)
+                    {
+                        self.step(
+                            Some(index),
+                            batch.at,
+                            None,
+                            format!("its host was chosen because {reasons}"),
+                        );
+                    }
                 }
             }
         }

@@ -26,6 +26,7 @@ use statemachine::{State, Status, TaskKey, Time};
 use self::before::Observer;
 use self::find::{Found, Launch};
 use self::follow::Follower;
+pub(crate) use self::motive::choice;
 
 /// How many entries before the launch are searched for declined offers.
 const LOOK_BACK: u64 = 10_000;

@@ -1,4 +1,5 @@
-//! Follows the built-in scheduler's events, to name the deployment and the client behind its kill of a task.
+//! Follows the built-in scheduler's events, to name the deployment and the client behind its kill of a task,
+//! and the reasons for its choice of a host.
 
 use history::notes::reason_of;
 use scheduler_core::model::{JobTask, RunOutcome, Scale, StopCause};
@@ -11,12 +12,33 @@ pub(super) struct Motive {
     deployment: Option<(String, String)>,
     /// The count that a running deployment has set.
     count: Option<u32>,
+    /// The latest change of the count, if autoscaling has lowered it.
+    step: Option<scheduler_core::model::ScaleStep>,
+    is_moving: bool,
     pub(super) text: Option<String>,
 }
 
 fn client(record: &Record) -> String {
     let by = record.principal.as_deref().or(record.origin.as_deref()).map(|it| format!(" by {it}"));
     by.into_iter().chain(reason_of(record).map(|it| format!(" (reason: {it:?})"))).collect()
+}
+
+/// Says why the host of a task was chosen, if these records launch it.
+pub(crate) fn choice(task: &str, records: &[Record]) -> Option<String> {
+    let grounds =
+        records.iter().flat_map(|record| &record.events).find_map(|event| match event {
+            Event::InstanceLaunched { instance, .. }
+                if instance.tasks.iter().any(|own| *own.id == *task) =>
+            {
+                Some(&instance.grounds)
+            }
+            Event::AttemptLaunched { attempt, grounds, .. } if *attempt.task == *task => {
+                Some(grounds)
+            }
+            _ => None,
+        })?;
+    let reasons: Vec<&str> = grounds.iter().map(|ground| ground.describe()).collect();
+    (!reasons.is_empty()).then(|| reasons.join(", and "))
 }
 
 impl Motive {
@@ -40,12 +62,22 @@ impl Motive {
             Event::ServiceDefined { service, scale: Scale::Count(count), .. }
                 if task.starts_with(&service.task_prefix()) =>
             {
-                self.count = Some(*count);
+                (self.count, self.step) = (Some(*count), None);
+            }
+            Event::ServiceAutoscaled { service, step }
+                if task.starts_with(&service.task_prefix()) =>
+            {
+                self.step = (step.to < step.from).then_some(*step);
             }
             Event::DeploymentEnded { deployment, .. }
                 if self.deployment.as_ref().is_some_and(|it| it.0 == deployment.to_string()) =>
             {
                 self.count = None;
+            }
+            Event::MoveStarted { instance, .. } | Event::MoveEnded { instance, .. }
+                if task.contains(&instance.to_string()) =>
+            {
+                self.is_moving = matches!(event, Event::MoveStarted { .. });
             }
             Event::InstanceWithdrawn { instance, stopping, .. }
                 if task.contains(&instance.to_string()) =>
@@ -64,6 +96,9 @@ impl Motive {
     }
 
     fn withdrawal(&self, cause: StopCause, record: &Record) -> Option<String> {
+        if let Some(step) = self.step.filter(|_| cause == StopCause::Surplus) {
+            return Some(format!("its service scaled itself {step}"));
+        }
         let deployed = self
             .deployment
             .as_ref()
@@ -77,6 +112,9 @@ impl Motive {
             }
             (StopCause::Surplus, None) => "its service had more instances than it requires".into(),
             (StopCause::Unhealthy, _) => "its health checks failed".into(),
+            (StopCause::Evacuated, _) if self.is_moving => {
+                "it was replaced on another host to restore the spread".into()
+            }
             (StopCause::Evacuated, _) => {
                 "its agent was drained or scheduled for maintenance".into()
             }

@@ -1,7 +1,9 @@
 //! The namespace of the definition that is being read, and the role and names that follow from it.
 
+use std::sync::Arc;
+
 use platform_state::namespaces::Name;
-use scheduler_core::model::Path;
+use scheduler_core::model::{Path, Spec};
 use statemachine::Role;
 
 use super::Reader;
@@ -11,6 +13,10 @@ use crate::error::Error;
 #[derive(Debug)]
 pub(super) struct Home {
     pub(super) namespace: Name,
+    /// The id of the service, or the name of the job.
+    pub(super) workload: String,
+    /// The definition that it replaces.
+    pub(super) current: Option<Arc<Spec>>,
     /// The role of the service's volumes. It can be from before the namespace, and cannot change.
     volumes: Option<Role>,
 }
@@ -32,7 +38,8 @@ impl Reader<'_> {
             let needs = existing.map(|it| &it.current.spec.needs).filter(|it| it.is_stateful());
             let retained = || state.retained.values().find(|it| it.is_for(id)).map(|it| &it.role);
             let volumes = needs.map(|it| &it.role).or_else(retained).cloned();
-            Home { namespace: namespace.clone(), volumes }
+            let current = state.service(id).map(|service| service.current.spec.clone());
+            Home { namespace: namespace.clone(), workload: id.to_string(), current, volumes }
         });
         let label = id.dns_label();
         // A label that is cut off can end like the name of any namespace.
@@ -53,7 +60,13 @@ impl Reader<'_> {
     /// Starts to read a job.
     pub(super) fn enter_job(&mut self, name: &str) {
         let namespace = self.context.state.platform.namespaces.namespace_of_job(name);
-        self.home = namespace.map(|it| Home { namespace: it.clone(), volumes: None });
+        let current = self.context.state.job(name).map(|job| job.spec.task.clone());
+        self.home = namespace.map(|it| Home {
+            namespace: it.clone(),
+            workload: name.into(),
+            current,
+            volumes: None,
+        });
     }
 
     /// Retains a denial, which replaces all other errors of the request: those could describe a hidden object.

@@ -1,5 +1,6 @@
 //! Turns the definitions of one request into the scheduler's, and bounds the work that the request causes.
 
+mod confine;
 mod home;
 mod job;
 mod needs;
@@ -14,6 +15,7 @@ use scheduler_core::services::CHANGE_BYTES_MAX;
 use scheduler_core::template::{Mount, Template};
 use statemachine::cluster::FeatureLevel;
 
+use self::confine::Refusals;
 use self::home::Home;
 pub use self::origin::StatedOrigin;
 pub use self::ports::HeldPorts;
@@ -35,6 +37,8 @@ pub struct Reader<'a> {
     /// Whether a document without a number of instances keeps the current one, instead of its format's default.
     pub keeps_scale: bool,
     pub origin: StatedOrigin,
+    /// Whether the client is the CLI of release 0.4.0 or earlier, which omits the settings that it cannot parse.
+    pub is_older_cli: bool,
     ports: ServicePorts,
     /// The services and jobs that the request has named.
     names: BTreeSet<String>,
@@ -45,6 +49,7 @@ pub struct Reader<'a> {
     home: Option<Home>,
     /// Set once the request has named a service or job that its principal may not change.
     denial: Option<Error>,
+    refusals: Refusals,
 }
 
 /// Where a definition came from.
@@ -70,12 +75,14 @@ impl<'a> Reader<'a> {
             report: Report::default(),
             keeps_scale: false,
             origin: StatedOrigin::default(),
+            is_older_cli: false,
             ports: ServicePorts::new(held),
             names: BTreeSet::new(),
             patterns: BTreeSet::new(),
             bytes: 0,
             home: None,
             denial: None,
+            refusals: Refusals::default(),
         }
     }
 
@@ -106,7 +113,7 @@ impl<'a> Reader<'a> {
         mut self,
     ) -> Result<(Vec<String>, impl AsRef<[u16]> + Send + Sync + use<>), Error> {
         self.denial.take().map_or(Ok(()), Err)?;
-        self.report.check()?;
+        self.check_fields()?;
         if self.bytes > CHANGE_BYTES_MAX {
             let cause =
                 "the change is too large for one journal entry; split it into several requests";
@@ -115,12 +122,24 @@ impl<'a> Reader<'a> {
         Ok((self.report.ignored, self.ports))
     }
 
-    /// Checks the conditions that services and jobs share, and counts the definition.
-    fn admit(&mut self, name: &str, template: &Template, source: &Source<'_>, field: &str) {
+    /// Rejects the settings of a template that the cluster's feature level lacks.
+    fn check_level(&mut self, name: &str, template: &Template, source: &Source<'_>) {
         let expands = template.containers.iter().any(|it| it.expands_hostname);
         if (expands || template.has_hooks_or_joins()) && !self.context.view.has_level_6() {
             let cause = "hooks, a joined network and {{.Node.Hostname}} require feature level 6; finish upgrading the masters";
             self.report.error((source.locate)("template"), cause);
+        }
+        if template.routes.iter().any(scheduler_core::template::Route::requires_level_7)
+            && !self.context.view.has_level_7()
+        {
+            let cause = "a hold time, an error page and an exact redirect require feature level 7; finish upgrading the masters";
+            self.report.error((source.locate)("template"), cause);
+        }
+        if template.has_project_settings() {
+            self.require(
+                self.context
+                    .require_level_7("A private or shared network, or a volume's kind or pruning,"),
+            );
         }
         if template.has_site_settings() && !self.context.view.has_level_6() {
             let cause = "these settings of a route or a health check require feature level 6; finish upgrading the masters";
@@ -137,6 +156,19 @@ impl<'a> Reader<'a> {
             }
             self.require(self.context.require_level_7("printsDigest"));
         }
+        let mut requests = template
+            .containers
+            .iter()
+            .map(|container| container.resources)
+            .chain(template.pod.as_ref().map(|pod| pod.resources));
+        if requests.any(|resources| resources.bandwidth.0.0 > 0) {
+            self.require(self.context.require_level_7("networkBandwidth"));
+        }
+    }
+
+    /// Checks the conditions that services and jobs share, and counts the definition.
+    fn admit(&mut self, name: &str, template: &Template, source: &Source<'_>, field: &str) {
+        self.check_level(name, template, source);
         let (report, encoded) = (&mut self.report, template.encode().len());
         let mut error = |field: &str, cause: &str| report.error((source.locate)(field), cause);
         if !self.names.insert(name.to_owned()) {

@@ -13,6 +13,7 @@ use statemachine::resources::Scalar;
 use super::{Reader, Source};
 use crate::schema::ITEMS_MAX;
 
+const PREFERENCES_MAX: usize = 16;
 const PRIORITY_MAX: i32 = 1_000_000;
 /// The maximum number of regular expressions in one definition. Each takes up to 9 KB once it is used.
 const PATTERNS_MAX: usize = 64;
@@ -40,8 +41,18 @@ impl Reader<'_> {
         placement: &Placement,
         source: &Source<'_>,
     ) -> Needs {
-        let Placement { role, priority, constraints, avoids_unreserved, avoids_reserved } =
-            placement;
+        let mut placement = placement.clone();
+        if !self.context.view.has_level_7() && placement.preferences.len() <= PREFERENCES_MAX {
+            placement.restrict_to_level_6();
+        }
+        let Placement {
+            role,
+            priority,
+            constraints,
+            preferences,
+            avoids_unreserved,
+            avoids_reserved,
+        } = &placement;
         let is_stateful = !template.volumes.is_empty();
         let role = self.role(role.as_deref(), is_stateful || template.has_group_volumes());
         let constraints = self.constraints(constraints, source);
@@ -58,6 +69,12 @@ impl Reader<'_> {
             let cause = "must accept some resources, and unreserved ones with persistent volumes";
             error("placement/avoidsUnreserved", cause);
         }
+        let fields: Result<Vec<Field>, String> = match preferences.len() {
+            ..=PREFERENCES_MAX => preferences.iter().map(|name| field_of(name)).collect(),
+            _ => Err(format!("must be at most {PREFERENCES_MAX}")),
+        };
+        let preferences =
+            fields.inspect_err(|cause| error("placement/preferences", cause)).unwrap_or_default();
         let port = |(task, it): (usize, &Port)| {
             Some(model::Port { task, fixed: Some(it.host?).filter(|it| *it != 0) })
         };
@@ -70,6 +87,7 @@ impl Reader<'_> {
             ports: template.ports().filter_map(port).collect(),
             volumes,
             constraints,
+            preferences,
         }
     }
 
@@ -160,14 +178,7 @@ impl Reader<'_> {
                 return Err(format!("the operator must be {all}"));
             }
         };
-        let field = match field.as_str() {
-            "" => return Err("the field must not be empty".into()),
-            "hostname" | "@hostname" => Field::Hostname,
-            "@region" => Field::Region,
-            "@zone" => Field::Zone,
-            name => Field::Attribute(name.into()),
-        };
-        Ok(Constraint { field, operator })
+        Ok(Constraint { field: field_of(field)?, operator })
     }
 
     /// Validates a pattern. The result compiles again on first use, so a version that never runs stays small.
@@ -189,8 +200,24 @@ impl Reader<'_> {
     }
 }
 
-fn amounts(Resources { cpus, mem, disk, gpus }: Resources) -> Amounts {
-    Amounts { cpus: cpus.0, mem: mem.0, disk: disk.0, gpus: Scalar::from_f64(gpus.into()) }
+fn field_of(name: &str) -> Result<Field, String> {
+    Ok(match name {
+        "" => return Err("the field must not be empty".into()),
+        "hostname" | "@hostname" => Field::Hostname,
+        "@region" => Field::Region,
+        "@zone" => Field::Zone,
+        name => Field::Attribute(name.into()),
+    })
+}
+
+fn amounts(Resources { cpus, mem, disk, gpus, bandwidth }: Resources) -> Amounts {
+    Amounts {
+        cpus: cpus.0,
+        mem: mem.0,
+        disk: disk.0,
+        gpus: Scalar::from_f64(gpus.into()),
+        bandwidth: bandwidth.0,
+    }
 }
 
 fn volume(Volume { name, size, max_size, disk, constraints: _ }: &Volume) -> model::Volume {

@@ -66,6 +66,7 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
         fatal_exit_codes: no_retry_exit_codes.clone(),
         is_gang: given.gang,
         ends_with_leader: given.end_with_leader,
+        is_preemptible: given.preemptible,
     }
 }
 

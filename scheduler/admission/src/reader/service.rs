@@ -5,11 +5,11 @@ use std::sync::Arc;
 use scheduler_core::model::{
     BackoffPolicy, Kind, Path, Scale, Service, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy,
 };
+use scheduler_core::services::autoscale::kept_scale;
 use scheduler_core::services::{DEPENDENCIES_MAX, Definition, secrets};
 use scheduler_core::template::{Container, Network, Seconds, Template};
 
 use super::{Reader, Source};
-use crate::confinement;
 use crate::definition::{Backoff, ServiceDefinition, Unreachable, Update};
 use crate::rules::Errors;
 
@@ -63,6 +63,9 @@ impl Reader<'_> {
         if !self.context.view.has_level_6() {
             given.template.restrict_checks_to_level_5();
         }
+        if let Some(service) = self.context.state.service(&id) {
+            self.keep_private(&mut given.template, &service.current.spec.template);
+        }
         self.complete_ports(&id, &mut given.template, &source);
         self.admit(id.as_str(), &given.template, &source, "id");
         if given.template.containers.iter().any(|it| it.default_arguments.is_some()) {
@@ -72,6 +75,7 @@ impl Reader<'_> {
         if given.lifecycle.keeps_containers {
             self.require(self.context.require_level_6("Keeping containers"))?;
         }
+        self.check_scaling(&id, &given, &source)?;
         // An older client must not undo it.
         given.lifecycle.keeps_containers |= self
             .context
@@ -98,8 +102,34 @@ impl Reader<'_> {
         }
         spec.origin = self.origin_of(&spec, running.map(AsRef::as_ref));
         let spec = identify(spec, existing.map(AsRef::as_ref));
+        let scale = kept_scale(existing.map(AsRef::as_ref), &spec, scale);
         let is_valid = self.report.errors.len() == errors && !self.is_exhausted();
         is_valid.then_some(Definition { id, spec, scale, restart: false, restores: None })
+    }
+
+    fn check_scaling(
+        &mut self,
+        id: &Path,
+        given: &ServiceDefinition,
+        source: &Source<'_>,
+    ) -> Option<()> {
+        let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
+        crate::autoscale::check(given, &mut error);
+        let current = self.context.state.service(id).map(|service| &service.current.spec);
+        if self.is_older_cli
+            && current.is_some_and(|spec| {
+                spec.lifecycle.autoscale.is_some() || spec.needs.total().bandwidth.0 > 0
+            })
+        {
+            error(
+                "id",
+                "has autoscaling or a bandwidth, which this CLI would remove; upgrade `mesolith`",
+            );
+        }
+        given
+            .lifecycle
+            .autoscale
+            .map_or(Some(()), |_| self.require(self.context.require_level_7("Autoscaling")))
     }
 
     /// Gives each port on the host network a host port, and each port outside a pod a service port.
@@ -140,7 +170,7 @@ impl Reader<'_> {
             instances: _,
             per_agent: _,
             dependencies: _,
-            template,
+            mut template,
             placement,
             update,
             backoff,
@@ -149,10 +179,7 @@ impl Reader<'_> {
             lifecycle,
         } = given;
         let needs = Arc::new(self.needs(&template, &placement, &source));
-        let is_confined = self
-            .home
-            .as_ref()
-            .is_some_and(|it| confinement::check(self.context, &it.namespace, &template).is_ok());
+        let is_confined = self.confine(&mut template, placement.priority, &source);
         let error =
             &mut |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         crate::rules::check_lifecycle(&lifecycle, &template, update, error);
@@ -266,13 +293,20 @@ fn unreachable_policy(
 /// Sets the fingerprint. A definition that launches like an earlier version gets that version's, so neither another
 /// format nor another release restarts an instance. A definition that changes nothing becomes the current one.
 fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
+    // As under Docker, a published port gets another target only with new instances, which show that they open it.
+    let keeps_targets = |other: &Spec| {
+        !spec.is_compose() || spec.template.moved_ports(&other.template).next().is_none()
+    };
     let is_alike = |other: &Spec| {
-        other.needs == spec.needs && other.template.unrouted() == spec.template.unrouted()
+        other.needs.runs_like(&spec.needs)
+            && keeps_targets(other)
+            && other.template.unrouted() == spec.template.unrouted()
     };
     let current = existing.map(|it| &it.current.spec);
     let kept = current.filter(|it| {
         it.delivered_secrets().eq(spec.delivered_secrets())
-            && it.needs == spec.needs
+            && it.needs.runs_like(&spec.needs)
+            && keeps_targets(it)
             && if spec.labels_in_place {
                 it.template.without_labels().runs_like(&spec.template.without_labels())
             } else {

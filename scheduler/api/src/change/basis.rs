@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use platform_state::images::Reference;
 use scheduler_admission::Command;
+use scheduler_core::model::releases::History;
 use scheduler_core::model::{JobName, JobSpec, Path, Spec};
 use scheduler_core::{Event, State, jobs, services};
 use statemachine::{FrameworkId, Time};
@@ -24,6 +25,8 @@ pub(super) struct Basis {
     store: Option<u64>,
     /// The pushed images that it names, and that existed.
     images: Vec<String>,
+    /// The releases that a rollback has chosen from.
+    releases: Option<(Path, Option<Arc<History>>)>,
 }
 
 impl Basis {
@@ -37,7 +40,15 @@ impl Basis {
         let mut services: Vec<&Path> = events.iter().filter_map(Event::service).collect();
         let mut jobs: Vec<&JobName> = events.iter().filter_map(Event::job).collect();
         let mut groups: Vec<&Path> = Vec::new();
+        let mut releases = None;
         match command {
+            Command::Services(services::Command::StartRelease(proposal)) => {
+                services.extend(proposal.request.services.iter().map(|service| &service.id));
+                jobs.extend(proposal.request.jobs.iter().map(|(name, _)| name));
+                releases = proposal.request.undoes.map(|_| {
+                    (proposal.project.clone(), state.projects.get(&proposal.project).cloned())
+                });
+            }
             Command::Services(services::Command::Change(change)) => {
                 services.extend(change.services.iter().map(|it| &it.id));
                 services.extend(change.treatments.keys());
@@ -62,6 +73,7 @@ impl Basis {
             Command::Services(_) | Command::Jobs(_) => {}
         }
         Self {
+            releases,
             framework: state.framework,
             namespaces: state.platform.namespaces.clone(),
             store: (is_conditional || uses_store(command))
@@ -76,6 +88,10 @@ impl Basis {
     /// Returns whether all of it is unchanged.
     pub(super) fn holds(&self, state: &State) -> bool {
         self.framework.is_none_or(|it| state.framework == Some(it))
+            && self
+                .releases
+                .iter()
+                .all(|(project, seen)| state.projects.get(project) == seen.as_ref())
             && self.namespaces == state.platform.namespaces
             && self.store.is_none_or(|it| state.platform.secrets.revision == it)
             && self
@@ -95,6 +111,10 @@ fn specs(command: &Command) -> Vec<&Spec> {
         }
         Command::Jobs(jobs::Command::Change { defined, .. }) => {
             defined.iter().map(|(_, it)| &*it.task).collect()
+        }
+        Command::Services(services::Command::StartRelease(proposal)) => {
+            let services = proposal.request.services.iter().map(|service| &*service.spec);
+            services.chain(proposal.request.jobs.iter().map(|(_, job)| &*job.task)).collect()
         }
         Command::Jobs(jobs::Command::Submit { spec, .. }) => vec![&*spec.task],
         Command::Services(_) | Command::Jobs(_) => Vec::new(),

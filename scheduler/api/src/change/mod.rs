@@ -8,6 +8,7 @@
 mod basis;
 mod condition;
 mod oversize;
+mod parts;
 mod reply;
 
 use std::sync::Arc;
@@ -106,15 +107,21 @@ pub fn prepare(
         if request.flag("forceUnsatisfiable", false)? {
             oversize::unlock(context, &mut command);
         }
-        let events = admit(context, &command, request.flag("dryRun", false)?);
-        // A client must learn of another's change before it overrides that deployment's lock.
-        if matches!(events, Ok(_) | Err(Error::Locked(_))) {
-            condition::check(context, &request, &command, events.as_deref().unwrap_or_default())?;
+        let mut events = Vec::new();
+        for (part, request) in parts::of(&command, &request) {
+            events.extend(check(context, &request, &part)?);
         }
-        let events = events?;
-        data::check_writers(context.state, &request, &command)?;
-        data::check_new_volumes(context, &command)?;
-        released::check_replacement(context.state, &request, &command)?;
+        if let Command::Services(services::Command::StartRelease(proposal)) = &command {
+            let author = context.permissions.principal().map(Into::into);
+            scheduler_core::releases::decide(
+                context.state,
+                context.view,
+                0,
+                proposal,
+                author.as_ref(),
+                None,
+            )?;
+        }
         Ok((
             command,
             Success::new(status, body),
@@ -132,6 +139,9 @@ pub fn prepare(
         {
             let jobs = plans::of_jobs(context, defined, &events, is_dry_run);
             success = Success::new(200, Body::Json(json!(JobChanges { jobs, ignored_fields })));
+        }
+        Command::Services(services::Command::StartRelease(proposal)) if is_dry_run => {
+            return Err(Response::json(200, &parts::plan(context, proposal, events)));
         }
         Command::Services(command)
             if is_dry_run && !matches!(command, services::Command::Adopt(_)) =>
@@ -156,6 +166,23 @@ pub fn prepare(
         ports: Box::new(ports),
         bytes,
     }))
+}
+
+/// Admits a command, and checks the conditions of its request and what it does to data.
+fn check(context: Context<'_>, request: &Request, command: &Command) -> Result<Vec<Event>, Error> {
+    let events = admit(context, command, request.flag("dryRun", false)?);
+    // A client must learn of another's change before it overrides that deployment's lock.
+    if matches!(events, Ok(_) | Err(Error::Locked(_))) {
+        condition::check(context, request, command, events.as_deref().unwrap_or_default())?;
+    }
+    let events = events?;
+    data::check_writers(context.state, request, command)?;
+    if let Command::Services(services::Command::Change(change)) = command {
+        scheduler_admission::autoscale::check_manual_count(context.state, change)?;
+    }
+    data::check_new_volumes(context, command)?;
+    released::check_replacement(context.state, request, command)?;
+    Ok(events)
 }
 
 /// Authorizes a command, and returns the events that it would cause.
@@ -265,7 +292,9 @@ impl Prepared {
     fn execute(&self, transaction: &mut dyn Transaction) -> Result<Reply, Error> {
         let (state, view) = transaction.states();
         // The basis lacks the other services of a group.
-        data::check_writers(state, &self.request, &self.command)?;
+        for (part, request) in parts::of(&self.command, &self.request) {
+            data::check_writers(state, &request, &part)?;
+        }
         match &self.command {
             // Tasks may have ended since the preparation.
             Command::Services(services::Command::Adopt(earlier)) => {

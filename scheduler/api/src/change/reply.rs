@@ -1,6 +1,6 @@
 //! Renders the response to a change that succeeded, also for its retries.
 
-use routes::types::{Started, StartedRun};
+use routes::types::{Started, StartedRelease, StartedRun};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Body, Context, Request, Response};
 use scheduler_core::model::Reply;
@@ -48,11 +48,12 @@ impl Success {
 
     pub(super) fn respond(self, context: Context<'_>, request: &Request, reply: Reply) -> Response {
         let (started, run) = match reply {
-            Reply::Deployment { id, version } => {
+            Reply::Deployment { id, version }
+            | Reply::Release { deployment: Some((id, version)), .. } => {
                 (Some(Started { deployment_id: id.to_string(), version: timestamp(version) }), 0)
             }
             Reply::Run(run) => (None, run),
-            Reply::Done => (None, 0),
+            Reply::Done | Reply::Release { .. } => (None, 0),
         };
         let location = match (&self.body, request.segments().first()) {
             (Body::Service(id) | Body::Created(id), Some(collection)) if self.status == 201 => {
@@ -63,6 +64,19 @@ impl Success {
         let mut response = match self.body {
             Body::Empty | Body::Jobs => Response::new(self.status, Vec::new()),
             Body::Deployment | Body::Created(_) => Response::json(self.status, &started),
+            Body::Release => {
+                let (deployment_id, version) =
+                    started.clone().map(|own| (own.deployment_id, own.version)).unzip();
+                let (release, is_new) = if let Reply::Release { number, is_new, .. } = reply {
+                    (Some(number), is_new)
+                } else {
+                    (None, false)
+                };
+                Response::json(
+                    self.status,
+                    &StartedRelease { release, is_new, deployment_id, version },
+                )
+            }
             Body::Run => {
                 Response::json(self.status, &StartedRun { run, unsatisfiable: self.unsatisfiable })
             }

@@ -33,12 +33,7 @@ pub(super) fn control(
         if service.current.spec.kind == Kind::Pod {
             return Err(Error::Conflict(format!("{id} is a pod; scale or restart it instead")));
         }
-        let mut spec = service.current.spec.started();
-        if service.current.spec.implies_homes() {
-            let hosts = service.instances.values().map(|it| context.hostname(it.agent));
-            spec.lifecycle.homes =
-                Some(hosts.filter(|it| !it.is_empty()).map(str::to_owned).collect());
-        }
+        let mut spec = service.started_spec(context.view.cluster);
         match action {
             ControlAction::Start => pending.extend(stopped_prerequisites(context, service)),
             ControlAction::Restart => change.treatments.extend([(id.clone(), Treatment::Keep)]),

@@ -2,7 +2,7 @@
 
 use routes::types::{DeploymentProgress, Deployments};
 use scheduler_admission::{Body, Context, Error, Intent};
-use scheduler_core::model::Uuid;
+use scheduler_core::model::{Outcome, Service, Uuid};
 use scheduler_core::services::Command;
 
 use super::Route;
@@ -46,5 +46,19 @@ fn show(context: Context<'_>, id: &str) -> Result<DeploymentProgress, Error> {
     let deployment = found.ok_or_else(|| unknown(id))?;
     let pending = deployment.pending.iter().filter(|_| deployment.outcome.is_none());
     let pending = summaries(context, pending.filter_map(|id| context.state.services.get(id)));
-    Ok(DeploymentProgress { deployment: outcome(deployment), pending })
+    let has_succeeded = matches!(deployment.outcome, Some((_, Outcome::Succeeded)));
+    let deployed = deployment
+        .actions()
+        .take_while(|_| has_succeeded)
+        .filter_map(|action| context.state.service(&action.service));
+    let deployed = deployed.filter(|service| service.current.at == deployment.version);
+    let warnings = deployed.filter_map(|service| port_warning(service)).collect();
+    Ok(DeploymentProgress { deployment: outcome(deployment), pending, warnings })
+}
+
+fn port_warning(service: &Service) -> Option<String> {
+    let ports = service.unopened_ports().join(", ");
+    (!ports.is_empty()).then(|| {
+        format!("{} accepts no connections on port {ports}; check the number, and that it listens on 0.0.0.0", service.id)
+    })
 }

@@ -1,7 +1,7 @@
-//! The routes that grant directories to namespaces, and roles to frameworks.
+//! The routes that isolate namespaces, grant directories and ports to them, and grant roles to frameworks.
 
 use platform_state::namespaces::{Command, FrameworkGrant, ShareMode, prefix_of};
-use routes::types::{self, FrameworkGrants, SharedDirectory};
+use routes::types::{self, FrameworkGrants, GrantedPorts, SharedDirectory};
 use scheduler_admission::{Context, Error, Intent};
 
 use super::Route;
@@ -16,6 +16,18 @@ pub(super) fn routes() -> Vec<Route> {
         Route::change(routes::UNSHARE, |reader, _, name, body: SharedDirectory| {
             set_share(reader.context, name, &body.path, None)
         }),
+        Route::change(routes::GRANT_PORTS, |reader, _, name, body| {
+            set_ports(reader.context, name, body, true)
+        }),
+        Route::change(routes::REVOKE_PORTS, |reader, _, name, body| {
+            set_ports(reader.context, name, body, false)
+        }),
+        Route::action(routes::ISOLATE_NAMESPACE, |reader, _, name| {
+            isolate(reader.context, name, true)
+        }),
+        Route::action(routes::OPEN_NAMESPACE, |reader, _, name| {
+            isolate(reader.context, name, false)
+        }),
         Route::get(routes::FRAMEWORK_GRANTS, |context, _| {
             let all = context.state.platform.namespaces.frameworks().iter();
             let principals = all.map(|(name, grant)| (name.to_string(), render(grant))).collect();
@@ -28,6 +40,25 @@ pub(super) fn routes() -> Vec<Route> {
             Ok(intent(Command::SetFrameworkGrant { principal: name.into(), grant: None }))
         }),
     ]
+}
+
+fn set_ports(
+    context: Context<'_>,
+    name: &str,
+    body: GrantedPorts,
+    is_granted: bool,
+) -> Result<Intent, Error> {
+    context.require_level_7("A granted port")?;
+    Ok(intent(Command::SetPortGrants {
+        namespace: name.into(),
+        ports: body.ports.into_iter().collect(),
+        is_granted,
+    }))
+}
+
+fn isolate(context: Context<'_>, name: &str, is_isolated: bool) -> Result<Intent, Error> {
+    context.require_level_7("Isolation")?;
+    Ok(intent(Command::SetIsolation { namespace: name.into(), is_isolated }))
 }
 
 fn set_share(

@@ -8,7 +8,9 @@ use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source}
 use scheduler_core::model::{
     Action, ActionKind, Deployment, Outcome, Path, PathError, Service, Uuid, Version,
 };
+use scheduler_core::releases::running_step;
 use scheduler_core::services::{Change, Command};
+use statemachine::Time;
 
 use super::{Route, containers};
 
@@ -34,6 +36,45 @@ fn define(
     body: DefineGroup,
 ) -> Result<Intent, Error> {
     let group = group(reader.context, id)?;
+    let change = read(reader, request, &group, body)?;
+    spare_step(reader.context, &group, &change)?;
+    Intent::deploy(request, change, 200, Body::Deployment)
+}
+
+/// Rejects definitions that would stop a step of a release. Unlike another release, they cannot wait for it.
+fn spare_step(context: Context<'_>, group: &Path, change: &Change) -> Result<(), Error> {
+    let state = context.state;
+    let Some(step) = running_step(state, group).filter(|step| context.may_view_service(step))
+    else {
+        return Ok(());
+    };
+    let lock_of = |service: &Service| service.rollout.map(|rollout| rollout.deployment);
+    let supersedes = change.services.iter().any(|new| {
+        state.service(&new.id).is_some_and(|old| {
+            let is_deployed = old.stable == Some(old.current.at)
+                && (&old.current.spec, old.current.scale) == (&new.spec, new.scale);
+            lock_of(old) == lock_of(step) && (new.restart || !is_deployed)
+        })
+    });
+    match state
+        .releases_of(Some(group))
+        .find(|release| supersedes && release.deployment == lock_of(step))
+    {
+        Some(release) => Err(Error::Conflict(format!(
+            "release {} is running the step {}; try again when it has ended",
+            release.number, step.id
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Reads the services that a request defines and removes.
+pub(super) fn read(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    group: &Path,
+    body: DefineGroup,
+) -> Result<Change, Error> {
     let (keeps_volumes, archives) =
         (!request.flag("destroyVolumes", false)?, reader.has_workloads());
     let mut change = Change { keeps_volumes, archives, ..Change::default() };
@@ -41,7 +82,7 @@ fn define(
         let locate = |field: &str| format!("/services({index})/{field}");
         if reader.is_exhausted() {
             break;
-        } else if let Some(id) = reader.id(&definition.id, &group, &locate("id")) {
+        } else if let Some(id) = reader.id(&definition.id, group, &locate("id")) {
             definition.id = id.to_string();
             if request.body["services"][index]["template"]["network"].is_null() {
                 let current = reader.context.state.service(&id).map(|it| &*it.current.spec);
@@ -53,12 +94,12 @@ fn define(
         }
     }
     for (index, id) in body.remove.iter().enumerate() {
-        if let Some(id) = reader.id(id, &group, &format!("/remove({index})")) {
+        if let Some(id) = reader.id(id, group, &format!("/remove({index})")) {
             change.deleted.push(reader.context.any_service(&id)?.id.clone());
         }
     }
     containers::recreate(reader.context, request, &mut change)?;
-    Intent::deploy(request, change, 200, Body::Deployment)
+    Ok(change)
 }
 
 fn control(
@@ -72,7 +113,7 @@ fn control(
 }
 
 /// Returns the deployment that a rollback of a group undoes.
-pub fn latest_release<'a>(context: Context<'a>, group: &Path) -> Option<&'a Arc<Deployment>> {
+fn latest_release<'a>(context: Context<'a>, group: &Path) -> Option<&'a Arc<Deployment>> {
     let all = || context.state.deployments.values().chain(context.state.finished.iter());
     // A deployment and its reversal cancel out, so each rollback goes one deployment further back.
     let reversals = all().filter(|it| matches!(it.outcome, None | Some((_, Outcome::Succeeded))));
@@ -92,7 +133,25 @@ pub fn latest_release<'a>(context: Context<'a>, group: &Path) -> Option<&'a Arc<
     all().filter(|it| counts(it)).max_by_key(|it| it.version)
 }
 
-fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
+/// Returns when the deployment started that a rollback of a group undoes, unless the data from before it is too old.
+pub fn data_rollback_time(
+    context: Context<'_>,
+    group: &Path,
+) -> Result<Option<Time>, &'static str> {
+    let Some(undone) = latest_release(context, group) else { return Ok(None) };
+    let mut later = context.state.finished.iter().filter(|other| other.version > undone.version);
+    if later.any(|other| matches!(&other.outcome, Some((_, Outcome::Failed { service, .. })) if service.parent().as_ref() == Some(group))) {
+        return Err("its latest release has failed, and was rolled back; restore its snapshot with `mesolith compose restore --at TIME`");
+    }
+    Ok(Some(undone.version))
+}
+
+/// Undoes a deployment. A project with releases is rolled back by one of those instead, except by older CLIs.
+pub(super) fn roll_back(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    id: &str,
+) -> Result<Intent, Error> {
     let (context, group) = (reader.context, group(reader.context, id)?);
     let latest = latest_release(context, &group)
         .ok_or_else(|| Error::NotFound(format!("Group '{group}' has no deployment on record")))?;
@@ -121,7 +180,7 @@ fn predecessor<'a>(
     earlier.find(|it| !has_failed(it.at) && context.may_view_at(&service.id, &it.spec))
 }
 
-/// Returns whether a deployment did more than stop, start or restart instances.
+/// Returns whether a deployment did more than stop, start or restart instances, or scale a Compose service.
 fn has_changed(context: Context<'_>, deployment: &Deployment) -> bool {
     let is_restart = |action: &Action| {
         let service = context.state.service(&action.service)?;
@@ -130,7 +189,8 @@ fn has_changed(context: Context<'_>, deployment: &Deployment) -> bool {
             predecessor(context, service, deployment)?,
         );
         Some(
-            (after.spec.started(), after.scale) == (before.spec.started(), before.scale)
+            after.spec.started() == before.spec.started()
+                && (after.scale == before.scale || after.spec.is_compose())
                 && !after.images.conflicts_with(&before.images),
         )
     };

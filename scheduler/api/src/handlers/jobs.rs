@@ -46,14 +46,23 @@ fn changes(command: Command) -> Intent {
 }
 
 fn define(reader: &mut Reader<'_>, given: &Value, body: DefineJobs) -> Intent {
+    changes(Command::Change { defined: read_all(reader, given, body.jobs), deleted: Vec::new() })
+}
+
+/// Reads the list `jobs` of a request.
+pub(super) fn read_all(
+    reader: &mut Reader<'_>,
+    given: &Value,
+    jobs: Vec<JobDefinition>,
+) -> Vec<(JobName, Arc<JobSpec>)> {
     let mut defined = Vec::new();
-    for (index, definition) in body.jobs.into_iter().enumerate() {
+    for (index, definition) in jobs.into_iter().enumerate() {
         if reader.is_exhausted() {
             break;
         }
         defined.extend(read(reader, definition, &given["jobs"][index], &format!("/jobs({index})")));
     }
-    changes(Command::Change { defined, deleted: Vec::new() })
+    defined
 }
 
 /// Reads one definition, which the request has as `given` at `path`.

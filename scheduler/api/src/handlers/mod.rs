@@ -10,6 +10,7 @@ mod jobs;
 mod namespaces;
 mod preemption;
 pub(crate) mod projects;
+mod releases;
 mod route;
 mod runs;
 pub(crate) mod secrets;
@@ -31,6 +32,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         services::routes,
         groups::routes,
         projects::routes,
+        releases::routes,
         secrets::routes,
         volumes::routes,
         deployments::routes,

@@ -63,6 +63,8 @@ fn show(context: Context<'_>, name: &str) -> Result<Namespace, Error> {
     });
     Ok(Namespace {
         shares: shares.collect(),
+        ports: namespaces.ports_of(name).collect(),
+        isolated: namespaces.isolated().contains(name),
         name: name.to_owned(),
         created: timestamp(created),
         members: namespaces.members_of(name).map(member).collect(),

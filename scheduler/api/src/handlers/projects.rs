@@ -2,6 +2,7 @@
 
 use platform_state::projects::{Command, Home, Record};
 use routes::types::{ChangeProject, HostPaths, ProjectRecords};
+use scheduler_admission::permissions::{check_administrator, may_change_path};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::model::{Path, PathError};
 use scheduler_core::services;
@@ -9,7 +10,11 @@ use scheduler_core::services;
 use super::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::get(routes::PROJECT, show), Route::change(routes::CHANGE_PROJECT, change)]
+    vec![
+        Route::get(routes::PROJECT, show),
+        Route::change(routes::CHANGE_PROJECT, change),
+        Route::action(routes::DELETE_PROJECT, delete),
+    ]
 }
 
 fn group(context: Context<'_>, id: &str) -> Result<Path, Error> {
@@ -28,6 +33,7 @@ fn show(context: Context<'_>, id: &str) -> Result<ProjectRecords, Error> {
     let (group, mut records) = (group(context, id)?, ProjectRecords::default());
     let stored = context.state.platform.projects.projects.get(group.as_str());
     if let Some(project) = stored.filter(|_| context.may_view_project(group.as_str())) {
+        records.isolated = project.is_isolated;
         records.images.clone_from(&project.images);
         for (service, Home { paths, hosts }) in project.homes.clone() {
             records.homes.insert(service, HostPaths { paths, hosts });
@@ -50,7 +56,27 @@ fn change(
         .homes
         .into_iter()
         .map(|(service, home)| Record::Home { service, home: home.map(stored) });
-    Ok(intent(group.as_str(), images.chain(homes).collect()))
+    let isolation = body.isolated.map(|is_isolated| Record::Isolation { is_isolated });
+    if isolation.is_some() {
+        authorize_owner(reader.context, &group)?;
+    }
+    Ok(intent(group.as_str(), images.chain(homes).chain(isolation).collect()))
+}
+
+/// Requires an operator of the namespace or an administrator, because ACLs give a group no owner.
+fn authorize_owner(context: Context<'_>, group: &Path) -> Result<(), Error> {
+    context.authorize_path(group)?;
+    if may_change_path(context.permissions, group.as_str()) {
+        return Ok(());
+    }
+    check_administrator(context.permissions).map_err(Error::Forbidden)
+}
+
+fn delete(reader: &mut Reader<'_>, _: &Request, id: &str) -> Result<Intent, Error> {
+    let group = group(reader.context, id)?;
+    authorize_owner(reader.context, &group)?;
+    let command = Command::DeleteProject { project: group.as_str().into() };
+    Ok(Intent::services(services::Command::Platform(command.into()), 204, Body::Empty))
 }
 
 pub(crate) fn intent(project: &str, records: Vec<Record>) -> Intent {

@@ -107,13 +107,15 @@ fn set(reader: &mut Reader<'_>, request: &Request, name: &str) -> Result<Intent,
     Ok(intent(command, 200, Body::Deployment))
 }
 
-/// Omits the unused files that are about to be collected, so that a client uploads them again for its definition.
+/// Omits the files that can be deleted soon, so that a client uploads them again for its definition.
 fn files(context: Context<'_>) -> UploadedFiles {
     let soon = context.view.now.after_ms(services::secrets::UPLOAD_GRACE_MS / 2);
-    let expiring: BTreeSet<_> = match services::secrets::collection(context.state, soon) {
+    let mut expiring: BTreeSet<_> = match services::secrets::collection(context.state, soon) {
         Some(Command::CollectContents { files, .. }) => files.into_iter().collect(),
         _ => BTreeSet::new(),
     };
+    expiring
+        .extend(services::reclaimable_files(context.state, soon).into_values().flatten().cloned());
     let (own, sees_all) = (uploader(context.permissions), may_use_all_files(context.permissions));
     let stored = context.state.platform.secrets.files.iter().filter(|it| !expiring.contains(it.0));
     let usable = stored.filter(|(_, it)| sees_all || it.is_from(own));

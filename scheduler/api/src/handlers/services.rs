@@ -121,10 +121,7 @@ fn scale(
         return Err(Error::Conflict(cause.into()));
     }
     let scale = Scale::Count(body.instances);
-    Intent::deploy_one(
-        request,
-        Definition { scale, ..Intent::version(&service.id, &service.current) },
-    )
+    Intent::deploy_one(request, Definition { scale, ..Intent::started(service) })
 }
 
 fn restart(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {

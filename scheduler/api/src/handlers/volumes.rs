@@ -30,6 +30,7 @@ fn list(context: Context<'_>, _: &str) -> Result<Volumes, Error> {
     Ok(Volumes {
         volumes: views::visible(context).map(|it| views::volume(context, &it)).collect(),
         accepts_metadata: context.view.has_level_6(),
+        has_level_7: context.view.has_level_7(),
     })
 }
 

@@ -12,7 +12,7 @@ use crate::Api;
 
 fn records() -> Value {
     let home = json!({"paths": ["/srv"], "hosts": ["a", "b"]});
-    json!({"images": {"web:1": format!("sha256:{}", "a".repeat(64))}, "homes": {"db": home}})
+    json!({"images": {"web:1": format!("sha256:{}", "a".repeat(64))}, "homes": {"db": home}, "isolated": true})
 }
 
 fn pull(runtime: &str) -> Value {
@@ -33,6 +33,7 @@ fn only_members_view_records_and_only_operators_change_them() {
         assert_eq!(client.get("projects/shop/site") == records(), is_shown);
         assert_eq!(client.get("jobs")["jobs"].items().is_empty(), !is_shown);
         assert_eq!(client.send("POST projects/shop/site", records()).0, 403);
+        assert_eq!(client.send("DELETE projects/shop/site", Value::Null).0, 403);
         assert!(client.send("DELETE jobs/shop.site.host_paths.db", Value::Null).0 >= 403);
     }
 }
@@ -56,7 +57,7 @@ fn the_cli_of_release_0_4_reads_and_deletes_records_as_jobs() {
     });
     assert_eq!(image["image"]["name"], format!("web:1@{}", records()["images"]["web:1"].text()));
     assert_eq!(home["environment"], json!({"PATHS": "/srv", "HOSTS": "a:b"}));
-    assert_eq!(client.get("projects/shop"), json!({"images": {}, "homes": {}}));
+    assert_eq!(client.get("projects/shop"), json!({"images": {}, "homes": {}, "isolated": true}));
 }
 
 #[test]
@@ -79,6 +80,9 @@ fn level_6_stores_none_of_it() {
         ("GET projects/shop", Value::Null),
         ("POST projects/shop", records()),
         ("PUT jobs", pull("docker")),
+        ("DELETE projects/shop", Value::Null),
+        ("POST namespaces/shop/isolate", Value::Null),
+        ("POST namespaces/shop/grant-ports", json!({"ports": [25]})),
     ] {
         assert_eq!(client.send(line, body).0, 409, "{line}");
     }

@@ -301,6 +301,23 @@ fn the_settings_of_a_site_are_validated_and_need_level_6() {
             json!({"redirect": "b.test", "compress": true}),
             "cannot be combined",
         ),
+        (FeatureLevel::LATEST, json!({"redirect": "a.test/new"}), "forms a loop"),
+        (
+            FeatureLevel::LATEST,
+            json!({"path": "/a", "redirect": "a.test/a/b", "redirectExact": true}),
+            "forms a loop",
+        ),
+        (FeatureLevel::LATEST, json!({"path": "/a", "redirect": "a.test/ab"}), ""),
+        (
+            FeatureLevel::LATEST,
+            json!({"path": "/a", "redirect": "a.test/?b", "redirectExact": true}),
+            "",
+        ),
+        (FeatureLevel::LATEST, json!({"redirectExact": true}), "requires a redirect"),
+        (FeatureLevel::LATEST, json!({"hold": 0, "errorPage": "Soon"}), ""),
+        (FeatureLevel::LATEST, json!({"hold": 601}), "10 minutes"),
+        (FeatureLevel::LATEST, json!({"errorPage": "a".repeat(33 << 10)}), "32 KiB"),
+        (FeatureLevel::TYPED_LAUNCH, json!({"hold": 5}), "feature level 7"),
         (FeatureLevel::WORKLOADS, json!({"allowHttp": true}), ""),
         (FeatureLevel::WORKLOADS, json!({"allowFrom": ["10.0.0.1"]}), "feature level 6"),
     ] {

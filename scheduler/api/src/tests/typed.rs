@@ -142,7 +142,7 @@ fn every_declared_route_has_a_handler_and_is_described() {
         assert!(description["paths"][path][declared.method.to_lowercase()].is_object(), "{path}");
         let handlers = crate::handlers::ROUTES.iter().filter(|route| route.declared == declared);
         // The master turns a Compose file into requests for other routes.
-        assert_eq!(handlers.count(), usize::from(declared != routes::COMPOSE.route()), "{path}");
+        assert_eq!(handlers.count(), usize::from(!path.starts_with("/compose")), "{path}");
     }
 }
 

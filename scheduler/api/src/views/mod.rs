@@ -5,6 +5,7 @@ pub(crate) mod jobs;
 pub(crate) mod plans;
 pub(crate) mod preemption;
 pub(crate) mod queue;
+pub(crate) mod releases;
 pub(crate) mod runs;
 pub(crate) mod services;
 pub(crate) mod volumes;

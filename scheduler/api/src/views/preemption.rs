@@ -28,7 +28,7 @@ pub(crate) fn victims<'a>(
         agent_id: cluster.agent_text(eviction.agent),
         role: victim.role.to_string(),
         priority: victim.priority,
-        claimant: eviction.claimant.to_string(),
+        claimant: eviction.beneficiary(),
         message: eviction.explain(victim),
     });
     rendered.collect()

@@ -156,6 +156,10 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect(),
+        last_scaling: service
+            .scaling
+            .last_step
+            .map(|(at, step)| format!("{step}, at {}", timestamp(at))),
         versions: versions.collect(),
         deployments: own.take(VERSIONS_MAX).map(|it| deployments::outcome(it)).collect(),
     }

@@ -37,6 +37,7 @@ pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
         retained: volume.is_retained,
         shared: volume.is_group,
         origin: volume.origin.clone(),
+        kind: volume.kind,
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::files::{self, parent};
 use super::{Options, SECTIONS};
+use crate::limits::Limits;
 use crate::model::{Canonicalizer, PROJECT, SERVICE, merge};
 use crate::node::{Diagnostics, Node, Place, Result, Value};
 use crate::syntax::dotenv::{self, Variables};
@@ -31,7 +32,9 @@ pub(super) struct Loader<'a> {
     pub(super) warnings: Diagnostics,
     pub(super) growth: Growth,
     /// If set, these texts by their paths stand for the whole filesystem.
-    pub(super) texts: Option<BTreeMap<&'static str, &'a str>>,
+    pub(super) texts: Option<BTreeMap<&'a str, &'a str>>,
+    /// What it has read.
+    pub(super) source: super::Bundle,
     /// The parsed files. Standard input can be read only once.
     parsed: BTreeMap<String, Vec<Node>>,
     /// The files whose `include` is being followed.
@@ -44,12 +47,13 @@ pub(super) struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    pub(super) fn new(options: &'a Options) -> Self {
+    pub(super) fn new(options: &'a Options, limits: Limits) -> Self {
         Self {
             options,
             warnings: Diagnostics::default(),
-            growth: Growth::default(),
+            growth: Growth::new(limits),
             texts: None,
+            source: super::Bundle::default(),
             parsed: BTreeMap::new(),
             including: Vec::new(),
             reported: BTreeSet::new(),
@@ -65,7 +69,7 @@ impl<'a> Loader<'a> {
         below.and_then(|it| it.strip_prefix('/')).unwrap_or(path)
     }
 
-    fn read(&self, path: &str, referrer: &Place) -> Result<String> {
+    pub(super) fn read(&self, path: &str, referrer: &Place) -> Result<String> {
         let text = match self.texts.as_ref().map(|all| all.get(path)) {
             None => files::read(path),
             Some(Some(text)) => files::decode(text.as_bytes().to_vec()),
@@ -101,7 +105,9 @@ impl<'a> Loader<'a> {
             (self.read(path, referrer)?, self.shown(path), BTreeSet::new());
         let bytes = dotenv::parse((&text, shown), is_raw, outer, into, &mut unset)?;
         self.warn_of_unset(unset, &Place::of_file(shown));
-        self.growth.add(text.len().max(bytes), referrer)
+        self.growth.add(text.len().max(bytes), referrer)?;
+        self.source.env_files.insert(path.into(), text);
+        Ok(())
     }
 
     /// Adds the variables that are still unset from `files`, or else from the `.env` of `directory`.
@@ -137,14 +143,18 @@ impl<'a> Loader<'a> {
             )));
         }
         if !self.parsed.contains_key(path) {
-            let documents = yaml::parse_compose(&self.read(path, referrer)?, self.shown(path))?;
+            let text = self.read(path, referrer)?;
+            let documents = yaml::parse_compose(&text, self.shown(path), self.growth.limits)?;
             if let Some(other) = documents.iter().find(|it| !it.is_map()) {
                 return Err(other.error("expected a mapping with keys such as `services`"));
             }
+            self.source.documents.insert(path.into(), text);
             self.parsed.insert(path.into(), documents);
         }
-        let copy =
-            |it: &Node| yaml::copy(it, 0, &mut self.copied_bytes).map_err(|cause| it.error(cause));
+        let copy = |it: &Node| {
+            yaml::copy(it, 0, &mut self.copied_bytes, self.growth.limits)
+                .map_err(|cause| it.error(cause))
+        };
         self.parsed[path].iter().map(copy).collect()
     }
 
@@ -178,8 +188,9 @@ impl<'a> Loader<'a> {
                     expand(text, &|it| variables.get(it).map(String::as_str), &mut unset);
                 let expanded = expanded.map_err(|it| node.error(it))?;
                 self.interpolated_bytes += expanded.len();
-                if self.interpolated_bytes > INTERPOLATED_BYTES_MAX {
-                    let limit = INTERPOLATED_BYTES_MAX >> 20;
+                let bytes_max = INTERPOLATED_BYTES_MAX.min(self.growth.limits.bytes);
+                if self.interpolated_bytes > bytes_max {
+                    let limit = bytes_max >> 20;
                     return Err(node.error(format!(
                         "the project's variables expand to more than {limit} MiB"
                     )));
@@ -235,6 +246,12 @@ impl<'a> Loader<'a> {
                         self.extended(&written, name, &service.place, &scope.variables, 0)?;
                 }
                 merge(&mut model, document, PROJECT, &mut self.growth)?;
+                if let Some(Node { value: Value::Map(all), place, .. }) = model.get("services") {
+                    self.growth
+                        .limits
+                        .check_services(all.len())
+                        .map_err(|cause| place.report(cause))?;
+                }
             }
             self.including.pop();
         }
@@ -284,8 +301,8 @@ impl<'a> Loader<'a> {
         let found = document.get("services").and_then(|it| it.get(name));
         let found = found
             .ok_or_else(|| referrer.report(format!("there is no service '{name}' to extend")))?;
-        let mut service =
-            yaml::copy(found, 0, &mut self.copied_bytes).map_err(|it| found.error(it))?;
+        let mut service = yaml::copy(found, 0, &mut self.copied_bytes, self.growth.limits)
+            .map_err(|it| found.error(it))?;
         let Some(extends) = service.remove("extends").filter(|it| !it.is_null()) else {
             return Ok(service);
         };

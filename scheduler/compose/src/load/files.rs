@@ -7,7 +7,7 @@ use std::io::{self, Read};
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
 /// Reads a file, or for `-` standard input.
-pub(super) fn read(path: &str) -> io::Result<String> {
+pub(crate) fn read(path: &str) -> io::Result<String> {
     let source: Box<dyn Read> =
         if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut bytes = Vec::new();

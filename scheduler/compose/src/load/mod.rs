@@ -1,15 +1,18 @@
 //! Finds the files of a project, and loads them.
 
+mod bundle;
 mod consistency;
 mod documents;
-mod files;
+pub(crate) mod files;
 mod normalize;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+pub use self::bundle::{Bundle, Input};
 use self::documents::{Loader, Scope};
 use self::files::parent;
+use crate::limits::Limits;
 use crate::model::{Canonicalizer, PROJECT, SERVICE, complete, merge, render};
 use crate::node::{Diagnostic, Node, Place, Result};
 use crate::syntax::dotenv::Variables;
@@ -28,7 +31,10 @@ const OVERRIDE_NAMES: [&str; 4] = [
 /// The paths of the texts of a project without files.
 const TEXT_PATH: &str = "/compose.yaml";
 const VARIABLES_PATH: &str = "/.env";
+const OVERRIDES_PATH: &str = "the variables";
 const SECTIONS: [&str; 4] = ["networks", "volumes", "secrets", "configs"];
+/// The sections that a route refers to, each with its key.
+const ROUTE_REFERENCES: [(&str, &str); 2] = [("secrets", "password"), ("configs", "error_page")];
 
 /// The flags that select a project, and the environment of the command.
 #[derive(Clone, Debug, Default)]
@@ -65,12 +71,16 @@ pub struct Project {
     pub warnings: Vec<Diagnostic>,
     /// Whether it came from a text, so that no path in it may be read.
     pub(crate) is_self_contained: bool,
+    /// What a release of it stores.
+    pub source: Bundle,
+    /// The source of the release that it is an edit of.
+    pub(crate) base: Option<Bundle>,
 }
 
 impl Project {
     /// Loads a project. It only reads files.
     pub fn load(options: &Options) -> Result<Self, Diagnostic> {
-        let mut loader = Loader::new(options);
+        let mut loader = Loader::new(options, Limits::FILES);
         let (files, scope) = locate(&mut loader, options)?;
         Self::read(loader, options, &files, scope)
     }
@@ -83,11 +93,37 @@ impl Project {
         variables: &str,
     ) -> Result<Self, Diagnostic> {
         let options = Options { name, ..Options::default() };
-        let mut loader = Loader::new(&options);
+        let mut loader = Loader::new(&options, Limits::TEXT);
         loader.texts = Some([(TEXT_PATH, text), (VARIABLES_PATH, variables)].into());
         let mut scope = Scope { directory: "/".into(), variables: Variables::new() };
         loader.add_variables(&mut scope.variables, &[VARIABLES_PATH.into()], "/")?;
         Self::read(loader, &options, &[TEXT_PATH.into()], scope)
+    }
+
+    /// Loads the source of a release, with `variables` in place of stored ones. Like [`Self::from_text`], it reads no file.
+    pub fn from_bundle(base: &Bundle, variables: &str) -> Result<Self, Diagnostic> {
+        let options = Options {
+            name: Some(base.name.clone()),
+            current_directory: base.directory.trim_end_matches('/').into(),
+            environment: base.variables.clone(),
+            profiles: base.profiles.clone(),
+            ..Options::default()
+        };
+        let mut loader = Loader::new(&options, Limits::TEXT);
+        let stored = base.documents.iter().chain(&base.env_files).chain(&base.pages);
+        loader.texts = Some(
+            stored
+                .map(|(path, text)| (path.as_str(), text.as_str()))
+                .chain([(OVERRIDES_PATH, variables)])
+                .collect(),
+        );
+        let mut overrides = Variables::new();
+        loader.add_variables(&mut overrides, &[OVERRIDES_PATH.into()], "/")?;
+        let scope = Scope {
+            directory: base.directory.clone(),
+            variables: base.variables.clone().into_iter().chain(overrides).collect(),
+        };
+        Ok(Self { base: Some(base.clone()), ..Self::read(loader, &options, &base.files, scope)? })
     }
 
     fn read(
@@ -96,6 +132,8 @@ impl Project {
         files: &[String],
         mut scope: Scope,
     ) -> Result<Self> {
+        // Of the files with variables to interpolate, only the variables that are used are kept.
+        loader.source.env_files.clear();
         let name = project_name(&mut loader, options, files, &scope)?;
         scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
         let mut model = loader.project(files, &scope)?;
@@ -113,8 +151,32 @@ impl Project {
         remove_unused(&mut model);
         complete(&mut model, PROJECT)?;
         let Scope { directory, variables } = scope;
+        let mut source = Bundle {
+            name: name.clone(),
+            directory: directory.clone(),
+            files: files.to_vec(),
+            profiles: options.profiles.clone(),
+            pages: error_pages(&model, &loader),
+            ..std::mem::take(&mut loader.source)
+        };
+        source.complete(&model, &variables);
         let (is_self_contained, warnings) = (loader.texts.is_some(), loader.warnings.into_vec());
-        Ok(Self { name, directory, model, service_names, variables, warnings, is_self_contained })
+        Ok(Self {
+            name,
+            directory,
+            model,
+            service_names,
+            variables,
+            warnings,
+            is_self_contained,
+            source,
+            base: None,
+        })
+    }
+
+    /// Starts counting the growth of a translation.
+    pub(crate) fn growth(&self) -> Growth {
+        Growth::new(if self.is_self_contained { Limits::TEXT } else { Limits::FILES })
     }
 
     /// Returns what `docker compose config --format json` prints.
@@ -259,6 +321,13 @@ fn select(model: &mut Node, names: &[String]) {
 pub(crate) fn count_references(model: &Node, growth: &mut Growth) -> Result<()> {
     let name_bytes = model.str_of("name").len();
     for (_, service) in model.entries_of("services") {
+        let variables = service.entries_of("environment").map(|(_, value)| value.as_str().len());
+        if variables.sum::<usize>() > growth.limits.environment_bytes {
+            let limit = growth.limits.environment_bytes >> 10;
+            return Err(service.error(format!(
+                "its environment exceeds {limit} KiB; move large values into `configs`"
+            )));
+        }
         let ids = 1 + service.entries_of("depends_on").count();
         growth.add(ids * name_bytes, &service.place)?;
         for section in SECTIONS {
@@ -278,17 +347,36 @@ fn remove_unused(model: &mut Node) {
         let services = model.entries_of("services");
         let used = services.flat_map(|(_, it)| consistency::references(it, section));
         let mut used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
-        if section == "secrets" {
-            used.extend(model.entries_of("services").flat_map(|(_, service)| passwords(service)));
+        for (_, key) in ROUTE_REFERENCES.iter().filter(|(own, _)| *own == section) {
+            used.extend(
+                model.entries_of("services").flat_map(|(_, service)| route_values(service, key)),
+            );
         }
         model.entry(section).make_map().retain(|name, _| used.contains(name));
     }
 }
 
-/// Iterates over the secrets that a service's routes name. Its containers do not mount them.
-fn passwords(service: &Node) -> impl Iterator<Item = String> {
+/// Iterates over the secrets or configs that a key of a service's routes names. Its containers do not mount them.
+fn route_values(service: &Node, key: &str) -> impl Iterator<Item = String> {
     let routes = service.get("x-mesolith").into_iter().flat_map(|extension| {
         extension.get("ingress").into_iter().chain(extension.items_of("ingress"))
     });
-    routes.filter_map(|route| Some(route.get("password")?.as_str().to_owned()))
+    routes.filter_map(move |route| Some(route.get(key)?.as_str().to_owned()))
+}
+
+/// Reads the files that routes name as their error pages.
+fn error_pages(model: &Node, loader: &Loader<'_>) -> BTreeMap<String, String> {
+    let keys: BTreeSet<String> = model
+        .entries_of("services")
+        .flat_map(|(_, service)| route_values(service, "error_page"))
+        .collect();
+    let files = keys
+        .iter()
+        .filter_map(|key| model.get("configs")?.get(key)?.get("file"))
+        .filter(|file| loader.is_file(file.as_str()));
+    files
+        .filter_map(|file| {
+            Some((file.as_str().to_owned(), loader.read(file.as_str(), &file.place).ok()?))
+        })
+        .collect()
 }

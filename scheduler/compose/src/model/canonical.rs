@@ -77,6 +77,9 @@ impl Canonicalizer<'_> {
         for (key, node) in &mut *entries {
             let shape = field(fields, key).or(key.starts_with("x-").then_some(Shape::Any));
             let shape = shape.ok_or_else(|| unknown_key(node, key, fields))?;
+            if key == "ports" {
+                self.growth.add_ports(short::count_ports(node), &node.place)?;
+            }
             self.apply(node, shape)?;
         }
         // Two paths are paths only because of the keys next to them.

@@ -198,6 +198,12 @@ pub(super) fn ports(node: &Node) -> Long {
     Ok(Some(node.place.list(long)))
 }
 
+/// Counts the items that [`ports`] would return.
+pub(super) fn count_ports(node: &Node) -> usize {
+    let targets = |item: &Node| range(item.as_str().rsplit(':').next()?.split('/').next()?).ok();
+    node.items().iter().map(|item| targets(item).map_or(1, |all| all.len())).sum()
+}
+
 fn port(node: &Node) -> Result<Vec<Node>, &'static str> {
     let mut parts = node.as_str().rsplitn(3, ':');
     let [inner, published, address] = [(); 3].map(|()| parts.next().unwrap_or_default());

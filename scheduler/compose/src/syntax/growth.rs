@@ -1,22 +1,38 @@
 //! Bounds the data that short references expand to, such as port ranges and files that many services share.
 
+use crate::limits::Limits;
 use crate::node::{Node, Place, Result};
 use crate::yaml;
 
-const BYTES_MAX: usize = 128 << 20;
-
 /// The approximate memory that expansions have added to a project.
-#[derive(Default)]
 pub(crate) struct Growth {
+    pub(crate) limits: Limits,
     bytes: usize,
+    ports: usize,
 }
 
 impl Growth {
+    pub(crate) fn new(limits: Limits) -> Self {
+        Self { limits, bytes: 0, ports: 0 }
+    }
+
+    /// Counts ports before their ranges are expanded.
+    pub(crate) fn add_ports(&mut self, count: usize, place: &Place) -> Result<()> {
+        self.ports = self.ports.saturating_add(count);
+        if self.ports > self.limits.ports {
+            let limit = self.limits.ports;
+            return Err(place.report(format!(
+                "the project expands to more than {limit} ports; use `network_mode: host`"
+            )));
+        }
+        Ok(())
+    }
+
     /// Counts the expansion at `place`, and fails once the total exceeds the limit.
     pub(crate) fn add(&mut self, bytes: usize, place: &Place) -> Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes > BYTES_MAX {
-            let limit = BYTES_MAX >> 20;
+        if self.bytes > self.limits.bytes {
+            let limit = self.limits.bytes >> 20;
             return Err(place.report(format!("the project expands to more than {limit} MiB")));
         }
         Ok(())

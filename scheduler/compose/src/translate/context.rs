@@ -9,6 +9,7 @@ use scheduler_core::template::{Container, Image, Mount, MountSource, Parameter, 
 
 use super::application::{Application, Kind, Secret, Target, Upload};
 use super::existing::{Backing, Deployed};
+use super::index::Index;
 use super::names::Names;
 use super::workload::Workload;
 use crate::load::Project;
@@ -19,8 +20,11 @@ use crate::syntax::units;
 /// The key of Mesolith's own settings, in a service, a mount or a volume.
 pub(super) const EXTENSION: &str = "x-mesolith";
 /// The fields of a definition that come from one key.
-const ORIGINS: [(&str, &[&str]); 9] = [
+const ORIGINS: [(&str, &[&str]); 12] = [
     ("image/name", &["image"]),
+    ("image/privileged", &["privileged"]),
+    ("placement/priority", &[EXTENSION, "priority"]),
+    ("template/network", &["network_mode"]),
     ("environment", &["environment"]),
     ("postStart", &["post_start"]),
     ("preStop", &["pre_stop"]),
@@ -36,12 +40,15 @@ pub(super) struct Context<'a> {
     pub(super) target: &'a Target,
     pub(super) names: Names,
     pub(super) services: BTreeMap<&'a str, &'a Node>,
+    pub(super) index: Index<'a>,
     pub(super) secrets: BTreeMap<String, Secret>,
     pub(super) notes: Diagnostics,
     /// The source in the files of each group volume.
     pub(super) volumes: BTreeMap<String, String>,
     /// The storage of each bind mount, by its source.
     pub(super) binds: BTreeMap<&'a str, Backing>,
+    /// The volumes of local paths that the files no longer mount.
+    pub(super) unmounted: BTreeSet<&'a str>,
     /// The services whose success another one waits for.
     steps: BTreeSet<&'a str>,
     /// The copies of the contents of secrets and configs.
@@ -84,12 +91,14 @@ impl<'a> Context<'a> {
             target,
             names: Names::new(target.namespace.as_deref(), &project.name),
             steps: steps.map(|(name, _)| name).collect(),
+            index: Index::new(&services, &project.model),
             services,
             secrets: BTreeMap::new(),
             notes: Diagnostics::default(),
             volumes: BTreeMap::new(),
             binds: BTreeMap::new(),
-            growth: Growth::default(),
+            unmounted: BTreeSet::new(),
+            growth: project.growth(),
             errors: Diagnostics::default(),
             warnings: Diagnostics::default(),
         }
@@ -291,6 +300,7 @@ impl<'a> Draft<'a> {
 
     pub(super) fn instances(&self) -> u32 {
         let given = self.node.get("scale").or(self.deployed(&["replicas"]));
+        let given = given.or_else(|| self.node.get(EXTENSION)?.get("autoscale")?.get("min"));
         given.and_then(|it| it.as_str().parse().ok()).unwrap_or(1)
     }
 

@@ -1,5 +1,6 @@
 //! Translates health checks, placement and update settings.
 
+use scheduler_core::services::MONITOR_MS;
 use scheduler_core::template::{Command, HealthCheck, Probe, Seconds};
 
 use super::application::Kind;
@@ -119,7 +120,13 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     for it in placement.items_of("preferences") {
         match field(it.str_of("spread")) {
-            Some(field) => draft.constrain(it, field, "GROUP_BY", ""),
+            Some(field) if context.target.existing.lacks_level_7 => {
+                draft.constrain(it, field, "GROUP_BY", "")
+            }
+            Some(field) => {
+                draft.origins.insert("placement/preferences".into(), it.place.clone());
+                super::context::add(&mut draft.service.placement.preferences, field.into());
+            }
             None => context.error(it, "not supported; use node.hostname or node.labels.ATTRIBUTE"),
         }
     }
@@ -154,6 +161,12 @@ fn update<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, startup: f64) {
     let times = ["delay", "monitor"].into_iter().filter_map(|key| seconds(get(key)?.as_str()));
     let ready = times.reduce(f64::max);
     update.minimum_ready = ready.map(|ready| context.bounded(node, ready));
+    // `minimum_ready` covers a longer time.
+    let monitor = get("monitor")
+        .and_then(|given| seconds(given.as_str()))
+        .map(|time| context.bounded(node, time));
+    draft.service.lifecycle.monitor = monitor
+        .filter(|time: &Seconds| time.ms < MONITOR_MS && !context.target.existing.lacks_level_7);
     match get("failure_action").map(|it| (it, it.as_str())) {
         Some((_, action @ ("rollback" | "pause"))) => {
             let deadline = DEADLINE_SECONDS + startup + ready.unwrap_or(0.0);

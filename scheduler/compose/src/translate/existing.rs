@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use scheduler_core::template::{Mount, Resources, Template};
+use scheduler_core::template::{Mount, Resources, Template, VolumeKind};
 
 /// The volumes and the deployed mounts of a project.
 #[derive(Clone, Debug, Default)]
 pub struct Existing {
     /// The origin of each group volume, by its name. The volumes of release 0.3.0 have none.
     pub volumes: BTreeMap<String, Option<String>>,
+    /// The kinds of those volumes whose records have one.
+    pub kinds: BTreeMap<String, VolumeKind>,
+    /// Whether the masters accept only the definitions of release 0.4.0 or earlier.
+    pub lacks_level_7: bool,
     /// Whether the masters accept only the mounts of release 0.3.0.
     pub has_older_masters: bool,
     /// Where services have, or had, the files of their host paths.
@@ -56,7 +60,12 @@ pub(super) enum Backing {
 impl Existing {
     /// Starts with the volumes, and with whether the masters accept the metadata of files and volumes.
     pub fn new(volumes: BTreeMap<String, Option<String>>, accepts_metadata: bool) -> Self {
-        Self { volumes, has_older_masters: !accepts_metadata, ..Self::default() }
+        Self {
+            volumes,
+            has_older_masters: !accepts_metadata,
+            lacks_level_7: !accepts_metadata,
+            ..Self::default()
+        }
     }
 
     /// Adds a service or job, with the hostname of one of its instances.
@@ -70,6 +79,17 @@ impl Existing {
     /// Returns the deployed mount of a service or job at a path.
     pub fn mount(&self, id: &str, path: &str) -> Option<&Mount> {
         self.workloads.get(id)?.mount(path)
+    }
+
+    /// Returns what a volume is for, if it exists.
+    pub fn kind(&self, name: &str) -> Option<VolumeKind> {
+        let origin = self.volumes.get(name)?.as_deref();
+        Some(
+            self.kinds
+                .get(name)
+                .copied()
+                .unwrap_or_else(|| VolumeKind::of_unrecorded(name, origin)),
+        )
     }
 
     pub(super) fn origin(&self, name: &str) -> Option<&str> {

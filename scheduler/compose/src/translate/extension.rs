@@ -7,19 +7,22 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
 use crate::node::Node;
 
-const OF_SERVICES: [&str; 9] = [
+const OF_SERVICES: [&str; 12] = [
     "allow",
+    "autoscale",
+    "bandwidth",
     "canaries",
     "constraints",
     "deadline",
     "ingress",
     "job",
+    "monitor",
     "priority",
     "scratch",
     "withdrawal",
 ];
-const OF_STEPS: [&str; 5] = ["constraints", "deadline", "job", "priority", "scratch"];
-const OF_JOBS: [&str; 5] = ["constraints", "job", "priority", "schedule", "time_zone"];
+const OF_STEPS: [&str; 6] = ["bandwidth", "constraints", "deadline", "job", "priority", "scratch"];
+const OF_JOBS: [&str; 6] = ["bandwidth", "constraints", "job", "priority", "schedule", "time_zone"];
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let keys = match draft.kind {
@@ -35,8 +38,11 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.service.placement.priority = priority.unwrap_or(0);
     let update = &mut draft.service.update;
     update.canaries = canaries.unwrap_or(0);
-    for (key, field) in [("deadline", &mut update.deadline), ("withdrawal", &mut update.withdrawal)]
-    {
+    for (key, field) in [
+        ("deadline", &mut update.deadline),
+        ("withdrawal", &mut update.withdrawal),
+        ("monitor", &mut draft.service.lifecycle.monitor),
+    ] {
         let given = context
             .setting(own, (key, "a duration such as 2m"), |text| seconds(text)?.try_into().ok());
         *field = given.or(*field);
@@ -66,6 +72,12 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         }
     }
     scratch(context, draft, extension);
+    let bandwidth =
+        context.setting(own, ("bandwidth", "a number of Mbit/s"), super::autoscale::amount);
+    draft.container.resources.bandwidth = bandwidth.unwrap_or_default();
+    if let Some(settings) = extension.get("autoscale").filter(|_| draft.kind == Kind::Service) {
+        super::autoscale::translate(context, draft, settings);
+    }
     for it in one_or_many(extension, "ingress") {
         super::route::translate(context, draft, it);
     }

@@ -1,14 +1,15 @@
 //! Translates bind mounts of paths on the agent, and keeps their users on the agent that has the files.
 
 use scheduler_core::template::{
-    Disk, GroupVolume, Lifecycle, Mount, MountSource, Rule, Template, Volume, is_system_path,
+    Disk, GroupVolume, Lifecycle, Mount, MountSource, Rule, Template, Volume, VolumeKind,
+    is_system_path,
 };
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION};
 use super::existing::{Backing, Home};
 use super::identity::{ANCHOR_PREFIX, anchors, describe, group_name};
-use super::names::{BIND_SUFFIX, label};
+use super::names::{label, name_of_kind};
 use crate::node::Node;
 
 /// Where a container has the empty volume that keeps it on its agent.
@@ -59,8 +60,10 @@ impl Home {
 /// Returns where a service has the files of its host paths: under its own name, or one that the files no longer have.
 fn home<'a>(context: &Context<'a>, draft: &Draft<'_>, service: &str) -> Option<&'a Home> {
     let (homes, id) = (&context.target.existing.homes, context.names.service(service));
+    let ids =
+        || context.project.service_names.iter().map(|name| context.names.service(name)).collect();
     let is_former = |home: &&Home| {
-        context.project.service_names.iter().all(|it| context.names.service(it) != home.service)
+        !context.index.service_ids.get_or_init(ids).contains(&home.service)
             && draft.host_paths.iter().any(|(path, _)| home.paths.contains(path))
     };
     homes.iter().find(|home| home.service == id).or_else(|| homes.iter().find(is_former))
@@ -109,8 +112,10 @@ fn spreads(rule: &Rule) -> bool {
 pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let run = context.target.one_off.as_ref().filter(|_| draft.kind == Kind::Run);
     let name = run.map_or(draft.name, |it| it.service.as_str());
-    let (deployed, rules) =
-        (context.deployed_at(name, ANCHOR_PATH), &draft.service.placement.constraints);
+    // A preference asks for several agents as much as a constraint does.
+    let mut placement = draft.service.placement.clone();
+    placement.restrict_to_level_6();
+    let (deployed, rules) = (context.deployed_at(name, ANCHOR_PATH), &placement.constraints);
     let names_agent = rules.iter().any(|it| it.field == "hostname" && it.operator == "IS");
     let is_placed = draft.host_paths.is_empty() || names_agent || draft.is_global();
     let home = home(context, draft, name);
@@ -129,7 +134,12 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let mut all = context.services.values().flat_map(|it| it.items_of("volumes"));
     let has_data = writes
         || deployed.is_some()
-        || !is_spread && rules.iter().all(spreads) && all.any(|it| is_written(context, it));
+        || !is_spread
+            && rules.iter().all(spreads)
+            && *context
+                .index
+                .writes_host_paths
+                .get_or_init(|| all.any(|it| is_written(context, it)));
     let effect = if !has_data && !rules.is_empty() {
         return;
     } else if !has_data {
@@ -167,7 +177,7 @@ fn anchor_each(draft: &mut Draft<'_>) {
 }
 
 fn own_anchor(service: &str) -> String {
-    format!("{ANCHOR_PREFIX}.{:.40}{BIND_SUFFIX}", label(service))
+    name_of_kind(&format!("{ANCHOR_PREFIX}.{:.40}", label(service)), VolumeKind::Anchor)
 }
 
 /// Returns whether an anchor belongs to a service of the files, and was not left by `down` or a rename.
@@ -236,7 +246,7 @@ fn anchor_all(
                 paths.iter().any(|it| anchors(existing, name, it))
                     && !(selects && is_taken(context, name))
             });
-            let new = if selects { own } else { format!("{ANCHOR_PREFIX}{BIND_SUFFIX}") };
+            let new = if selects { own } else { name_of_kind(ANCHOR_PREFIX, VolumeKind::Anchor) };
             (known.cloned().unwrap_or(new), None)
         }
     };
@@ -245,15 +255,17 @@ fn anchor_all(
         && draft.instances() <= 1
         && draft.service.update.maximum_surge == Some(0.0);
     // Any of its users may create it, so all give it the same origin.
-    let is_common = name == format!("{ANCHOR_PREFIX}{BIND_SUFFIX}");
+    let is_common = name == name_of_kind(ANCHOR_PREFIX, VolumeKind::Anchor);
     let all =
         context.binds.iter().filter(|(path, it)| **it == Backing::Host && !is_system_path(path));
-    let paths = if is_common { all.map(|(path, _)| *path).collect() } else { paths };
+    let common = || all.map(|(path, _)| *path).collect::<Vec<_>>().join(":");
+    let origin =
+        if is_common { context.index.host_paths.get_or_init(common) } else { &paths.join(":") };
     let volume = GroupVolume {
         exclusive,
         no_copy: true,
         host,
-        ..describe(context, &name, &paths.join(":"))
+        ..describe(context, &name, VolumeKind::Anchor, origin)
     };
     let (path, source) = (ANCHOR_PATH.into(), MountSource::Group(Box::new(volume)));
     draft.container.mounts.push(Mount { path, source, read_only: true, mode: None });

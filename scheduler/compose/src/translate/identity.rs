@@ -3,30 +3,38 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
-use scheduler_core::template::{GroupVolume, MountSource};
+use scheduler_core::template::{GroupVolume, MountSource, VolumeKind};
 
 use super::context::{Context, EXTENSION};
 use super::existing::{Backing, Existing};
-use super::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, volume_name};
+use super::names::{name_of_kind, volume_name};
 use crate::load::{FILE_NAMES, Project};
 use crate::model::RELATIVE;
 use crate::node::Node;
 
-/// Ends the name of a volume that stands for a single file.
-pub(super) const FILE_SUFFIX: &str = "--file.bind";
-/// Starts the name of a volume that keeps services on the agent of their host paths.
-pub const ANCHOR_PREFIX: &str = "host-paths";
-/// Starts the origin of a volume that was created as `external`.
-pub(super) const EXTERNAL_PREFIX: &str = "external:";
+/// Starts the name of a volume that keeps services on the agent of their host paths. It is the whole name of an instance's own.
+pub const ANCHOR_PREFIX: &str = VolumeKind::ANCHOR_PREFIX;
+pub(super) const EXTERNAL_PREFIX: &str = VolumeKind::EXTERNAL_PREFIX;
 const ORIGIN_BYTES_MAX: usize = 1024;
 
-/// Describes a group volume of the smallest size. An existing one keeps its origin, so that another checkout restarts nothing.
-pub(super) fn describe(context: &Context<'_>, name: &str, origin: &str) -> GroupVolume {
+/// Describes a group volume of the smallest size. An existing one keeps its origin and kind, so that another checkout restarts nothing.
+pub(super) fn describe(
+    context: &Context<'_>,
+    name: &str,
+    kind: VolumeKind,
+    origin: &str,
+) -> GroupVolume {
     let existing = &context.target.existing;
     let is_stored = (1..=ORIGIN_BYTES_MAX).contains(&origin.len()) && !existing.has_older_masters;
     let origin =
         existing.volumes.get(name).cloned().unwrap_or_else(|| is_stored.then(|| origin.into()));
+    let kind = if context.has_volume(name) {
+        existing.kinds.get(name).copied()
+    } else {
+        (!existing.lacks_level_7).then_some(kind)
+    };
     GroupVolume {
+        kind,
         group: context.names.group(),
         name: name.into(),
         size: 1,
@@ -68,11 +76,9 @@ impl Existing {
     /// if there are any, do not certainly declare.
     pub fn is_owned(&self, project: Option<&Project>, name: &str) -> bool {
         let origin = self.origin(name);
-        if name.ends_with(BIND_SUFFIX) || origin.is_some_and(|it| it.starts_with(EXTERNAL_PREFIX)) {
-            return false;
-        }
-        let Some(project) = project.filter(|_| !name.ends_with(ANONYMOUS_SUFFIX)) else {
-            return true;
+        let project = match (self.kind(name), project) {
+            (Some(VolumeKind::Named), Some(project)) => project,
+            (kind, _) => return matches!(kind, Some(VolumeKind::Named | VolumeKind::Anonymous)),
         };
         let entries = project.model.entries_of("volumes");
         let declared: Vec<_> =
@@ -101,8 +107,14 @@ pub(super) fn relative(project: &Project, path: &str) -> Vec<String> {
 
 /// Returns whether an anchor was created for a path of the agent.
 pub(super) fn anchors(existing: &Existing, name: &str, path: &str) -> bool {
-    name.starts_with(ANCHOR_PREFIX)
+    existing.kind(name) == Some(VolumeKind::Anchor)
         && existing.origin(name).is_some_and(|it| it.split(':').any(|it| it == path))
+}
+
+/// Returns the kind of volume that a local path needs, unless it is missing.
+pub(super) fn kind_of_path(project: &Project, path: &str) -> Option<VolumeKind> {
+    let found = Some(Path::new(path)).filter(|_| !project.is_self_contained)?.metadata().ok()?;
+    Some(if found.is_dir() { VolumeKind::Directory } else { VolumeKind::File })
 }
 
 /// The bind mounts with one source.
@@ -142,7 +154,8 @@ impl<'a> Bind<'a, '_> {
         } else if !self.is_local() {
             return Backing::Host;
         }
-        let new = self.names().into_iter().find(|it| self.fits(it)).unwrap_or_default();
+        let kind = kind_of_path(self.context.project, self.source).unwrap_or(VolumeKind::Directory);
+        let new = self.stems().first().map(|stem| name_of_kind(stem, kind)).unwrap_or_default();
         let mounts = || existing.workloads.values().flat_map(|it| &it.mounts);
         let is_unused = |name: &&String| mounts().all(|it| group_name(&it.source) != Some(*name));
         match existing.volumes.keys().filter(is_moved).find(is_unused) {
@@ -204,13 +217,14 @@ impl<'a> Bind<'a, '_> {
 
     /// Returns whether a volume has the type of the local path. Any type suits a missing one.
     fn fits(&self, name: &str) -> bool {
-        name.ends_with(BIND_SUFFIX)
-            && !name.starts_with(ANCHOR_PREFIX)
-            && (self.context.project.is_self_contained
-                || Path::new(self.source)
-                    .metadata()
-                    .ok()
-                    .is_none_or(|it| it.is_dir() != name.ends_with(FILE_SUFFIX)))
+        let kind = self.context.target.existing.kind(name).filter(|kind| kind.is_local_path());
+        kind.is_some_and(|kind| {
+            kind_of_path(self.context.project, self.source).is_none_or(|own| own == kind)
+        })
+    }
+
+    fn is_file(&self, name: &str) -> bool {
+        self.context.target.existing.kind(name) == Some(VolumeKind::File)
     }
 
     /// Returns the volume that the files name, or that was created for this very path.
@@ -218,12 +232,12 @@ impl<'a> Bind<'a, '_> {
         let created =
             self.context.target.existing.with_origin(self.source).filter(|it| self.fits(it));
         let deployed: Vec<_> = self.deployed().into_iter().filter_map(group_name).collect();
-        let created = created.max_by_key(|it| (deployed.contains(it), it.ends_with(FILE_SUFFIX)));
+        let created = created.max_by_key(|it| (deployed.contains(it), self.is_file(it)));
         self.setting("volume").map(str::to_owned).or(created.cloned())
     }
 
-    /// Lists the names that the path gives a directory and a file, starting with those for a new volume.
-    fn names(&self) -> Vec<String> {
+    /// Lists what the name of the path's volume can start with, first for a new volume.
+    fn stems(&self) -> Vec<String> {
         let parts = relative(self.context.project, self.source);
         let words: Vec<&str> = parts.iter().map(|it| if it == ".." { "up" } else { it }).collect();
         let stem = if words.is_empty() { "project".into() } else { words.join(".") };
@@ -232,26 +246,23 @@ impl<'a> Bind<'a, '_> {
             home.map(|it| format!("home.{}", components(it).join("."))).into_iter().chain([stem]);
         let stems = stems
             .map(|it| if it.starts_with(ANCHOR_PREFIX) { format!("project.{it}") } else { it });
-        stems
-            .flat_map(|stem| {
-                [BIND_SUFFIX, FILE_SUFFIX].map(|it| volume_name(&format!("{stem}{it}")))
-            })
-            .collect()
+        stems.collect()
     }
 
     /// Returns the volume that another checkout has created for the same relative path.
     fn namesake(&self) -> Option<String> {
-        let names = self.names().into_iter();
-        let existing =
-            names.filter(|it| self.context.has_volume(it) && self.fits(it) && self.is_local());
-        existing.min_by_key(|it| !it.ends_with(FILE_SUFFIX))
+        let kinds = [VolumeKind::Directory, VolumeKind::File];
+        let names =
+            self.stems().into_iter().flat_map(|stem| kinds.map(|kind| name_of_kind(&stem, kind)));
+        let existing = names.filter(|it| self.fits(it) && self.is_local());
+        existing.min_by_key(|it| !self.is_file(it))
     }
 
     /// Returns whether the path would have a volume's name if the project were in another directory.
     fn resembles(&self, name: &str) -> bool {
         let Some(origin) = self.context.target.existing.volumes.get(name) else { return false };
-        let suffix = if name.ends_with(FILE_SUFFIX) { FILE_SUFFIX } else { BIND_SUFFIX };
-        let whole = volume_name(&format!("{}{suffix}", components(self.source).join(".")));
+        let kind = if self.is_file(name) { VolumeKind::File } else { VolumeKind::Directory };
+        let whole = name_of_kind(&components(self.source).join("."), kind);
         let is_named = match name.trim_start_matches("up.") {
             "bind" | "project.bind" => {
                 self.is_local()

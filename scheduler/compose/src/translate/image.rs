@@ -30,8 +30,8 @@ pub struct Build {
     pub inline: Option<String>,
     /// The other keys, as flags of `docker build`.
     pub flags: Vec<String>,
-    /// The paths at which the service mounts something.
-    pub mounts: Vec<String>,
+    /// Whether the service has an `image`.
+    pub is_named: bool,
     /// Whether every `up` builds it.
     pub is_forced: bool,
     /// Whether the file gives the name, which a registry may have too.
@@ -55,7 +55,7 @@ impl Project {
                 dockerfile: build.get("dockerfile").map_or("Dockerfile", Node::as_str).into(),
                 inline: build.get("dockerfile_inline").map(|it| it.as_str().into()),
                 flags: flags(self, service, build, &mut warnings),
-                mounts: mounts(service),
+                is_named: !service.str_of("image").is_empty(),
                 is_forced: service.str_of("pull_policy") == "build",
                 can_be_pulled: !service.str_of("image").is_empty()
                     && service.str_of("pull_policy") != "never",
@@ -64,12 +64,6 @@ impl Project {
         let builds = builds.collect();
         (builds, warnings.into_vec())
     }
-}
-
-fn mounts(service: &Node) -> Vec<String> {
-    let targets = service.items_of("volumes").iter().map(|it| it.str_of("target"));
-    let temporary = service.items_of("tmpfs").iter().filter_map(|it| it.as_str().split(':').next());
-    targets.chain(temporary).map(Into::into).collect()
 }
 
 fn image_name(project: &Project, name: &str, service: &Node) -> String {

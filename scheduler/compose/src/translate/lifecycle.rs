@@ -146,7 +146,8 @@ fn rollback<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         // A failed step undoes the deployment if a failed update of any service would.
         let action = |it: &&'a Node| it.get("deploy")?.get("update_config")?.get("failure_action");
         let mut actions = context.services.values().filter_map(action);
-        draft.service.update.auto_rollback = actions.any(|it| it.as_str() == "rollback");
+        draft.service.update.auto_rollback =
+            *context.index.rolls_back.get_or_init(|| actions.any(|it| it.as_str() == "rollback"));
     }
     let Some(config) = draft.deployed(&["rollback_config"]) else { return };
     if draft.kind != Kind::Service {

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use scheduler_core::template::{GroupVolume, MountSource};
+use scheduler_core::template::{GroupVolume, MountSource, VolumeKind};
 
 use super::application::{Kind, Source, Upload};
 use super::context::{Context, Draft, EXTENSION, number};
 use super::existing::Backing;
 use super::host_paths::is_local;
-use super::identity::{FILE_SUFFIX, describe, relative};
-use super::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, volume_name};
+use super::identity::{describe, group_name, kind_of_path, relative};
+use super::names::{name_of_kind, volume_name};
 use super::volumes::{group_volume, is_global, per_agent, set_seed, users};
+use super::{renames, uploads};
 use crate::model::RELATIVE;
 use crate::node::Node;
 
@@ -23,25 +24,26 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
     let own = context.extension(mount, &["seed", "size", "upload", "volume"]);
     context.flag(own, "upload");
     context.flag(own, "seed");
-    let is_name = |it: &str| (it.ends_with(BIND_SUFFIX) && volume_name(it) == it).then_some(());
+    let is_name = |it: &str| {
+        (VolumeKind::of_unrecorded(it, None).is_local_path() && volume_name(it) == it).then_some(())
+    };
     context.setting(own, ("volume", "a name such as data.bind"), is_name);
     let (source, target) = (mount.str_of("source"), mount.str_of("target"));
-    let parts = relative(context.project, source);
-    let is_outside = parts.first().is_some_and(|it| it == "..");
-    let shown = format!("{}{}", if is_outside { "" } else { "./" }, parts.join("/"));
+    let shown = show(context, source);
     let name = match context.binds.get(source).cloned() {
         Some(Backing::Local(name)) => name,
         Some(Backing::Ambiguous { new, .. }) if setting(context, mount, "upload") == "true" => new,
         Some(Backing::Ambiguous { existing, new }) => {
-            return context.error(mount, format!(
-                "the unused volume '{existing}' may have the data of {shown}; in the mount's {EXTENSION}, set \
-                 `volume: {existing}` to keep it, or `volume: {new}` to start again"
-            ));
+            return context.error(mount, choice(&shown, &[&existing], &format!("volume: {new}")));
         }
         Some(Backing::Host) | None => return,
     };
     let is_pasted = context.project.is_self_contained;
-    if is_pasted && (mount.get(RELATIVE).is_some() || !context.has_volume(&name)) {
+    let was_copy = released_as_copy(context, draft.name, source, target);
+    if is_pasted
+        && was_copy.is_none()
+        && (mount.get(RELATIVE).is_some() || !context.has_volume(&name))
+    {
         return context.error(
             mount,
             "there are no local files; use a named volume, or a config with `content`",
@@ -53,23 +55,71 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         mode: None,
         is_bind: true,
         is_writable: !(mount.is_set("read_only") || context.target.existing.has_older_masters),
+        prunes: context.target.deletes_missing,
+        secrets: Vec::new(),
         place: mount.place.clone(),
     };
-    let (is_copy, kept) =
-        (!is_pasted && is_upload(context, draft, mount, &name), job_copy(context, draft, &name));
+    let (is_copy, kept) = (
+        was_copy.unwrap_or_else(|| !is_pasted && is_upload(context, draft, mount, &name)),
+        job_copy(context, draft, &name),
+    );
     let kept = kept.filter(|it| is_copy && (upload.is_writable || context.has_volume(it)));
-    if is_copy && kept.is_none() {
-        explain_upload(context, mount, &shown, upload.is_writable);
-        return draft.uploads.push(upload);
+    let is_chosen = !setting(context, mount, "volume").is_empty()
+        || setting(context, mount, "upload") == "true";
+    // A scheduled job creates its volumes at its first run.
+    let is_deployed = context.deployed_at(draft.name, target).and_then(group_name) == Some(&name);
+    let is_new = !(is_copy || is_deployed || draft.is_global() || context.has_volume(&name));
+    let former = renames::candidates(context, draft.name, mount, is_new);
+    if !is_chosen && !former.is_empty() {
+        let other = if is_copy { "upload: true".into() } else { format!("volume: {name}") };
+        return context.error(mount, choice(&shown, &former, &other));
+    } else if is_copy && kept.is_none() {
+        return uploads::add(context, draft, mount, &shown, upload);
     } else if draft.is_global() {
         return per_agent(context, draft, mount, &name);
     }
-    let is_file = name.ends_with(FILE_SUFFIX);
-    let name = kept.unwrap_or(name);
+    mount_volume(context, draft, mount, upload, name, kept);
+}
+
+/// Formats a local path relative to the project.
+fn show(context: &Context<'_>, source: &str) -> String {
+    let parts = relative(context.project, source);
+    let is_outside = parts.first().is_some_and(|it| it == "..");
+    format!("{}{}", if is_outside { "" } else { "./" }, parts.join("/"))
+}
+
+/// Mounts the volume with this name, or the one in which a job has `kept` its copy.
+fn mount_volume(
+    context: &mut Context<'_>,
+    draft: &mut Draft<'_>,
+    mount: &Node,
+    upload: Upload,
+    name: String,
+    kept: Option<String>,
+) {
+    let (source, target) = (mount.str_of("source"), mount.str_of("target"));
+    let (shown, is_pasted) = (show(context, source), context.project.is_self_contained);
+    // A new volume's name must imply its kind, because that is all that an agent reports after a restore.
+    let kind = context
+        .target
+        .existing
+        .kind(&name)
+        .unwrap_or_else(|| VolumeKind::of_unrecorded(&name, None));
+    if !kind.is_local_path() {
+        let choice = format!("set another `volume` in the mount's {EXTENSION}");
+        return context
+            .error(mount, format!("the volume '{name}' is not that of a path; {choice}"));
+    }
+    let (is_file, fits) =
+        (kind == VolumeKind::File, kind_of_path(context.project, source) == Some(kind));
+    let (name, kind) = kept.map_or((name, kind), |copy| (copy, VolumeKind::Anonymous));
     let has_seed =
         !is_pasted && Path::new(source).exists() && setting(context, mount, "seed") != "false";
-    if has_seed && is_file == Path::new(source).is_dir() {
-        let rule = format!("ends with {FILE_SUFFIX} if it is a single file, and only then");
+    if has_seed && !fits {
+        let rule = format!(
+            "ends with {} if it is a single file, and only then",
+            VolumeKind::File.suffix()
+        );
         return context.error(mount, format!("the name of a volume {rule}"));
     } else if is_file && !has_seed && !context.has_volume(&name) {
         return context
@@ -78,23 +128,56 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
     explain_volume(context, mount, (&shown, &name), has_seed);
     draft.seeds.extend(has_seed.then_some(upload));
     let subpath = is_file.then(|| FILE_NAME.to_owned());
-    let mut volume = GroupVolume { no_copy: true, subpath, ..describe(context, &name, source) };
+    let mut volume =
+        GroupVolume { no_copy: true, subpath, ..describe(context, &name, kind, source) };
     let is_missing = !context.project.is_self_contained && !Path::new(source).exists();
     set_seed(context, (draft.name, target), &mut volume, is_missing);
-    group_volume(context, draft, (mount, source), own, volume);
+    group_volume(context, draft, (mount, source), mount.get(EXTENSION), volume);
+}
+
+/// Names the settings that choose between the `former` volumes of a path and `other` storage.
+fn choice(shown: &str, former: &[&str], other: &str) -> String {
+    format!(
+        "the volume '{}', which the files no longer mount, may have the data of {shown}; in the mount's {EXTENSION}, set \
+         `volume: {}` to keep it, or `{other}` to go without",
+        former.join("' or '"),
+        former.join("` or `volume: ")
+    )
+}
+
+/// Returns whether the release that is edited has uploaded a path, or `None` if it did not mount that path there.
+fn released_as_copy(
+    context: &Context<'_>,
+    service: &str,
+    source: &str,
+    target: &str,
+) -> Option<bool> {
+    context
+        .project
+        .base
+        .as_ref()
+        .filter(|base| base.has(crate::load::Input::Path { service, source, target }))?;
+    Some(match context.deployed_at(service, target)? {
+        MountSource::Group(volume) => {
+            volume.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&volume.name, None))
+                == VolumeKind::Anonymous
+        }
+        other => matches!(other, MountSource::File(_) | MountSource::Directory(_)),
+    })
 }
 
 /// Names the volume in which a job keeps its copy of an upload, because it has no replica. All `run`s of a service share one.
 fn job_copy(context: &Context<'_>, draft: &Draft<'_>, name: &str) -> Option<String> {
     let run = context.target.one_off.as_ref().filter(|_| draft.kind == Kind::Run);
     let service = run.map_or(draft.name, |it| it.service.as_str());
-    let stem = name.strip_suffix(BIND_SUFFIX).unwrap_or(name);
-    (!draft.kind.is_service()).then(|| volume_name(&format!("{service}.{stem}{ANONYMOUS_SUFFIX}")))
+    let stem = name.strip_suffix(VolumeKind::Directory.suffix()).unwrap_or(name);
+    (!draft.kind.is_service())
+        .then(|| name_of_kind(&format!("{service}.{stem}"), VolumeKind::Anonymous))
 }
 
 /// Returns a setting of any mount with the same source.
 fn setting<'a>(context: &Context<'a>, mount: &Node, key: &str) -> &'a str {
-    let found = users(context, mount).into_iter().find_map(|(_, it)| it.get(EXTENSION)?.get(key));
+    let found = users(context, mount).iter().find_map(|&(_, it)| it.get(EXTENSION)?.get(key));
     found.map_or("", Node::as_str)
 }
 
@@ -140,18 +223,6 @@ fn needs_several_agents(users: &[(&Node, &Node)]) -> bool {
     hosts.len() > 1
 }
 
-fn explain_upload(context: &mut Context<'_>, mount: &Node, shown: &str, is_writable: bool) {
-    reject_secrets(context, mount);
-    if !Path::new(mount.str_of("source")).exists() {
-        context.error(mount, format!("{shown} does not exist; create it"));
-    } else if is_writable {
-        let effect = "each instance has its own copy, which is kept like an anonymous volume";
-        context.warn(mount, format!("{shown} is uploaded, and {effect}"));
-    } else {
-        context.notes.push(mount.error(format!("{shown} is uploaded, and mounted read-only")));
-    }
-}
-
 fn explain_volume(
     context: &mut Context<'_>,
     mount: &Node,
@@ -176,37 +247,21 @@ fn explain_volume(
     };
     context.notes.push(mount.error(format!("{shown} is the volume '{name}', which {effect}")));
     if has_seed {
-        reject_secrets(context, mount);
+        uploads::reject_secrets(context, mount);
     }
     warn_of_nesting(context, mount, shown);
-}
-
-/// Rejects the upload of a directory that has the file of a secret, because uploads are not encrypted.
-fn reject_secrets(context: &mut Context<'_>, mount: &Node) {
-    let (project, source) = (context.project, Path::new(mount.str_of("source")));
-    for (key, secret) in project.model.entries_of("secrets") {
-        let file = Path::new(secret.str_of("file"));
-        if file != source && file.starts_with(source) {
-            let message = format!(
-                "it would upload the secret '{key}' unencrypted; move its file out of the directory"
-            );
-            context.error(mount, message);
-        }
-    }
 }
 
 /// Warns of the mounts of other services that would share files with this volume in Docker.
 fn warn_of_nesting<'a>(context: &mut Context<'a>, mount: &Node, shown: &str) {
     let own = Path::new(mount.str_of("source"));
-    let mounts = context.services.values().map(|&it| it.items_of("volumes"));
-    let others = mounts.filter(|all| all.iter().all(|it| it.get("source") != mount.get("source")));
-    let is_nested = |it: &&Node| {
-        let other = Path::new(it.str_of("source"));
-        it.str_of("type") == "bind"
-            && is_local(context, it)
-            && (own.starts_with(other) || other.starts_with(own))
+    let is_other = |service: &Node| {
+        service.items_of("volumes").iter().all(|it| it.get("source") != mount.get("source"))
     };
-    let nested: Vec<&'a Node> = others.flatten().filter(is_nested).collect();
+    let others =
+        context.index.nested(own).filter(|(service, _)| is_other(service)).map(|(_, it)| *it);
+    let nested: Vec<&'a Node> =
+        others.filter(|it| it.str_of("type") == "bind" && is_local(context, it)).collect();
     for it in nested {
         let message = format!(
             "it shares no files with {shown}, which is a separate volume; mount the same path in both services"

@@ -1,6 +1,7 @@
 //! Translates a project to the definitions of the typed API. It reports every key that it does not honour.
 
 mod application;
+mod autoscale;
 mod context;
 mod deploy;
 mod existing;
@@ -9,15 +10,18 @@ mod host_paths;
 mod identity;
 mod image;
 mod image_check;
+mod index;
 mod lifecycle;
 mod local_paths;
 mod mounts;
 mod names;
 mod network;
 mod process;
+mod renames;
 mod resources;
 mod route;
 mod traefik;
+mod uploads;
 mod volumes;
 mod volumes_from;
 mod workload;
@@ -33,11 +37,10 @@ use self::context::{Context, Draft};
 pub use self::existing::{Existing, Home};
 pub use self::identity::ANCHOR_PREFIX;
 pub use self::image::Build;
-pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
+pub use self::names::{Names, volume_name};
 pub use self::workload::{Definition, Workload};
 use crate::load::{Project, count_references};
 use crate::node::{Diagnostic, Node};
-use crate::syntax::growth::Growth;
 
 /// Translates some keys of a service, and removes them from the draft.
 type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
@@ -60,10 +63,10 @@ const PARTS: [Part; 13] = [
 ];
 
 impl Project {
-    /// Translates the selected services and their dependencies. It reads no file's content.
+    /// Translates the selected services and their dependencies. It reads only the files that routes name.
     pub fn translate(&self, target: &Target) -> Result<Application, Vec<Diagnostic>> {
         let mut model = self.model.clone();
-        let mut growth = Growth::default();
+        let mut growth = self.growth();
         volumes_from::expand(&mut model, &mut growth).map_err(|error| vec![error])?;
         count_references(&model, &mut growth).map_err(|error| vec![error])?;
         if let Some(run) = &target.one_off {
@@ -77,6 +80,7 @@ impl Project {
         }
         let mut context = Context::new(self, &model, target);
         context.binds = identity::resolve_binds(&context);
+        context.unmounted = renames::unmounted(&context);
         let all = context.services.keys().map(|it| (*it).to_owned());
         let roots = match &target.one_off {
             Some(run) => vec![run.name.clone()],
@@ -116,7 +120,7 @@ fn add_one_off(model: &mut Node, run: &OneOff) {
         deploy.make_map().retain(|key, _| key == "resources" || key == "placement");
     }
     let extension = copy.entry(context::EXTENSION).make_map();
-    extension.retain(|key, _| key == "constraints" || key == "priority");
+    extension.retain(|key, _| key == "bandwidth" || key == "constraints" || key == "priority");
     for (key, is_set) in [("stdin_open", run.has_input), ("tty", run.has_terminal)] {
         copy.make_map().extend(is_set.then(|| (key.to_owned(), place.plain(true))));
     }
@@ -174,5 +178,10 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     launchable::check(workload.template(), kind.is_service(), &mut |field, cause| {
         context.errors.push(workload.report(field, cause));
     });
+    if let Definition::Service(service) = &workload.definition {
+        scheduler_admission::autoscale::check(service, &mut |field, cause| {
+            context.errors.push(workload.report(field, cause))
+        });
+    }
     workload
 }

@@ -83,6 +83,11 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             let (mode, source) = (mode(context, mount), source(context, file));
             if section == "secrets" {
                 let secret = MountSource::Secret(secret(context, key, file, source));
+                // An uploaded directory can have its file at the same path.
+                draft
+                    .container
+                    .mounts
+                    .retain(|earlier| earlier.path != target || earlier.source != secret);
                 draft.mount(mount, Mount { path: target, source: secret, read_only: true, mode });
             } else if let Some(it) = file.get("external") {
                 context.error(it, "the cluster has no named configs; use `file` or `content`");
@@ -93,6 +98,8 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     mode,
                     is_bind: false,
                     is_writable: false,
+                    prunes: false,
+                    secrets: Vec::new(),
                     place: mount.place.clone(),
                 }));
             }
@@ -129,7 +136,9 @@ pub(super) fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {
     context.ignore(file, &["labels"], "files have no labels; remove them");
     if let Some(variable) = file.get("environment") {
         let value = context.project.variables.get(variable.as_str());
-        if value.is_none() {
+        if value.is_none() && context.project.base.is_some() {
+            return Some(Source::Path(format!("the variable {}", variable.as_str())));
+        } else if value.is_none() {
             context.error(
                 variable,
                 format!("the variable {} is unset; set it, or add it to .env", variable.as_str()),
@@ -137,7 +146,10 @@ pub(super) fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {
         }
         return content(context, variable, value?);
     }
-    if let Some(it) = file.get("file").filter(|_| context.project.is_self_contained) {
+    if let Some(it) = file
+        .get("file")
+        .filter(|_| context.project.is_self_contained && context.project.base.is_none())
+    {
         context.error(it, "there are no local files; use `environment`, or for a config `content`");
     }
     let inline = file.get("content").and_then(|it| content(context, it, it.as_str()));

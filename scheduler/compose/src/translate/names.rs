@@ -1,19 +1,22 @@
 //! The names of a project's objects on the cluster.
 
+use scheduler_core::template::VolumeKind;
+
 /// The names that routes use after a service's id.
 const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
 
 const VOLUME_NAME_BYTES_MAX: usize = 63;
-/// Ends the name of a volume that stands for a local directory.
-pub const BIND_SUFFIX: &str = ".bind";
-/// Ends the name of an anonymous volume that `volumes_from` shares.
-pub const ANONYMOUS_SUFFIX: &str = ".anonymous";
 
 /// Derives the name of a volume on the cluster from a text, such as its key. It keeps the end of a long one.
 pub fn volume_name(text: &str) -> String {
     let name = text.replace(|it: char| !it.is_ascii_alphanumeric() && !"_.".contains(it), "-");
     let name = name[name.len().saturating_sub(VOLUME_NAME_BYTES_MAX)..].trim_matches(['.', '-']);
     if name.is_empty() { "volume".into() } else { name.into() }
+}
+
+/// Derives the name of a new volume of a kind.
+pub(super) fn name_of_kind(stem: &str, kind: VolumeKind) -> String {
+    volume_name(&format!("{stem}{}", kind.suffix()))
 }
 
 /// Derives names from the path of a project's group.
@@ -70,7 +73,7 @@ impl Names {
             .map(|(_, it)| it)
     }
 
-    pub(super) fn secret(&self, name: &str) -> String {
+    pub fn secret(&self, name: &str) -> String {
         format!("{}/{name}", self.segments.join("/"))
     }
 

@@ -1,6 +1,6 @@
 //! Translates networks, names and published ports.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use docker_options::{Flag, NODE_HOSTNAME};
 use scheduler_core::template::{
@@ -9,7 +9,7 @@ use scheduler_core::template::{
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add};
-use super::names::label;
+use super::names::{label, volume_name};
 use crate::node::Node;
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -21,8 +21,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.is_exclusive |=
         draft.take("container_name").is_some() && !context.target.existing.has_older_masters;
     // Its sidecars can follow only one instance, and its health may depend on them.
-    let joining = format!("service:{}", draft.name);
-    draft.is_exclusive |= context.services.values().any(|it| it.str_of("network_mode") == joining);
+    draft.is_exclusive |= context.index.joined.contains(draft.name);
     match draft.take("network_mode").map(|it| (it, it.as_str())) {
         None => {}
         Some((_, "host")) => {
@@ -64,6 +63,9 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let segments = segments.into_iter().map(Into::into).collect();
     let mut cluster =
         ClusterNetwork { segments, internal: is_internal, ..ClusterNetwork::default() };
+    if !context.target.existing.lacks_level_7 {
+        close(context, &mut cluster);
+    }
     if is_internal {
         let reason = "all networks of the service are internal; add one that is not";
         context.ignore(draft.node, &["ports"], reason);
@@ -71,12 +73,38 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     if draft.kind == Kind::Service {
         cluster.aliases.extend(aliases(context, draft));
         for port in ports.iter().filter(|_| !is_internal) {
+            draft.origins.insert(
+                format!("template/network/cluster/published({})", cluster.published.len()),
+                port.place.clone(),
+            );
             publish(context, draft, port, &mut cluster);
         }
     } else {
         context.ignore(draft.node, &["ports"], "a job publishes no ports; remove them");
     }
     draft.service.template.network = Network::Cluster(cluster);
+}
+
+/// Returns the name by which other projects know a network, if the file gives it one.
+fn shared_name<'a>(context: &Context<'a>, key: &str) -> Option<&'a str> {
+    let network = context.resource("networks", key)?;
+    let name = network.str_of("name");
+    (network.is_set("external")
+        || !name.is_empty() && name != format!("{}_{key}", context.project.name))
+    .then_some(name)
+}
+
+/// Closes a service to other projects if each of its networks is internal, or is the project's own and not `default`.
+fn close(context: &Context<'_>, cluster: &mut ClusterNetwork) {
+    let is_private = |key: &String| {
+        context
+            .resource("networks", key)
+            .is_some_and(|network| network.str_of("internal") == "true")
+            || key != "default" && shared_name(context, key).is_none()
+    };
+    cluster.private = !cluster.segments.is_empty() && cluster.segments.iter().all(is_private);
+    let names = cluster.segments.iter().filter_map(|key| shared_name(context, key));
+    cluster.shared = names.map(volume_name).collect();
 }
 
 /// Puts a service into the network namespace of another.
@@ -105,15 +133,6 @@ fn join(context: &mut Context<'_>, draft: &mut Draft<'_>, mode: &Node, name: &st
     draft.service.template.network = Network::Cluster(cluster);
 }
 
-/// Counts the values that contain an address.
-fn mentions(node: &Node, address: &str) -> usize {
-    let text = node.as_str();
-    let mut ends = text.match_indices(address).map(|(at, _)| &text[at + address.len()..]);
-    let own = ends.any(|rest| !rest.starts_with(|it: char| it.is_ascii_hexdigit()));
-    let children = node.items().iter().chain(node.entries().map(|(_, it)| it));
-    usize::from(own) + children.map(|it| mentions(it, address)).sum::<usize>()
-}
-
 fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
     context.ignore(
         attachment,
@@ -126,7 +145,7 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
                 it,
                 "the cluster cannot join an external network; remove it, and publish ports",
             );
-        } else if mentions(&context.project.model, it.as_str()) > 1 {
+        } else if context.index.mentions.get(it.as_str()).is_some_and(|count| *count > 1) {
             context.error(it, "the cluster assigns the addresses, and the files use this one; use the service's name");
         } else {
             context.warn(
@@ -148,9 +167,13 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
     }
     let unused = ["driver_opts", "enable_ipv4", "enable_ipv6", "labels"];
     context.ignore(network, &unused, "all services are on the cluster's IPv4 network; remove it");
-    let is_named = network.str_of("name") != format!("{}_{name}", context.project.name);
-    if let Some(it) = network.get("external").or(network.get("name").filter(|_| is_named)) {
-        context.warn(it, format!("the network joins only this project's services; admit others with `allow` in {EXTENSION}"));
+    if let Some(it) = network
+        .get("external")
+        .or(network.get("name"))
+        .filter(|_| shared_name(context, name).is_some())
+    {
+        let own = context.names.group().rsplit('/').collect::<Vec<_>>().join(".");
+        context.warn(it, format!("other projects on the network need full names, such as SERVICE.{own}cluster.internal"));
     }
 }
 
@@ -161,25 +184,34 @@ fn claims<'a>(context: &Context<'a>, name: &str, service: &'a Node) -> Vec<(Stri
     let attached = service.entries_of("networks").flat_map(|(_, it)| it.items_of("aliases"));
     let mut all: Vec<_> =
         own.chain(attached).map(|it| (it.as_str().to_ascii_lowercase(), it)).collect();
-    for link in context.services.values().copied().flat_map(|it| it.items_of("links")) {
-        let alias = link.as_str().split_once(':').filter(|(target, _)| *target == name);
-        all.extend(alias.map(|(_, it)| (it.to_ascii_lowercase(), link)));
-    }
+    let links = context.index.links.get(name).into_iter().flatten();
+    all.extend(links.map(|(alias, link)| (alias.to_ascii_lowercase(), *link)));
     all
 }
 
-/// Returns the further names of a service. A name belongs to the service that has it, or else to the first that asks.
+/// Assigns each name to the service that has it, or else to the first that asks.
+fn name_owners<'a>(context: &Context<'a>) -> BTreeMap<String, &'a str> {
+    let mut owners = BTreeMap::new();
+    for &name in context.services.keys() {
+        owners.entry(name.to_ascii_lowercase()).or_insert(name);
+        owners.entry(label(name)).or_insert(name);
+    }
+    for (&name, &service) in
+        context.services.iter().filter(|(name, _)| context.kind(name) == Kind::Service)
+    {
+        for (alias, _) in claims(context, name, service) {
+            owners.entry(alias).or_insert(name);
+        }
+    }
+    owners
+}
+
+/// Returns the further names of a service.
 fn aliases<'a>(context: &mut Context<'a>, draft: &Draft<'a>) -> BTreeSet<String> {
     let mut aliases = BTreeSet::from([draft.name.to_ascii_lowercase()]);
     for (alias, node) in claims(context, draft.name, draft.node) {
-        let services = || context.services.iter().map(|(name, it)| (*name, *it));
-        let named =
-            services().find(|(it, _)| it.eq_ignore_ascii_case(&alias) || label(it) == alias);
-        let mut serving = services().filter(|(it, _)| context.kind(it) == Kind::Service);
-        let first =
-            || serving.find(|(name, it)| claims(context, name, it).iter().any(|it| it.0 == alias));
-        match named.or_else(first) {
-            Some((other, _)) if other != draft.name => {
+        match context.index.name_owners.get_or_init(|| name_owners(context)).get(&alias).copied() {
+            Some(other) if other != draft.name => {
                 context.warn(
                     node,
                     format!("the name resolves only to the service '{other}'; choose another"),
@@ -234,5 +266,8 @@ fn publish(
     if let Some(it) = port.get("mode").filter(|it| it.as_str() != "ingress") {
         context.warn(it, "ignored: the port reaches all instances; use `network_mode: host`");
     }
-    add(&mut cluster.published, PublishedPort { port: number, target, protocol, loopback });
+    // Admission rejects far fewer, and each further one would be compared with all.
+    if cluster.published.len() < scheduler_admission::schema::ITEMS_MAX {
+        add(&mut cluster.published, PublishedPort { port: number, target, protocol, loopback });
+    }
 }

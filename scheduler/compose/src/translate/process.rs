@@ -1,6 +1,7 @@
 //! Translates the command and the keys that are flags of `docker run`.
 
 use docker_options::{DeviceMapping, Flag, LogDriver, LogOptions, NODE_HOSTNAME, Sysctl, Ulimit};
+use scheduler_admission::harmless::LOCKED_BYTES_MAX;
 use scheduler_core::template::{Command, Variable};
 
 use super::context::{Context, Draft, seconds};
@@ -75,6 +76,24 @@ pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for (name, it) in draft.take("ulimits").into_iter().flat_map(Node::entries) {
         let limit = |key| it.get(key).unwrap_or(it).as_str().parse().unwrap_or(0);
         let ulimit = Ulimit { name: name.into(), soft: limit("soft"), hard: limit("hard") };
+        let has_limit = draft
+            .node
+            .get("mem_limit")
+            .or(draft.deployed(&["resources", "limits", "memory"]))
+            .is_some();
+        if name == "memlock"
+            && !has_limit
+            && context.target.namespace.is_some()
+            && !(0..=LOCKED_BYTES_MAX).contains(&ulimit.hard)
+        {
+            context.warn(
+                it,
+                format!(
+                    "a member's service can lock only {} MiB, unless it has a `mem_limit`",
+                    LOCKED_BYTES_MAX >> 20
+                ),
+            );
+        }
         context.set(draft, it, Flag::Ulimit, ulimit);
     }
     for it in draft.take_items("devices") {

@@ -2,21 +2,25 @@
 
 use scheduler_core::template::{
     HealthCheck, Network, Port, PortReference, Probe, Route, RouteProtocol, Seconds, Sticky,
-    Vantage,
+    Transport, Vantage,
 };
 
+use super::application::Source;
 use super::context::{Context, Draft, add, seconds};
 use super::extension::one_or_many;
 use super::mounts;
+use crate::load::files;
 use crate::node::Node;
 
-const KEYS: [&str; 16] = [
+const KEYS: [&str; 19] = [
     "allow_from",
     "allow_http",
     "canary_percent",
     "compress",
     "deny_from",
+    "error_page",
     "health",
+    "hold",
     "host",
     "hsts",
     "password",
@@ -24,6 +28,7 @@ const KEYS: [&str; 16] = [
     "port",
     "protocol",
     "redirect",
+    "redirect_exact",
     "sticky",
     "strip_prefix",
     "timeout",
@@ -77,12 +82,35 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, node: 
         (None, _) => {}
     }
     if let Some(port) = port {
+        if route.is_guarded() {
+            warn_of_bypass(context, draft, node, port);
+        }
         let is_host = draft.service.template.network == Network::Host;
         let (host, container) = (is_host.then_some(port), (!is_host).then_some(port));
         let name = route.port.clone();
         add(&mut draft.container.ports, Port { name, host, container, ..Port::default() });
     }
     add(&mut draft.service.template.routes, route);
+}
+
+/// Warns if clients can reach the port of a guarded route without the ingress.
+fn warn_of_bypass(context: &mut Context<'_>, draft: &Draft<'_>, route: &Node, port: u16) {
+    const EFFECT: &str = "reaches the service without the route's password and address lists";
+    let network = &draft.service.template.network;
+    if *network == Network::Host {
+        context.warn(route, format!("port {port} of the host {EFFECT}; remove `network_mode`"));
+    }
+    for published in network.cluster().into_iter().flat_map(|cluster| &cluster.published) {
+        if published.target == port && published.protocol == Transport::Tcp && !published.loopback {
+            let number = published.port.to_string();
+            let line =
+                draft.node.items_of("ports").iter().find(|item| item.str_of("published") == number);
+            context.warn(
+                line.unwrap_or(route),
+                format!("port {number} {EFFECT}; replace it with `expose: [{port}]`"),
+            );
+        }
+    }
 }
 
 /// Translates the keys that say how requests are handled.
@@ -118,6 +146,9 @@ fn settings(context: &mut Context<'_>, node: &Node) -> Route {
         deny_from: addresses(context, node, "deny_from"),
         password: node.get("password").and_then(|it| password(context, it)),
         timeout: context.setting(own, ("timeout", "a duration such as 2m"), duration),
+        redirect_exact: context.flag(own, "redirect_exact").unwrap_or(false),
+        hold: context.setting(own, ("hold", "a duration such as 30s"), duration),
+        error_page: node.get("error_page").and_then(|name| error_page(context, name)),
         ..Route::default()
     }
 }
@@ -141,5 +172,37 @@ fn password(context: &mut Context<'_>, node: &Node) -> Option<String> {
         return None;
     };
     let source = mounts::source(context, file);
+    // Storing the secret reports a file that cannot be read.
+    if let Some(Ok(lines)) = source.clone().and_then(|source| text_of(context, source))
+        && let Err(cause) = ingress::password::check(lines.as_bytes())
+    {
+        context.error(node, format!("cannot use the secret '{}': {cause}", node.as_str()));
+    }
     Some(mounts::secret(context, node.as_str(), file, source))
+}
+
+fn error_page(context: &mut Context<'_>, node: &Node) -> Option<String> {
+    let source = context
+        .resource("configs", node.as_str())
+        .and_then(|config| mounts::source(context, config));
+    let cause = match source.and_then(|source| text_of(context, source)) {
+        Some(Ok(page)) if page.len() <= Route::ERROR_PAGE_BYTES_MAX => return Some(page),
+        Some(Ok(_)) => "the page exceeds 32 KiB; load its images from another host".into(),
+        Some(Err(error)) => format!("cannot read the page: {error}"),
+        None => "expected the name of an entry of `configs`, with `content` or an existing `file`"
+            .into(),
+    };
+    context.error(node, cause);
+    None
+}
+
+/// Reads content or a regular file. A pipe could be read only once, and a master reads none of its own files.
+fn text_of(context: &Context<'_>, source: Source) -> Option<std::io::Result<String>> {
+    match source {
+        Source::Content(text) => Some(Ok(text)),
+        Source::Path(path) if context.project.is_self_contained => {
+            context.project.source.pages.get(&path).cloned().map(Ok)
+        }
+        Source::Path(path) => std::path::Path::new(&path).is_file().then(|| files::read(&path)),
+    }
 }

@@ -77,6 +77,8 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, mount:
         mode: None,
         is_bind: false,
         is_writable: false,
+        prunes: false,
+        secrets: Vec::new(),
         place: mount.place.clone(),
     });
     context.warn(

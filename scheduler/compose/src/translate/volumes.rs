@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use scheduler_core::template::{
-    ExternalVolume, File, FileMetadata, GroupVolume, Mount, MountSource,
+    ExternalVolume, File, FileMetadata, GroupVolume, Mount, MountSource, VolumeKind,
 };
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add, megabytes};
 use super::host_paths::{ANCHOR_PATH, bound_device, host};
 use super::identity::{EXTERNAL_PREFIX, describe, find_named, group_name, new_name};
-use super::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, volume_name};
+use super::index::User;
+use super::names::{name_of_kind, volume_name};
 use crate::node::Node;
 use crate::syntax::units;
 
@@ -18,11 +19,8 @@ use crate::syntax::units;
 const VOLUME_MEGABYTES: f64 = 128.0;
 
 /// Lists the mounts of all services that have the same source as this one.
-pub(super) fn users<'a>(context: &Context<'a>, mount: &Node) -> Vec<(&'a Node, &'a Node)> {
-    let mounts =
-        |&service: &&'a Node| service.items_of("volumes").iter().map(move |it| (service, it));
-    let all = context.services.values().flat_map(mounts);
-    all.filter(|(_, it)| it.get("source") == mount.get("source")).collect()
+pub(super) fn users<'a, 'c>(context: &'c Context<'a>, mount: &Node) -> &'c [User<'a>] {
+    context.index.users.get(std::path::Path::new(mount.str_of("source"))).map_or(&[], Vec::as_slice)
 }
 
 pub(super) fn is_global(service: &Node) -> bool {
@@ -39,7 +37,10 @@ pub(super) fn named<'a>(
     let no_copy = mount.get("volume").is_some_and(|it| it.is_set("nocopy"));
     // `volumes_from` gives a name to an anonymous volume.
     let Some(volume) = context.resource("volumes", key) else {
-        let volume = GroupVolume { no_copy, ..describe(context, &volume_name(key), "") };
+        let volume = GroupVolume {
+            no_copy,
+            ..describe(context, &volume_name(key), VolumeKind::Anonymous, "")
+        };
         return group_volume(context, draft, (mount, key), None, volume);
     };
     let own = context.extension(volume, &["host", "size"]);
@@ -85,11 +86,17 @@ pub(super) fn set_seed(
         {
             volume.seed.clone_from(&deployed.seed);
             volume.checkout.clone_from(&deployed.checkout);
+            volume.prunes = deployed.prunes;
         }
     } else if starts_empty && !context.target.existing.has_older_masters {
-        let metadata = Some(FileMetadata { uid: 0, gid: 0, mtime: 0, link: None });
-        volume.seed.insert(String::new(), File { digest: String::new(), mode: 0o755, metadata });
+        volume.seed = empty_directory();
     }
+}
+
+/// Returns the entries of a directory that Docker creates for a missing path.
+pub(super) fn empty_directory() -> BTreeMap<String, File> {
+    let metadata = Some(FileMetadata { uid: 0, gid: 0, mtime: 0, link: None });
+    BTreeMap::from([(String::new(), File { digest: String::new(), mode: 0o755, metadata })])
 }
 
 /// Describes the group volume of an entry of `volumes`: the one that was `found`, or a new one if that is allowed.
@@ -117,7 +124,9 @@ fn identify(
         ));
         return None;
     }
-    if is_new && let Some(old) = abandoned(context) {
+    if is_new
+        && let Some(old) = context.index.abandoned_volume.get_or_init(|| abandoned(context)).clone()
+    {
         let problem = format!("'{name}' starts empty, and the files no longer mount '{old}'");
         // Release 0.3.0 did not record the name, so it may be this one.
         if is_renamed && context.target.existing.origin(&old).is_none() {
@@ -130,7 +139,8 @@ fn identify(
         context.warn(volume, format!("{problem}, which keeps its data"));
     }
     let origin = format!("{}{given}", if is_external { EXTERNAL_PREFIX } else { "" });
-    Some(describe(context, &name, &origin))
+    let kind = if is_external { VolumeKind::External } else { VolumeKind::Named };
+    Some(describe(context, &name, kind, &origin))
 }
 
 /// Returns a named volume of the project that exists, and that the files no longer use.
@@ -142,7 +152,8 @@ fn abandoned(context: &Context<'_>) -> Option<String> {
         .filter_map(|it| find_named(project, existing, it))
         .collect();
     let is_used = |name: &String| {
-        name.ends_with(BIND_SUFFIX) || name.ends_with(ANONYMOUS_SUFFIX) || used.contains(name)
+        !matches!(existing.kind(name), Some(VolumeKind::Named | VolumeKind::External))
+            || used.contains(name)
     };
     existing.volumes.keys().find(|name| !is_used(name)).cloned()
 }
@@ -171,7 +182,12 @@ fn docker_volume<'a>(
     let has_others = draft.instances() > 1 || users(context, mount).len() > 1;
     if is_memory && has_others && !draft.is_global() {
         // Its users share files only on one agent.
-        let anchor = describe(context, &format!("tmpfs{ANONYMOUS_SUFFIX}"), "");
+        let anchor = describe(
+            context,
+            &name_of_kind("tmpfs", VolumeKind::Anonymous),
+            VolumeKind::Anonymous,
+            "",
+        );
         let source = MountSource::Group(Box::new(GroupVolume { no_copy: true, ..anchor }));
         let path = format!("{ANCHOR_PATH}-tmpfs");
         add(&mut draft.container.mounts, Mount { path, source, read_only: true, mode: None });

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::names::ANONYMOUS_SUFFIX;
+use scheduler_core::template::VolumeKind;
+
 use crate::node::{Node, Result};
 use crate::syntax::growth::Growth;
 
@@ -23,7 +24,11 @@ pub(super) fn expand(model: &mut Node, growth: &mut Growth) -> Result<()> {
     {
         let mut mounts = service.items_of("volumes").to_vec();
         for it in mounts.iter_mut().filter(|it| it.str_of("type") == "volume") {
-            let key = it.place.text(format!("{name}{}{ANONYMOUS_SUFFIX}", it.str_of("target")));
+            let key = it.place.text(format!(
+                "{name}{}{}",
+                it.str_of("target"),
+                VolumeKind::Anonymous.suffix()
+            ));
             growth.add_node(&key)?;
             it.make_map().entry("source".into()).or_insert(key);
         }
@@ -40,13 +45,14 @@ pub(super) fn expand(model: &mut Node, growth: &mut Growth) -> Result<()> {
 /// Lists the own and the inherited mounts of a service. The first one at each path counts.
 fn mounts_of(model: &Node, name: &str) -> Vec<Node> {
     let (mut mounts, mut visited) = (Vec::<Node>::new(), BTreeSet::new());
-    let mut pending = vec![(name, false)];
+    let (mut pending, mut targets) = (vec![(name, false)], BTreeSet::new());
     while let Some((next, is_read_only)) = pending.pop() {
         let service = model.get("services").and_then(|it| it.get(next));
         let Some(service) = service.filter(|_| visited.insert(next)) else { continue };
         for mount in service.items_of("volumes") {
-            let is_taken = mounts.iter().any(|it| it.get("target") == mount.get("target"));
-            if is_taken || next != name && mount.str_of("type") == "tmpfs" {
+            if next != name && mount.str_of("type") == "tmpfs"
+                || !targets.insert(mount.str_of("target"))
+            {
                 continue;
             }
             let mut mount = mount.clone();

@@ -193,3 +193,36 @@ fn a_typo_in_any_value_loads_or_gives_its_line() {
     }
     assert!(loaded > 100, "{loaded}");
 }
+
+#[test]
+fn a_text_is_rejected_before_it_is_expanded() {
+    let services = |count, keys: &str| {
+        format!("services:\n{}", lines(count, |number| format!("  s{number}: {{{keys}}}")))
+    };
+    // Building the tree would fail at the tag, and expanding the ports at the first one.
+    for (text, line, cause) in [
+        (services(3000, "image: !a a"), 1002, "more than 1000 services"),
+        (
+            format!("x-a: &a !a {}\n{}", "a".repeat(100_000), services(600, "image: *a")),
+            168,
+            "more than 16 MiB",
+        ),
+        (services(1, "ports: [a, '1025-65000:1025-65000']"), 2, "more than 4096 ports"),
+    ] {
+        let error = Project::from_text(&text, Some("a".into()), "").expect_err(cause);
+        assert!(error.line == line && error.message.contains(cause), "{error}");
+    }
+    let large = services(1, &format!("image: a, environment: [A={}]", "a".repeat(129 << 10)));
+    let errors = Project::from_text(&large, Some("a".into()), "")
+        .expect("it loads")
+        .translate(&Target::default());
+    assert!(errors.expect_err("too large")[0].message.contains("exceeds 128 KiB"));
+    let full = services(1000, "image: a");
+    Project::from_text(&full, Some("a".into()), "").expect("it loads");
+    let merged = Project::from_text(
+        &format!("{full}---\nservices: {{b: {{image: a}}}}"),
+        Some("a".into()),
+        "",
+    );
+    assert!(merged.expect_err("too many").message.contains("more than 1000 services"));
+}

@@ -1,9 +1,13 @@
 //! Tests of the loader, with real files.
 
 mod bad_input;
+mod bundles;
 mod generated;
 mod images;
+mod projects;
 mod reference;
+mod routes;
+mod scaling;
 mod storage;
 mod traefik;
 mod translation;

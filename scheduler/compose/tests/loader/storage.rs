@@ -51,11 +51,7 @@ fn a_volume_without_an_origin_stays_behind_its_mount() {
     let deployed = translate(&file("./state", ""), &target).expect("valid").workloads.remove(0);
     assert!(deployed.template().containers[0].mounts.iter().all(|it| !it.requires_level_6()));
     target.existing.add(&deployed.id, deployed.template(), None);
-    for (source, name) in [
-        ("../state", "state.bind"),
-        ("/first/shop/state", "state.bind"),
-        ("./estate", "estate.bind"),
-    ] {
+    for (source, name) in [("../state", "state.bind"), ("/first/shop/state", "state.bind")] {
         assert_eq!(volume(&file(source, ""), &target), Ok(name.to_owned()), "{source}");
     }
 }

@@ -73,8 +73,7 @@ fn names_networks_and_ports_reach_the_cluster_network() {
         (&json!("/team/shop/my-db"), &json!([{"service": "my-db", "until": "started"}]))
     );
     let published = json!([{"port": 1, "target": 2, "protocol": "udp", "loopback": true}]);
-    let expected =
-        json!({"aliases": ["my_db", "sql", "store"], "segments": ["back"], "published": published});
+    let expected = json!({"aliases": ["my_db", "sql", "store"], "segments": ["back"], "private": true, "published": published});
     assert_eq!(db["template"]["network"]["cluster"], expected);
     assert_eq!(web["template"]["network"]["cluster"], json!({"segments": ["default"]}));
     let route = &web["template"]["routes"][0];
@@ -111,8 +110,8 @@ fn a_service_is_internal_if_all_its_networks_are() {
     let Application { workloads, warnings, .. } =
         translate(text, &Target::default()).expect("valid");
     let [a, b, c] = [0, 1, 2].map(|it| json!(workloads[it].template().network));
-    assert_eq!(a["cluster"], json!({"segments": ["back"], "internal": true}));
-    assert_eq!(b["cluster"], json!({"segments": ["back", "front"]}));
+    assert_eq!(a["cluster"], json!({"segments": ["back"], "private": true, "internal": true}));
+    assert_eq!(b["cluster"], json!({"segments": ["back", "front"], "private": true}));
     assert_eq!(c, json!({"named": [{"name": "none"}]}));
     assert_eq!(warnings.iter().map(|it| &it.key).collect::<Vec<_>>(), ["services.a.ports"]);
 }
@@ -352,7 +351,10 @@ fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
 fn what_cannot_be_honoured_is_an_error_with_its_line() {
     for (keys, cause) in [
         ("volumes: ['/var/run/docker.sock:/a']", "no Docker daemon"),
-        ("volumes: ['./absent:/a:ro']", "does not exist"),
+        (
+            "volumes: [{type: bind, source: ./absent, target: /a, read_only: true, bind: {create_host_path: false}}]",
+            "does not exist",
+        ),
         ("post_start: [{command: a, privileged: true}]", "the privileges of its service"),
         ("network_mode: container:a", "not supported"),
         ("ports: ['10.0.0.1:80:80']", "remove the address"),

@@ -37,6 +37,8 @@ impl Findings {
                 if known.cause == problem.cause || known.cause.len() > JOINED_BYTES_MAX => {}
             Verdict::Present(known) => {
                 known.cause = format!("{}; {}", known.cause, problem.cause).into();
+                known.peers.extend(problem.peers);
+                known.peers.dedup();
             }
             verdict => *verdict = Verdict::Present(problem),
         }

@@ -18,6 +18,15 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
         let host = &*agent.description.hostname;
         let cause =
             |predicate: &str| format!("agent {} {predicate}", view.cluster.agent_text(agent.id));
+        if view.cluster.is_in_maintenance(agent.id) {
+            findings.add(
+                Code::AGENT_MAINTENANCE
+                    .of(host, &cause("is down for maintenance, until `mesolith maintenance stop`")),
+            );
+            findings.supersede(Code::AGENT_UNREACHABLE, host);
+            lost.insert(host);
+            continue;
+        }
         if agent.unreachable_since.is_some() {
             findings.add(Code::AGENT_UNREACHABLE.of(host, &cause("did not reconnect in time")));
             lost.insert(host);

@@ -5,10 +5,15 @@ use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use scheduler_core::model::{Job, Path, Phase, RunOutcome, Scale, Service};
+use scheduler_core::services::autoscale::settings_of;
 use scheduler_core::services::{Hold, Status, is_serving, status};
 use scheduler_core::{State, View};
+use statemachine::Time;
 
 use super::findings::Findings;
+
+/// How long the instances that autoscaling adds may take to become ready.
+const GROWTH_MS: u64 = 300_000;
 
 /// Returns the services that wait for an agent, by the keys of their problems. Those causes lack the costly explanation.
 pub(super) fn check(
@@ -28,6 +33,10 @@ pub(super) fn check(
                 if status.is_failed { Code::UPDATE_FAILED } else { Code::UPDATE_ROLLED_BACK };
             findings.add(code.of(id, &update.cause));
         }
+        if grows_until(service, &status).is_some_and(|until| !findings.has_passed(until, view.now))
+        {
+            continue;
+        }
         let Some(code) = shortage(service, &status) else { continue };
         let cause = format!(
             "{} of {} serving: {}",
@@ -41,8 +50,19 @@ pub(super) fn check(
         }
         unplaced.extend(status.demand.is_some().then(|| (code.key(id), service.id.clone())));
     }
+    for problem in state.services.values().filter_map(|service| of_scaling(service)) {
+        findings.add(problem);
+    }
     for problem in state.jobs.values().filter_map(|job| of_job(job)) {
         findings.add(problem);
+    }
+    // Its services are stopped, so none of them counts as down.
+    for (project, history) in
+        state.projects.iter().filter(|(_, history)| history.has_unmatched_data)
+    {
+        if let Some(cause) = history.latest().and_then(|release| release.stage.cause()) {
+            findings.add(Code::ROLLBACK_INCOMPLETE.of(project.as_str(), &cause));
+        }
     }
     unplaced
 }
@@ -110,6 +130,27 @@ fn reason(state: &State, view: View<'_>, service: &Service, status: &Status) -> 
         .or_else(disconnected)
         .or_else(failed)
         .unwrap_or_else(|| "its instances are not ready".into())
+}
+
+fn of_scaling(service: &Service) -> Option<Problem> {
+    let (limit, (_, count)) = (service.scaling.limit.as_ref()?, settings_of(service)?);
+    let cause = format!("its load has taken it to {count} instances, and {limit} allows no more");
+    Some(Code::SCALING_LIMITED.of(service.id.as_str(), &cause))
+}
+
+/// Returns until when a service may lack the instances that autoscaling has added, if they are starting.
+fn grows_until(service: &Service, status: &Status) -> Option<Time> {
+    let (at, step) = service.scaling.last_step.filter(|(_, step)| step.to > step.from)?;
+    let has_failed = service.last_failure.as_ref().is_some_and(|failure| failure.at >= at);
+    let starting = service
+        .instances
+        .values()
+        .filter(|instance| instance.ready_at.is_none() && instance.silence.is_none());
+    let is_growing = service.rollout.is_none()
+        && !has_failed
+        && status.serving > 0
+        && status.serving + starting.count() >= step.to as usize;
+    is_growing.then(|| at.after_ms(GROWTH_MS))
 }
 
 fn of_job(job: &Job) -> Option<Problem> {

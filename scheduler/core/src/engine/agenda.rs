@@ -7,6 +7,7 @@ use platform_state::network::Event as Network;
 use statemachine::{AgentId, Event as ClusterEvent, FrameworkId, TaskId, Time};
 
 use super::gangs::Formation;
+use super::lending::Lending;
 use super::overdue::OfferAges;
 use super::queue::{Class, ClassId, Queue, Waiting};
 use super::unsurveyed::Survey;
@@ -30,6 +31,7 @@ pub(super) struct Agenda {
     pub(super) subscription: bool,
     /// The tasks that may have an unprocessed update.
     pub(super) tasks: BTreeSet<TaskId>,
+    pub(super) projects: BTreeSet<Path>,
     pub(super) deployments: BTreeSet<Uuid>,
     pub(super) workloads: BTreeSet<Workload>,
     /// The agents that may have more resources available.
@@ -52,8 +54,9 @@ pub(super) struct Agenda {
     pub(super) gangs: BTreeSet<ClassId>,
     /// The gangs that have taken their agents, and do not again until something has changed.
     pub(super) gathered: BTreeSet<ClassId>,
-    /// Whether an offer has ended since `gangs` were checked.
+    /// Whether an offer has ended since `gangs` and the borrowers were checked.
     pub(super) has_free_offers: bool,
+    pub(super) lending: Lending,
     pub(super) offer_ages: OfferAges,
     /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
     pub(super) unrelocatable: BTreeSet<statemachine::Role>,
@@ -81,6 +84,7 @@ impl Agenda {
                 || !state.services.is_empty()
                 || !state.jobs.is_empty(),
             tasks: state.owners.keys().cloned().collect(),
+            projects: state.projects.keys().cloned().collect(),
             deployments: state.deployments.keys().copied().collect(),
             workloads: services(state)
                 .chain(state.jobs.keys().cloned().map(Workload::Job))
@@ -103,6 +107,7 @@ impl Agenda {
             || self.roles
             || self.survey.is_due(now)
             || !self.tasks.is_empty()
+            || !self.projects.is_empty()
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()
             || !self.agents.is_empty()
@@ -400,7 +405,10 @@ impl Agenda {
             ClusterEvent::GroupLaunched(it) => self.note_launch(state, it.framework, it.agent),
             ClusterEvent::OffersAccepted(_)
             | ClusterEvent::OffersDeclined(_)
-            | ClusterEvent::OffersRescinded(_) => self.has_free_offers |= !self.gangs.is_empty(),
+            | ClusterEvent::OffersRescinded(_) => {
+                self.has_free_offers |= !self.gangs.is_empty() || self.lending.has_demand;
+            }
+            ClusterEvent::AgentOversubscribed(it) => self.agents.extend([it.id]),
             ClusterEvent::ExecutorEnded(it) => self.agents.extend([it.key.agent]),
             ClusterEvent::FrameworkStopped(it) => self.agents.extend([it.agent]),
             ClusterEvent::ResourcesConverted(it) => self.agents.extend([it.agent]),

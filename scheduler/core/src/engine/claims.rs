@@ -52,7 +52,9 @@ impl Scheduler {
         let victim =
             eviction.victims.iter().find(|it| it.task == key && task.launched_at <= eviction.at)?;
         let owner = self.state.owners.get(&key.task).map(crate::model::Owner::workload);
-        let message = if owner.is_some_and(|it| self.state.conceals(&it, &eviction.claimant)) {
+        let message = if eviction.framework.is_some()
+            || owner.is_some_and(|it| self.state.conceals(&it, &eviction.claimant))
+        {
             eviction.explain_anonymously(victim)
         } else {
             eviction.explain(victim)
@@ -94,20 +96,25 @@ impl Step<'_> {
     /// Evicts tasks for blocked classes, in this order. Those beyond the budget wait for the next round.
     pub(super) fn preempt_all(&mut self, blocked: &[ClassId]) {
         let Scheduler { state, agenda, .. } = &mut *self.scheduler;
-        if blocked.is_empty() || state.preemptible.is_empty() {
+        if blocked.is_empty() || !state.allows_evictions() {
             return;
         }
         let lowest =
             *agenda.lowest_priority.get_or_insert_with(|| lowest_priority(state).unwrap_or(0));
-        let mut visits = 0;
+        let (mut visits, has_borrowers) = (0, !state.borrowers.is_empty());
         for id in blocked {
             let (view, queue) = (self.host.view(), &mut self.scheduler.agenda.waiting);
-            let Some(class) = queue.class(*id).filter(|it| it.preempts_at <= view.now) else {
+            let Some(class) = queue
+                .class(*id)
+                .filter(|it| it.preempts_at <= view.now && !it.shape.is_preemptible)
+            else {
                 continue;
             };
             let has_quota =
                 view.cluster.quotas.keys().any(|it| class.shape.needs.role.is_within(it));
             if class.shape.priority <= lowest
+                && !class.shape.is_replacement
+                && !has_borrowers
                 && !has_quota
                 && !crate::planted("HigherPriorityEvicted")
             {
@@ -167,7 +174,7 @@ impl Step<'_> {
         has_found
     }
 
-    fn evict(&mut self, key: &TaskKey) {
+    pub(super) fn evict(&mut self, key: &TaskKey) {
         let state = &self.scheduler.state;
         let is_own = state.framework == Some(key.framework);
         match state.instance_of(&key.task).filter(|_| is_own) {
@@ -227,7 +234,10 @@ impl Step<'_> {
             let task = view.cluster.tasks.get(it);
             task.is_some_and(|it| !it.state.is_terminal() && it.launched_at <= claim.at)
         };
-        let is_wanted = agenda.waiting.get(&claim.claimant).is_some_and(|it| it.demand.count > 0);
+        let is_wanted = agenda
+            .waiting
+            .get(&claim.claimant)
+            .is_some_and(|it| it.demand.count > 0 && !it.demand.is_preemptible);
         let is_expired =
             view.now > view.timeout(claim.at, CLAIM_MS) || claim.at.since_ms(view.now) > CLAIM_MS;
         let agent = view.cluster.agents.get(&claim.agent);

@@ -15,7 +15,7 @@ use super::search::Gate;
 use super::{Scheduler, Step};
 use crate::jobs::head;
 use crate::model::{Amounts, JobName, Workload};
-use crate::placement::{Demand, assign, own_pool, usable};
+use crate::placement::{Demand, Scorer, assign, own_pool, usable};
 use crate::queue::Shares;
 
 /// A gang whose tasks are being launched.
@@ -86,17 +86,20 @@ impl Step<'_> {
                     .any(|it| it.iter().all(|(name, amount)| needed.get(name) >= *amount));
             // A cap would also cut off reservations and volumes.
             let names =
-                [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].into_iter().filter(|name| {
-                    is_offerable
-                        && reserved.get(name).0 == 0
-                        && (*name != Name::Disk || demand.site.is_none())
-                });
+                [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus, crate::model::BANDWIDTH.clone()]
+                    .into_iter()
+                    .filter(|name| {
+                        is_offerable
+                            && reserved.get(name).0 == 0
+                            && (needed.bandwidth.0 > 0 || !matches!(name, Name::Other(_)))
+                            && (*name != Name::Disk || demand.site.is_none())
+                    });
             all.insert(*id, names.map(|name| (name.clone(), needed.get(&name))).collect::<Caps>());
         }
         for offer in self.own_offers().iter().filter(|it| it.role == *role) {
             charge = charge.plus(-1, counted(&offer.resources));
         }
-        let headroom = Headroom::new(view.cluster);
+        let headroom = Headroom::with_borrowers(view.cluster, &state.loans());
         let is_allowed = charge.named().all(|(name, amount)| {
             headroom.allowance(headroom.account(role), &name).is_none_or(|(left, _)| left >= amount)
         });
@@ -128,7 +131,10 @@ impl Step<'_> {
             }
             ControlFlow::Continue(())
         });
-        places.sort_by_key(|(agent, _)| (demand.penalty(agent), agent.offers.is_empty()));
+        let scorer = Scorer::new(gate.state);
+        places.sort_by_cached_key(|(agent, _)| {
+            (scorer.score((gate.state, view), demand, agent), agent.offers.is_empty())
+        });
         let mut agents: BTreeMap<AgentId, i64> = BTreeMap::new();
         for place in assign(view, demand, &places)? {
             *agents.entry(places[place].0.id).or_default() += 1;

@@ -14,7 +14,7 @@ use crate::model::{
     DiskType, Instance, Needs, Path, Spec, Uuid, Volume, VolumeOwner, VolumeRecord,
 };
 use crate::placement::{
-    Allocation, Demand, Site, Source, available, available_quantities, is_eligible,
+    Allocation, Demand, Scorer, Site, Source, available, is_eligible, regular_quantities,
 };
 use crate::queue::eventual_copies;
 use crate::services::volume_owner;
@@ -59,6 +59,7 @@ impl Step<'_> {
                 VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
             let mounted = spec.template.group_volumes().find(|it| it.name == name);
             record.origin = mounted.and_then(|it| it.origin.clone());
+            record.kind = mounted.and_then(|volume| volume.kind);
             if self.create_volume(record, &needs).is_none() {
                 return;
             }
@@ -89,22 +90,34 @@ impl Step<'_> {
                             .is_none_or(|host| *host == *agent.description.hostname)
                 })
         };
+        let scorer = Scorer::new(state);
         let rank = |agent: &&Arc<Agent>| {
-            let free = available_quantities(agent);
+            let free = regular_quantities(agent);
             let memory = free.get(&Name::Mem);
             let eligible =
                 others.iter().filter(|(it, _)| is_eligible(view, &it.needs.constraints, agent));
-            let has_room = [Name::Cpus, Name::Mem, Name::Gpus].iter().all(|name| {
-                let amounts = others.iter().flat_map(|(it, count)| {
-                    let named = it.needs.total().named().filter(move |it| it.0 == *name);
-                    named.map(move |(_, it)| it.0.saturating_mul(i64::from(*count)))
+            let has_room = [Name::Cpus, Name::Mem, Name::Gpus, crate::model::BANDWIDTH.clone()]
+                .iter()
+                .all(|name| {
+                    let amounts = others.iter().flat_map(|(it, count)| {
+                        let named = it.needs.total().named().filter(move |it| it.0 == *name);
+                        named.map(move |(_, it)| it.0.saturating_mul(i64::from(*count)))
+                    });
+                    free.get(name) >= Scalar(amounts.fold(0, i64::saturating_add))
                 });
-                free.get(name) >= Scalar(amounts.fold(0, i64::saturating_add))
-            });
             // On a cluster that jobs fill, the workload needs its volumes to join the queue.
             let fits_now = demand.fit(view, agent, &available(agent), 0).is_ok();
             let neighbors = Reverse(members.iter().filter(|it| **it == agent.id).count());
-            (fits_now, eligible.count(), has_room, neighbors, homes.contains(&agent.id), memory)
+            let is_safe = scorer.score((state, view), demand, agent).is_safe();
+            (
+                fits_now,
+                eligible.count(),
+                has_room,
+                neighbors,
+                homes.contains(&agent.id),
+                is_safe,
+                memory,
+            )
         };
         view.cluster.agents.values().filter(suits).max_by_key(rank).map(|it| it.id)
     }

@@ -77,7 +77,9 @@ impl Step<'_> {
             agenda.waiting.blocked_in(role).take_while(|it| Some(it.urgency.0) > protected);
         blocked.find(|it| {
             !agenda.unholdable.contains(&it.class)
-                && agenda.waiting.head(it.class).is_some_and(|it| !state.holds.contains_key(it.0))
+                && agenda.waiting.head(it.class).is_some_and(|(id, waiting)| {
+                    !waiting.demand.is_preemptible && !state.holds.contains_key(id)
+                })
         })
     }
 
@@ -224,6 +226,7 @@ impl Step<'_> {
         let wanted =
             (demand.urgency(), &demand.needs.role, demand.needs.total(), demand.together());
         if demand.count == 0
+            || demand.is_preemptible
             || wanted != (hold.urgency, &hold.role, hold.amounts, hold.tasks as usize)
         {
             return None;

@@ -107,6 +107,7 @@ impl Step<'_> {
         offer: &Offer,
         name: &JobName,
         allocation: &Allocation,
+        grounds: Vec<crate::model::Criterion>,
     ) -> Option<(TaskId, Result<Operation, String>)> {
         let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
         let gang_port = self.scheduler.agenda.formations.get(name).and_then(|gang| gang.port);
@@ -145,12 +146,19 @@ impl Step<'_> {
         let (task, number) = (attempt.task.clone(), run.number);
         // A second reference would make the event copy the run.
         drop(run);
-        self.record(&Event::AttemptLaunched { job: name.clone(), run: number, attempt });
+        self.record(&Event::AttemptLaunched { job: name.clone(), run: number, attempt, grounds });
         Some((task, operation))
     }
 
     /// Records the end of a task if it belongs to a job.
     pub(super) fn end_attempt(&mut self, task: &TaskId, status: &Status) -> Option<()> {
+        if status.is_lost_to_maintenance()
+            && self.host.view().has_level_7()
+            && let Some(Owner::Attempt(job, run, index)) =
+                self.scheduler.state.owners.get(task).cloned()
+        {
+            self.record(&Event::AttemptEvacuated { job, run, index, task: task.clone() });
+        }
         if self.end_slot(task, status).is_some() {
             return Some(());
         }

@@ -24,12 +24,15 @@ pub(super) struct Placement {
     pub(super) allocation: Allocation,
     /// The stateful instance, if it returns to its reservation.
     pub(super) pinned: Option<Uuid>,
+    pub(super) grounds: Vec<crate::model::Criterion>,
 }
 
 impl Step<'_> {
-    pub(super) fn accept(&mut self, offer: &Offer, placements: Vec<Placement>) {
+    /// Launches the placements on an offer, and returns their tasks.
+    pub(super) fn accept(&mut self, offer: &Offer, placements: Vec<Placement>) -> Vec<TaskId> {
         let (mut operations, mut launched) = (Vec::new(), Vec::new());
-        for Placement { workload, version, allocation, pinned } in placements {
+        for Placement { workload, version, allocation, pinned, grounds } in placements {
+            let grounds = if self.host.view().has_level_7() { grounds } else { Vec::new() };
             match (workload, version) {
                 (Workload::Service(service), Some(version)) => {
                     let (instance, error) = self.prepare(
@@ -39,10 +42,14 @@ impl Step<'_> {
                         &mut operations,
                     );
                     launched.extend(instance.tasks.iter().map(|it| (it.id.clone(), error.clone())));
-                    self.record(&Event::InstanceLaunched { service, instance: Arc::new(instance) });
+                    self.record(&Event::InstanceLaunched {
+                        service,
+                        instance: Arc::new(Instance { grounds, ..instance }),
+                    });
                 }
                 (Workload::Job(name), _) => {
-                    let Some((task, operation)) = self.prepare_attempt(offer, &name, &allocation)
+                    let Some((task, operation)) =
+                        self.prepare_attempt(offer, &name, &allocation, grounds)
                     else {
                         continue;
                     };
@@ -66,6 +73,7 @@ impl Step<'_> {
                 self.end_task(task, &status);
             }
         }
+        launched.into_iter().map(|(task, _)| task).collect()
     }
 
     fn rejection_of(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use statemachine::agent::Agent;
 use statemachine::offer::Offer;
 use statemachine::quota::counts;
 use statemachine::resources::{Quantities, Resources};
@@ -10,15 +11,18 @@ use statemachine::{AgentId, Role};
 
 use super::launch::Placement;
 use super::queue::{ClassId, DEPTH_MAX, Position, Queue, Waiting};
+use super::ranking::Ranking;
 use super::search::Gate;
-use crate::model::{Amounts, Urgency, Uuid, Workload};
-use crate::placement::{Demand, assign, consumption, quota_allowance};
+use crate::model::{Amounts, Criterion, Operator, Urgency, Uuid, Workload};
+use crate::placement::{Demand, Score, Scorer, assign, consumption, quota_allowance};
 use crate::queue::Shares;
 
 /// The maximum number of instances that one round places.
 pub(super) const LAUNCHES_MAX: usize = 2000;
 /// The maximum number of instances in one ACCEPT, which must fit into a journal record. A gang has its own limit.
 const LAUNCHES_PER_OFFER_MAX: usize = 64;
+/// The number of next best offers with which the chosen one is compared to explain the choice.
+pub(super) const RIVALS_MAX: usize = 4;
 
 /// An offer, and what is left of it.
 pub(super) struct Match {
@@ -78,10 +82,9 @@ pub(super) struct Matcher<'a> {
     result: Matched,
     /// The round-robin position in the matches.
     next: usize,
-    /// The lowest penalty at which each workload may still find an offer.
-    levels: BTreeMap<Workload, u32>,
-    /// What the placements use of each agent, and in each role.
-    taken: BTreeMap<AgentId, Amounts>,
+    rankings: BTreeMap<Workload, Ranking>,
+    scorer: Scorer,
+    /// What the placements use in each role.
     charged: BTreeMap<Role, Amounts>,
     consumption: BTreeMap<&'a str, Quantities>,
     scopes: BTreeMap<Role, Scope>,
@@ -104,12 +107,12 @@ impl<'a> Matcher<'a> {
             seed,
             result: Matched { matches, placed: 0, unplaced: Vec::new() },
             next: 0,
-            levels: BTreeMap::new(),
-            taken: BTreeMap::new(),
+            rankings: BTreeMap::new(),
+            scorer: Scorer::new(gate.state),
             charged: BTreeMap::new(),
             scopes: BTreeMap::new(),
             shares: None,
-            consumption: if has_holds {
+            consumption: if has_holds || !gate.state.platform.usage.memory.is_empty() {
                 consumption(gate.state, gate.view)
             } else {
                 BTreeMap::new()
@@ -210,40 +213,76 @@ impl<'a> Matcher<'a> {
     }
 
     fn taken(&self, agent: AgentId) -> Amounts {
-        self.taken.get(&agent).copied().unwrap_or_default()
+        self.scorer.taken(agent)
     }
 
-    /// Places one instance on an offer with the lowest penalty that suits it.
+    /// Scores the agent of an offer, unless the offer cannot take an instance.
+    fn score(&self, position: usize, demand: &Demand) -> Option<Score> {
+        let offered = &self.result.matches[position];
+        let is_open = offered.offer.role == demand.needs.role
+            && offered.placements.len() < LAUNCHES_PER_OFFER_MAX
+            && demand.concerns(offered.offer.agent)
+            && demand.may_fit(&offered.quantities);
+        let agent = is_open.then(|| self.agent(position))??;
+        Some(self.scorer.score((self.gate.state, self.gate.view), demand, agent))
+    }
+
+    fn agent(&self, position: usize) -> Option<&'a Agent> {
+        self.gate
+            .view
+            .cluster
+            .agents
+            .get(&self.result.matches[position].offer.agent)
+            .map(AsRef::as_ref)
+    }
+
+    /// Places one instance on the offer with the best score that suits it.
     fn place_one(&mut self, id: &Workload, waiting: &Waiting) -> Option<Vec<Chosen>> {
-        let (demand, count) = (&waiting.demand, self.result.matches.len());
-        let mut allowed = self.levels.get(id).copied().unwrap_or(0);
+        let (demand, view) = (&waiting.demand, self.gate.view);
+        let mut ranking = self
+            .rankings
+            .remove(id)
+            .unwrap_or_else(|| Ranking::new(self.next + 1, self.result.matches.len()));
+        let mut skipped = Vec::new();
         loop {
-            let mut higher = None::<u32>;
-            for _ in 0..count {
-                self.next = (self.next + 1) % count;
-                let it = &self.result.matches[self.next];
-                let is_open = it.offer.role == demand.needs.role
-                    && it.placements.len() < LAUNCHES_PER_OFFER_MAX
-                    && demand.may_fit(&it.quantities);
-                let agents = &self.gate.view.cluster.agents;
-                let Some(agent) = is_open.then(|| agents.get(&it.offer.agent)).flatten() else {
-                    continue;
+            let (score, distance) = ranking.pop(demand, |position| self.score(position, demand))?;
+            let position = ranking.position(distance);
+            let agent = self.agent(position)?;
+            let grounds = |matcher: &Self| {
+                let is_admitted = |other: usize| {
+                    matcher.agent(other).is_some_and(|rival| demand.admits(view, rival).is_ok())
                 };
-                let penalty = demand.penalty(agent);
-                if penalty > allowed {
-                    higher = Some(higher.map_or(penalty, |it| it.min(penalty)));
-                } else if self.gate.allowance(demand, agent, self.taken(agent.id)) > 0
-                    && let Some(chosen) = self.take(self.next, id, waiting)
-                {
-                    return Some(vec![chosen]);
+                let rivals = ranking.rest().take(RIVALS_MAX).filter(|(_, other)| {
+                    demand.needs.constraints.is_empty() || is_admitted(*other)
+                });
+                score.grounds(rivals.map(|(rival, _)| rival))
+            };
+            if self.gate.allowance(demand, agent, self.taken(agent.id)) > 0
+                && let Some(chosen) = self.take(position, (id, waiting), grounds)
+            {
+                self.next = position;
+                for entry in skipped.into_iter().chain([(score, distance)]) {
+                    ranking.push(entry);
                 }
+                // The agent of the latest failure ranks last only for one launch.
+                if demand.avoidance.latest.is_none() {
+                    self.rankings.insert(id.clone(), ranking);
+                }
+                return Some(vec![chosen]);
             }
-            allowed = higher?;
-            self.levels.insert(id.clone(), allowed);
+            // GROUP_BY admits an agent again once the other values have caught up.
+            if demand
+                .needs
+                .constraints
+                .iter()
+                .any(|rule| matches!(rule.operator, Operator::GroupBy(_)))
+            {
+                skipped.push((score, distance));
+            }
         }
     }
 
-    /// Places all tasks of a gang, on as few agents as the order of the offers allows.
+    /// Places all tasks of a gang, on as few agents as the score allows.
     fn place_gang(&mut self, id: &Workload, waiting: &Waiting) -> Option<Vec<Chosen>> {
         let (gate, demand) = (self.gate, &waiting.demand);
         let (mut places, mut allowances) = (Vec::new(), BTreeMap::new());
@@ -256,16 +295,33 @@ impl<'a> Matcher<'a> {
                 .or_insert_with(|| gate.allowance(demand, agent, self.taken(agent.id)));
             let copies = demand.copies(gate.view, agent, &it.pool).min(*allowed);
             *allowed -= copies;
-            places.push((position, (&**agent, copies)));
+            places.push((
+                (self.scorer.score((gate.state, gate.view), demand, agent), position),
+                (&**agent, copies),
+            ));
         }
-        places.sort_by_key(|(_, (agent, _))| demand.penalty(agent));
-        let (positions, places): (Vec<usize>, Vec<_>) = places.into_iter().unzip();
+        places.sort_by(|first, second| first.0.cmp(&second.0));
+        let (ranks, places): (Vec<(Score, usize)>, Vec<_>) =
+            places.into_iter().filter(|(_, (_, copies))| *copies > 0).unzip();
         let chosen = assign(gate.view, demand, &places)?;
-        Some(chosen.into_iter().filter_map(|it| self.take(positions[it], id, waiting)).collect())
+        let unused = &ranks[chosen.iter().max()? + 1..];
+        let take = |place: usize| {
+            let (score, position) = &ranks[place];
+            let rivals = unused.iter().take(RIVALS_MAX).map(|(rival, _)| rival);
+            self.take(*position, (id, waiting), |_| {
+                if unused.is_empty() { vec![Criterion::Gang] } else { score.grounds(rivals) }
+            })
+        };
+        Some(chosen.into_iter().filter_map(take).collect())
     }
 
     /// Takes the resources of one instance from an offer.
-    fn take(&mut self, position: usize, id: &Workload, waiting: &Waiting) -> Option<Chosen> {
+    fn take(
+        &mut self,
+        position: usize,
+        (id, waiting): (&Workload, &Waiting),
+        grounds: impl FnOnce(&Self) -> Vec<Criterion>,
+    ) -> Option<Chosen> {
         let (view, demand) = (self.gate.view, &waiting.demand);
         let offset = (self.result.placed as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let it = &mut self.result.matches[position];
@@ -281,12 +337,19 @@ impl<'a> Matcher<'a> {
         }
         (it.quantities, it.pool) = (Quantities::of(&rest), rest);
         let (workload, version) = (id.clone(), waiting.version.clone());
-        it.placements.push(Placement { workload, version, allocation, pinned });
+        let grounds =
+            demand.binding_ground(agent.id).map_or_else(|| grounds(self), |ground| vec![ground]);
+        self.result.matches[position].placements.push(Placement {
+            workload,
+            version,
+            allocation,
+            pinned,
+            grounds,
+        });
         self.result.placed += 1;
         let role = self.charged.entry(demand.needs.role.clone()).or_default();
-        for sum in [self.taken.entry(agent.id).or_default(), role] {
-            *sum = sum.plus(1, demand.needs.total());
-        }
+        *role = role.plus(1, demand.needs.total());
+        self.scorer.place(agent.id, &demand.needs);
         Some((agent.id, pinned))
     }
 }

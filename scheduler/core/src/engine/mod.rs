@@ -15,19 +15,27 @@ mod holds;
 mod images;
 mod jobs;
 mod launch;
+mod lending;
 mod lifecycle;
+mod loans;
 mod matcher;
+mod moves;
 mod notices;
 mod offers;
 mod overdue;
+mod overuse;
 mod ownership;
 mod preparation;
 mod queue;
+mod ranking;
+mod readiness;
+mod releases;
 mod relocation;
 mod replicas;
 mod reservations;
 mod search;
 mod sharing;
+mod shortlist;
 mod subscription;
 mod supervise;
 mod survey;
@@ -92,6 +100,7 @@ pub struct Scheduler {
     agenda: Agenda,
     contacts: Contacts,
     failures: Failures,
+    move_pauses: BTreeMap<Path, moves::Pause>,
     reports: task_slots::Reports,
     preparations: preparation::Preparations,
     /// The services that wait for each prerequisite.
@@ -109,6 +118,7 @@ impl Scheduler {
             agenda: Agenda::everything(&state),
             contacts,
             failures,
+            move_pauses: BTreeMap::new(),
             reports: task_slots::Reports::new(),
             preparations: BTreeMap::new(),
             followers: BTreeMap::new(),
@@ -157,6 +167,9 @@ impl Scheduler {
             let cause = "this requires feature level 5; finish upgrading the masters";
             return Err(Rejection::Conflict(cause.into()));
         }
+        if let Command::StartRelease(proposal) = command {
+            return Step { scheduler: self, host }.start_release(proposal, caller);
+        }
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
         let level = view.cluster.cluster.feature_level;
         services::complete(&self.state, (level, caller), command, &mut decision.events)?;
@@ -172,6 +185,10 @@ impl Scheduler {
             step.confirm_restore();
         } else {
             decision.events.iter().for_each(|event| step.record(event));
+        }
+        if let Command::Platform(platform_state::Command::Usage(command)) = command {
+            let platform_state::usage::Command::RecordOveruse { agent, .. } = command;
+            step.follow_overuse(*agent);
         }
         if let Command::Change(change) = command {
             step.send_signals(&change.treatments);
@@ -196,6 +213,11 @@ impl Scheduler {
         }
         step.stop_strays(command);
         Ok(())
+    }
+
+    /// Records an event of another history, such as a request that `replay what-if` repeats.
+    pub fn assume(&mut self, host: &mut dyn Host, event: &Event) {
+        Step { scheduler: self, host }.record(event);
     }
 
     /// Records the result of the request that was just decided, if the feature level allows that.
@@ -253,6 +275,7 @@ impl Scheduler {
         self.agenda.is_due(now)
             || !self.reports.is_empty()
             || self.has_marked_agents
+            || self.is_recall_due(cluster, now)
             || self.framework(cluster).is_some_and(|own| {
                 !own.offers.is_empty()
                     || cluster.maintenance.offers.values().any(|it| it.1 == own.id)
@@ -304,6 +327,8 @@ impl Step<'_> {
             let agenda = &mut self.scheduler.agenda;
             if let Some(task) = agenda.tasks.pop_first() {
                 self.process_update(&task);
+            } else if let Some(project) = agenda.projects.pop_first() {
+                self.supervise_project(&project);
             } else if let Some(deployment) = agenda.deployments.pop_first() {
                 self.advance_deployment(deployment);
             } else if let Some(workload) = agenda.workloads.pop_first() {
@@ -326,6 +351,8 @@ impl Step<'_> {
                 self.request_offers(&agents);
                 self.rescind_overdue_offers();
                 self.use_offers();
+                self.recall_loans();
+                self.lend();
                 return;
             }
         }
@@ -346,6 +373,7 @@ impl Step<'_> {
             self.host.author().filter(|_| stores_authors).and_then(|it| event.authored_by(it));
         let event = authored.as_ref().unwrap_or(event);
         self.scheduler.agenda.note_event(&self.scheduler.state, event);
+        self.scheduler.agenda.projects.extend(releases::concerned(&self.scheduler.state, event));
         self.scheduler.failures.note(&self.scheduler.state, now, event);
         let notice = crate::jobs::notice(&self.scheduler.state, now, event);
         apply(&mut self.scheduler.state, now, event);

@@ -161,7 +161,10 @@ impl Step<'_> {
             agents: vec![agent],
             recipients: vec![Recipient { framework, role: role.clone(), at_most }],
         });
-        self.send(ProposeOffers { cycle, proposals: proposals.collect() });
+        self.host.propose(
+            ProposeOffers { cycle, proposals: proposals.collect() },
+            self.scheduler.state.loans(),
+        );
     }
 
     /// Moves offers to another of the scheduler's roles if work there [`outranks`] theirs and fits. What that role's
@@ -198,7 +201,7 @@ impl Step<'_> {
         if !offers.is_empty() {
             let cycle = Allocate::of(proposals.iter().map(|it| it.agents[0]).collect());
             self.send(Decline { framework, offers, refuse_seconds: Some(0.0) });
-            self.send(ProposeOffers { cycle, proposals });
+            self.host.propose(ProposeOffers { cycle, proposals }, self.scheduler.state.loans());
         }
     }
 

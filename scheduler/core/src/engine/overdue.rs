@@ -9,7 +9,7 @@ use statemachine::{FrameworkId, OfferId, Time};
 use super::{Scheduler, Step};
 use crate::host::View;
 use crate::model::Amounts;
-use crate::placement::{foreign_offers, own_pool, usable};
+use crate::placement::{foreign_offers, own_pool, usable, without_overuse};
 
 /// How long a bound framework may keep an offer that a holder needs.
 const OFFER_PATIENCE_MS: u64 = 5000;
@@ -63,14 +63,17 @@ impl Step<'_> {
             };
             for (agent, tasks) in &hold.agents {
                 let Some(agent) = view.cluster.agents.get(agent) else { continue };
-                let pool = LazyCell::new(|| own_pool(state, view, agent));
+                let pool = LazyCell::new(|| {
+                    without_overuse(state, &waiting.demand, agent.id, &own_pool(state, view, agent))
+                        .into_owned()
+                });
                 // The allocator withholds these amounts, so the offer that follows a rescinded one is not rescinded too.
                 let has_held_amounts = |offer: &Offer| {
                     let held = Amounts::default().plus((*tasks).into(), hold.amounts);
                     let offered = offer.resources.iter().filter(|it| it.role().is_none());
                     let lacking = held.plus(-1, usable(&hold.role, &*pool));
                     let needed = lacking.merge(usable(&hold.role, offered), i64::min);
-                    needed.thousandths().iter().any(|it| *it > 0)
+                    needed.all().iter().any(|it| *it > 0)
                 };
                 let due = foreign_offers(state, view, agent).filter(|offer| {
                     bound.contains(&offer.role)

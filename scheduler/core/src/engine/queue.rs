@@ -77,7 +77,7 @@ pub(super) struct Class {
 }
 
 /// What the entries of a class have in common, as far as it can be sorted.
-type Key = (Urgency, Role, [i64; 4], Option<u64>, Option<Workload>);
+type Key = (Urgency, Role, [i64; 5], Option<u64>, Option<Workload>);
 
 /// All waiting work.
 #[derive(Debug, Default)]
@@ -105,7 +105,7 @@ impl Position {
 }
 
 impl Class {
-    fn position(&self, class: ClassId) -> Option<Position> {
+    pub(super) fn position(&self, class: ClassId) -> Option<Position> {
         let (turn, _) = self.members.first_key_value()?;
         Some(Position { urgency: Reverse(self.shape.urgency()), turn: *turn, class })
     }
@@ -117,7 +117,7 @@ impl Class {
 }
 
 fn key(shape: &Demand) -> Key {
-    let (role, amounts) = (shape.needs.role.clone(), shape.needs.total().thousandths());
+    let (role, amounts) = (shape.needs.role.clone(), shape.needs.total().all());
     (shape.urgency(), role, amounts, shape.duration_ms, shape.workload.clone())
 }
 
@@ -202,7 +202,7 @@ impl Queue {
 
     /// Follows the size of the cluster. That reorders all entries, so a change of less than an eighth is ignored.
     pub(super) fn set_capacity(&mut self, capacity: Amounts) {
-        let mut pairs = self.capacity.thousandths().into_iter().zip(capacity.thousandths());
+        let mut pairs = self.capacity.all().into_iter().zip(capacity.all());
         if pairs.any(|(known, new)| known.abs_diff(new) > known.unsigned_abs() / 8) {
             self.capacity = capacity;
             let all: Vec<(Workload, i64)> = self
@@ -400,6 +400,7 @@ impl Queue {
     fn add_class(&mut self, shape: Demand, is_blocked: bool) -> ClassId {
         let (id, members) = (self.next() as ClassId, BTreeMap::new());
         self.keys.insert((key(&shape), id));
+        let is_blocked = is_blocked || shape.is_preemptible;
         let (is_stale, needs_revive, preempts_at) = (true, true, Time(0));
         let class =
             Class { shape, members, instances: 0, is_blocked, is_stale, needs_revive, preempts_at };

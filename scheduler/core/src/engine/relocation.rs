@@ -15,6 +15,7 @@ use super::matcher::{LAUNCHES_MAX, Match, Scope, counted};
 use super::search::{Gate, find};
 use super::{Scheduler, Step};
 use crate::model::Amounts;
+use crate::placement::Scorer;
 
 /// The id of an offer that the allocator has not made.
 pub(super) const PROSPECTIVE: OfferId = OfferId(u64::MAX);
@@ -68,7 +69,7 @@ impl Step<'_> {
         if cluster.quotas.is_empty() {
             return Vec::new();
         }
-        let headroom = Headroom::new(cluster);
+        let headroom = Headroom::with_borrowers(cluster, &self.scheduler.state.loans());
         let exhausted = scopes.keys().filter(|role| {
             let first = agenda
                 .waiting
@@ -85,11 +86,18 @@ impl Step<'_> {
         let (seed, view) = (self.host.random(), self.host.view());
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let (gate, mut agents) = (Gate { state, view, contacts }, BTreeSet::new());
+        let mut scorer = Scorer::new(gate.state);
         for position in agenda.waiting.ready_in(role).take(CLASSES_MAX) {
             let Some((_, waiting)) = agenda.waiting.head(position.class) else { continue };
             let demand = &waiting.demand;
             let wanted = demand.len().min(budget.copies(demand.needs.total())).min(LAUNCHES_MAX);
-            agents.extend(find(gate, &mut agenda.vacancies, (demand, wanted), seed, &mut 0));
+            agents.extend(find(
+                gate,
+                (&mut agenda.vacancies, &mut scorer),
+                (demand, wanted),
+                seed,
+                &mut 0,
+            ));
         }
         agents
     }

@@ -14,6 +14,7 @@ use crate::model::{Instance, Path, Replica, Scale, Service, Uuid, VolumeOwner, V
 use crate::services::{
     Treatment, is_rolling_back, keeps_containers, launched_version, replicas, volume_owner,
 };
+use crate::template::VolumeKind;
 use crate::volumes::anonymous::origin;
 use crate::volumes::group::records;
 use crate::volumes::replica_launch;
@@ -124,8 +125,12 @@ impl Step<'_> {
                 VOLUME_SIZE,
             );
             let place = Instance::new(replica.id, instance.agent, Time(0), replica.created_at);
-            let record =
+            let mut record =
                 VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
+            if view.has_level_7() {
+                (record.kind, record.origin) =
+                    (Some(VolumeKind::Anonymous), Some(service.id.to_string()));
+            }
             let is_connected = view
                 .cluster
                 .agents

@@ -11,15 +11,16 @@ use statemachine::{AgentId, Role};
 
 use super::matcher::LAUNCHES_MAX;
 use super::queue::ClassId;
+use super::shortlist::Shortlist;
 use super::vacancies::Vacancies;
 use super::{Scheduler, Step};
 use crate::host::View;
 use crate::model::{Amounts, State, Workload};
 use crate::placement::{
-    Demand, allowance, allowance_after_offers, assign, available, available_quantities,
+    Demand, Scorer, allowance, allowance_after_offers, assign, available, available_quantities,
     consumption, quota_allowance,
 };
-use crate::preemption::is_withheld;
+use crate::preemption::{is_withheld, may_borrow};
 use crate::services::Contacts;
 
 /// The number of agents that the searches of one round visit before the rest is deferred.
@@ -70,14 +71,17 @@ impl Step<'_> {
         self.unblock(changed);
         let (mut candidates, mut refreshed) = (BTreeSet::new(), BTreeSet::<Role>::new());
         let (mut visits, mut blocked, mut ready) = (0, Vec::new(), Vec::new());
+        let mut scorer = Scorer::new(&self.scheduler.state);
         while visits < VISITS_MAX
             && let Some(id) = self.scheduler.agenda.waiting.next_search()
         {
             visits += 1;
-            let found = self.search(id, &mut visits);
+            let found = self.search(id, &mut scorer, &mut visits);
             let queue = &mut self.scheduler.agenda.waiting;
             if found.is_empty() {
-                blocked.push(id);
+                blocked.extend(
+                    queue.class(id).is_none_or(|class| class.shape.moved.is_none()).then_some(id),
+                );
                 continue;
             }
             queue.change(id, |class| {
@@ -109,7 +113,7 @@ impl Step<'_> {
     }
 
     /// Finds agents for the first entry of a class, and records whether the class is blocked.
-    fn search(&mut self, id: ClassId, visits: &mut usize) -> Vec<AgentId> {
+    fn search(&mut self, id: ClassId, scorer: &mut Scorer, visits: &mut usize) -> Vec<AgentId> {
         let queue = &self.scheduler.agenda.waiting;
         let Some(class) = queue.class(id).filter(|it| it.is_stale || !it.is_blocked) else {
             return Vec::new();
@@ -119,7 +123,9 @@ impl Step<'_> {
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let Some((workload, waiting)) = agenda.waiting.head(id) else { return Vec::new() };
         let gate = Gate { state, view, contacts };
-        let found = find(gate, &mut agenda.vacancies, (&waiting.demand, wanted), seed, visits);
+        let found =
+            find(gate, (&mut agenda.vacancies, scorer), (&waiting.demand, wanted), seed, visits);
+        agenda.lending.has_demand |= found.is_empty() && may_borrow(state, view, &waiting.demand);
         let is_flipped = was_blocked != found.is_empty();
         // Only the plan of a service depends on the result, and a service is alone in its class.
         if is_flipped && matches!(workload, Workload::Service(_)) {
@@ -152,7 +158,8 @@ impl Step<'_> {
             let Some((_, waiting)) = agenda.waiting.head(*id) else { return false };
             let demand = &waiting.demand;
             let mut vacant = agents.iter().filter(|(_, it)| demand.may_fit(it)).peekable();
-            vacant.peek().is_some()
+            !demand.is_preemptible
+                && vacant.peek().is_some()
                 && (!demand.pinned.is_empty() || gate.is_within_quota(&consumption, demand))
                 && vacant.any(|(agent, _)| gate.copies(demand, agent) > 0)
         };
@@ -173,9 +180,10 @@ impl Step<'_> {
 }
 
 /// Finds a few more suitable agents than `wanted`, the best ones first. A gang gets none unless all of it fits.
+/// `scorer` counts the best ones as used, so that the searches of one round do not all choose the same agents.
 pub(super) fn find(
     gate: Gate<'_>,
-    vacancies: &mut Vacancies,
+    (vacancies, scorer): (&mut Vacancies, &mut Scorer),
     (demand, wanted): (&Demand, usize),
     seed: u64,
     visits: &mut usize,
@@ -183,36 +191,37 @@ pub(super) fn find(
     let Gate { state, view, .. } = gate;
     let pinned = demand.pinned.iter().filter_map(|it| view.cluster.agents.get(&it.agent));
     let pinned = pinned.filter(|it| gate.copies(demand, it) > 0);
-    let mut found: Vec<(u32, &Agent, usize)> = pinned.map(|it| (0, &**it, 1)).collect();
+    let mut found: Vec<(&Agent, usize)> = pinned.map(|it| (&**it, 1)).collect();
     let returning = found.len();
     *visits += demand.pinned.len();
-    if demand.count > 0 && gate.is_within_quota(&consumption(state, view), demand) {
-        // The first agents may not satisfy the constraints of a gang together.
-        let is_exhaustive = demand.is_gang && !demand.needs.constraints.is_empty();
-        let mut missing = if is_exhaustive { usize::MAX } else { wanted + 2 };
+    if demand.count > 0
+        && !demand.is_preemptible
+        && gate.is_within_quota(&consumption(state, view), demand)
+    {
+        let mut shortlist = Shortlist::new(gate, demand, wanted + 2);
         *visits += vacancies.search(view.cluster, (demand.needs.total(), seed), |agent| {
-            let copies = gate.copies(demand, agent);
-            if copies > 0 {
-                let penalty = demand.penalty(agent);
-                found.push((penalty, agent, copies));
-                missing -= usize::from(penalty == 0);
+            if !demand.takes_new(agent.id) {
+                return ControlFlow::Continue(());
             }
-            if missing == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            shortlist.add(scorer.score((state, view), demand, agent), agent)
         });
+        found.extend(shortlist.finish());
     }
-    if found.len() > returning && !state.preemptible.is_empty() && !view.cluster.quotas.is_empty() {
+    if found.len() > returning && state.allows_evictions() && !view.cluster.quotas.is_empty() {
         *visits += view.cluster.agents.len();
         if is_withheld(state, view, demand) {
             found.truncate(returning);
         }
     }
-    found.sort_by_key(|(penalty, ..)| *penalty);
     let mut agents: Vec<AgentId> = Vec::new();
     if demand.is_gang {
-        let places: Vec<_> = found.iter().map(|(_, agent, copies)| (*agent, *copies)).collect();
-        let Some(chosen) = assign(view, demand, &places) else { return agents };
-        agents.extend(chosen.into_iter().map(|it| places[it].0.id));
+        let Some(chosen) = assign(view, demand, &found) else { return agents };
+        agents.extend(chosen.into_iter().map(|position| found[position].0.id));
+        found.truncate(wanted + 2);
     }
-    agents.extend(found.into_iter().take(wanted + 2).map(|(_, it, _)| it.id));
+    agents.extend(found.into_iter().take(LAUNCHES_MAX + 2).map(|(agent, _)| agent.id));
+    for agent in agents.iter().take(wanted) {
+        scorer.place(*agent, &demand.needs);
+    }
     agents
 }

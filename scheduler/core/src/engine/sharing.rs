@@ -14,7 +14,7 @@ use super::queue::{Class, ClassId, Position, Waiting};
 use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Amounts, CapacityHold, State, Urgency, Workload};
-use crate::placement::binds;
+use crate::placement::{Demand, binds};
 use crate::queue::{
     Awaited, Shares, eventual_copies, propose, shared_total, used_by, waiting_since,
 };
@@ -113,7 +113,7 @@ impl Step<'_> {
     }
 
     /// Returns the roles in which other frameworks accept or have offers.
-    fn foreign_roles(&self) -> BTreeSet<Role> {
+    pub(super) fn foreign_roles(&self) -> BTreeSet<Role> {
         let mut roles = BTreeSet::new();
         for other in self.host.view().cluster.frameworks.values() {
             if Some(other.id) != self.scheduler.state.framework && other.session().is_some() {
@@ -186,7 +186,15 @@ impl Step<'_> {
             let tasks = demand.together().saturating_sub(ending_tasks(state, id)).max(1);
             none.plus(tasks as i64, demand.needs.total())
         };
-        let rivals = queue.roles().filter(|role| *role != own).chain(foreign);
+        // A preemptible job is evicted instead.
+        let competes = |role: &Role| {
+            let mut classes = queue
+                .ready_in(role)
+                .chain(queue.blocked_in(role))
+                .filter_map(|position| queue.class(position.class));
+            role != own && classes.any(|class| !class.shape.is_preemptible)
+        };
+        let rivals = queue.roles().filter(|role| competes(role)).chain(foreign);
         let larger = rivals.filter(|role| {
             shares.compare(own, more, role).is_lt() && !shares.is_guaranteed(role, own)
                 || crate::planted("HoldsIgnoreShares") && demand.duration_ms.is_some()
@@ -205,7 +213,12 @@ impl Step<'_> {
 
     /// Returns whether another service or job would get the resources that one task of a workload frees on an agent.
     /// Between equal shares the workload keeps them, unless the other has nothing.
-    pub(super) fn is_contested(&self, workload: &Workload, agent: AgentId) -> bool {
+    pub(super) fn is_contested(
+        &self,
+        workload: &Workload,
+        agent: AgentId,
+        is_preemptible: bool,
+    ) -> bool {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let queue = &self.scheduler.agenda.waiting;
         let Some((agent, spec)) = view.cluster.agents.get(&agent).zip(state.spec_of(workload))
@@ -217,13 +230,17 @@ impl Step<'_> {
         let is_held = state.holds.iter().any(|(holder, hold)| {
             holder != workload
                 && hold.agents.contains_key(&agent.id)
-                && binds(state, hold, (own, urgency), true)
+                && (is_preemptible || binds(state, hold, (own, urgency), true))
         });
         let freed = Amounts::default().plus(-1, spec.needs.total());
         let shares = LazyCell::new(|| Shares::new(state, view));
         let usage = LazyCell::new(|| queue.usage(used_by(state, workload).plus(1, freed)));
         let goes_first = |rival: &Waiting| {
             let (role, other) = (&rival.demand.needs.role, rival.demand.urgency());
+            // Other work evicts a preemptible job if it needs to.
+            if rival.demand.is_preemptible != is_preemptible {
+                return false;
+            }
             if role == own {
                 return other > urgency
                     || other == urgency && queue.usage(rival.used) < (*usage).max(1);
@@ -235,6 +252,14 @@ impl Step<'_> {
             let may_share_quota = role.split('/').next() == own.split('/').next();
             is_preferred && (may_share_quota || !self.is_limited(&rival.demand))
         };
+        let could_run = |rival: &Demand| {
+            // A borrower also fits beside the services that stay.
+            if is_preemptible {
+                rival.copies(view, agent, &agent.total) > 0
+            } else {
+                eventual_copies((state, view), rival, agent) > 0
+            }
+        };
         let mut classes = queue.roles().flat_map(|role| {
             queue.blocked_in(role).take(RIVALS_MAX).chain(queue.ready_in(role).take(RIVALS_MAX))
         });
@@ -243,9 +268,7 @@ impl Step<'_> {
             || classes.any(|position| {
                 let members = queue.class(position.class).into_iter().flat_map(Class::members);
                 let rival = members.take(2).find(|id| *id != workload).and_then(|id| queue.get(id));
-                rival.is_some_and(|rival| {
-                    goes_first(rival) && eventual_copies((state, view), &rival.demand, agent) > 0
-                })
+                rival.is_some_and(|rival| goes_first(rival) && could_run(&rival.demand))
             })
     }
 }

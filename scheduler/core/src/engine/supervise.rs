@@ -10,14 +10,17 @@ use statemachine::{TaskId, TaskKey, Time};
 use super::Step;
 use crate::event::Event;
 use crate::model::{
-    Deployment, EndCause, FailedUpdate, Failure, Instance, Outcome, Path, Phase, Rollout, Scale,
-    Service, Uuid, Workload,
+    Deployment, EndCause, FailedUpdate, Failure, Instance, Outcome, Path, Phase, Recovery, Rollout,
+    Scale, Service, Uuid, Workload,
 };
 use crate::services::{
-    Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, stops_after, successor,
-    withdrawal,
+    Hold, Plan, RECONNECT_GRACE_MS, current_failure, monitor, plan, reverse, status, stops_after,
+    successor, withdrawal,
 };
 use crate::volumes::former_tasks;
+
+/// The number of services whose recovery the cause of a failed deployment describes.
+const OUTLOOKS_MAX: usize = 5;
 
 impl Step<'_> {
     pub(super) fn advance_deployment(&mut self, id: Uuid) {
@@ -36,7 +39,13 @@ impl Step<'_> {
             return;
         }
         let (now, key) = (self.now(), &Workload::Service(id.clone()));
-        let review_at = self.review_replicas(id).into_iter().chain(self.review_contact(id)).min();
+        let review_at = self
+            .review_replicas(id)
+            .into_iter()
+            .chain(self.review_contact(id))
+            .chain(self.review_move(id))
+            .min();
+        let review_at = review_at.into_iter().chain(self.review_ports(id)).min();
         let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
         let Some(service) = state.services.get(id).cloned() else {
             agenda.set_waiting(key, None, now);
@@ -175,7 +184,9 @@ impl Step<'_> {
             self.fail_deployment(service, deployment, &self.failure_cause(service, None));
             return None;
         }
-        let deadline_ms = service.current.spec.update.deadline_ms?;
+        let Some(deadline_ms) = service.current.spec.update.deadline_ms else {
+            return self.limit_start(service, rollout);
+        };
         let deadline_ms =
             if crate::planted("DeadlineHalved") { deadline_ms / 2 } else { deadline_ms };
         if healthy > rollout.healthy {
@@ -183,6 +194,10 @@ impl Step<'_> {
             return None;
         }
         if plan.awaits_promotion || healthy + plan.unconfirmed >= plan.desired {
+            return None;
+        }
+        // An instance that became ready in time may finish its monitoring.
+        if plan.is_monitoring {
             return None;
         }
         // Agents report what happened without a leader only after they have reconnected.
@@ -236,7 +251,7 @@ impl Step<'_> {
 
     /// Ends a deployment as failed, and rolls it back if the service's policy says so. A failed rename is always rolled
     /// back, because the removed service would otherwise stop.
-    fn fail_deployment(&mut self, service: &Service, id: Uuid, cause: &str) {
+    pub(super) fn fail_deployment(&mut self, service: &Service, id: Uuid, cause: &str) {
         let seed = self.host.random();
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Some(deployment) = state.deployments.get(&id) else { return };
@@ -249,15 +264,30 @@ impl Step<'_> {
         // An automatic rollback keeps new services, because they have no earlier version.
         let reversed = is_reversible
             .then(|| reverse(state, view.now, seed, deployment, false, |it| failed(Some(it))));
-        let mut events = match reversed {
-            Some(Ok(decision)) => decision.events,
-            _ => vec![Event::DeploymentEnded { deployment: id, outcome: failed(None) }],
+        let mut events = if let Some(Ok(decision)) = reversed {
+            decision.events
+        } else {
+            let cause = format!("{cause}{}", self.outlook(deployment, culprit)).into();
+            let outcome = Outcome::Failed { service: culprit.clone(), cause, rollback: None };
+            vec![Event::DeploymentEnded { deployment: id, outcome }]
         };
         events.extend(self.stalled_task(service));
         events.extend(self.failed_updates(deployment, culprit, cause));
         for event in &events {
             self.record(event);
         }
+    }
+
+    /// Describes what the culprit of a failing deployment runs next, and names the others that cannot return.
+    fn outlook(&self, deployment: &Deployment, culprit: &Path) -> String {
+        let services =
+            deployment.actions().filter_map(|action| self.scheduler.state.service(&action.service));
+        let described = services.filter_map(|service| {
+            let recovery = monitor::recovery(self.host.view(), service)?;
+            (service.id == *culprit || recovery == Recovery::Keep)
+                .then(|| format!("; {}", monitor::describe_recovery(service, recovery)))
+        });
+        described.take(OUTLOOKS_MAX).collect()
     }
 
     /// Returns the event that names a task which never became ready, so that its output can be found, unless a task of
@@ -301,10 +331,11 @@ impl Step<'_> {
             } else {
                 format!("{culprit}, which was deployed with it, failed").into()
             };
-            let failure = Some(Arc::new(FailedUpdate { version: it.current.at, cause }));
+            let recovery = monitor::recovery(self.host.view(), it);
+            let failure = Some(Arc::new(FailedUpdate { version: it.current.at, cause, recovery }));
             events.push(Event::UpdateFailureChanged { service: it.id.clone(), failure });
             // The delay of the failed version must not hold back replacements that run the stable one.
-            if it.backoff.is_some() && it.stable.is_some() {
+            if it.backoff.is_some() && it.stable.is_some() && recovery != Some(Recovery::Keep) {
                 events.push(Event::BackoffChanged { service: it.id.clone(), backoff: None });
             }
         }

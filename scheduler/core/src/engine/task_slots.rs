@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use statemachine::agent::Agent;
 use statemachine::{AgentId, Reason, Status, TaskId, TaskState, Time};
 use task_orders::Order;
 use task_slots::{Assignment, Next, QUEUED_MAX, Report, SHORT_INDEX, Usage};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Advance, Attempt, Job, JobName, Owner, Run, Workload};
+use crate::model::{Advance, Attempt, Job, JobName, Owner, PREEMPTED, Run, Workload};
 use crate::placement::maintenance_period;
 
 /// With fewer indexes left to start, a task would rarely run another, and would only end later.
@@ -151,8 +152,14 @@ impl Step<'_> {
     /// Returns whether the run's next indexes would get the resources that its tasks free on this agent.
     fn may_use(&self, &Latest { job, run, attempt }: &Latest<'_>) -> Use {
         let (state, view, agent) = (&self.scheduler.state, self.host.view(), attempt.agent);
-        let is_available = view.cluster.agents.get(&agent).is_some_and(|it| it.is_active())
-            && !state.faults.contains_key(&agent)
+        let is_preemptible = job.spec_of(run).policy.is_preemptible;
+        let is_lent = |agent: &Agent| {
+            agent.estimate.contains(&agent.used.filtered(|resource| resource.revocable))
+        };
+        let is_available = view.cluster.agents.get(&agent).is_some_and(|it| {
+            it.is_active()
+                && !crate::placement::is_overdrawn(state, &job.spec_of(run).task.needs.role, it)
+        }) && !state.faults.contains_key(&agent)
             && !maintenance_period(view, agent).is_some_and(|it| it.contains(&view.now))
             && !self.scheduler.failures.exclusions(job, view.now).iter().any(|it| it.0 == agent);
         // Retries go first, except on the agent where they failed, and so do the tasks of earlier runs.
@@ -160,11 +167,13 @@ impl Step<'_> {
         let is_next = !due.any(|it| !it.is_unstarted() && it.agent != agent)
             && crate::jobs::head(job, view.now).is_none_or(|it| it.number >= run.number);
         if !is_available
+            || is_preemptible
+                && !view.cluster.agents.get(&agent).is_some_and(|agent| is_lent(agent))
             || !is_next
             || run.stopping.is_some()
             || run.is_interrupted
             || run.running.len() > job.parallelism_of(run)
-            || self.is_contested(&Workload::Job(job.name.clone()), agent)
+            || self.is_contested(&Workload::Job(job.name.clone()), agent, is_preemptible)
         {
             return Use::None;
         }
@@ -214,7 +223,9 @@ impl Step<'_> {
         let cause = status.message.as_deref().unwrap_or("no cause is known");
         let message = format!("It may have run in task {}, which was lost: {cause}", latest.task);
         let state = if status.state.is_terminal() { TaskState::Gone } else { status.state };
-        let lost = Status::by_master(state, Reason::RECONCILIATION, &message, self.now());
+        let reason =
+            status.reason.filter(|reason| *reason == PREEMPTED).unwrap_or(Reason::RECONCILIATION);
+        let lost = Status::by_master(state, reason, &message, self.now());
         for index in latest.slot.iter().flat_map(|it| &it.queued) {
             let attempt = Attempt {
                 launched_at: latest.launched_at,
@@ -223,7 +234,12 @@ impl Step<'_> {
                 ..Attempt::unstarted(&latest.task, latest.agent, *index)
             };
             let task = attempt.task.clone();
-            self.record(&Event::AttemptLaunched { job: job.clone(), run, attempt });
+            self.record(&Event::AttemptLaunched {
+                job: job.clone(),
+                run,
+                attempt,
+                grounds: Vec::new(),
+            });
             self.record_end(&task, &lost, true);
         }
     }

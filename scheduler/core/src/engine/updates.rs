@@ -10,7 +10,7 @@ use super::failures::Incident;
 use crate::event::Event;
 use crate::model::{Backoff, EndCause, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
-use crate::services::{Condition, condition, health_failures, passes_checks};
+use crate::services::health_failures;
 use crate::volumes::locate;
 
 /// The minimum delay after the master rejected a launch. Without it, one step would retry forever.
@@ -34,6 +34,7 @@ impl Step<'_> {
             (Some(_), _) => {
                 if let Some(status) = &pending {
                     self.check_image(id, status);
+                    self.record_data_access(id, status);
                     self.record_health(id, status);
                 }
                 self.check_readiness(id);
@@ -88,22 +89,6 @@ impl Step<'_> {
         }
     }
 
-    fn check_readiness(&mut self, task: &TaskId) {
-        let (state, view) = (&self.scheduler.state, self.host.view());
-        let Some((service, instance)) = state.instance_of(task) else { return };
-        let spec = &service.version_of(instance).spec;
-        let is_ready = instance.ready_at.is_none()
-            && instance.stopping.is_none()
-            && condition(state, view.cluster, instance) == Condition::Running
-            && passes_checks(state, view, spec, instance);
-        let (service, instance) = (service.id.clone(), instance.id);
-        if is_ready && self.admit_adopted_images(task) {
-            self.record(&Event::InstanceReady { service, instance });
-        } else {
-            self.scheduler.agenda.workloads.insert(Workload::Service(service));
-        }
-    }
-
     /// Ends a task whose terminal state the master reported itself, which needs no acknowledgement.
     fn end_completed_task(&mut self, id: &TaskId) {
         let completed = self.framework().and_then(|own| {
@@ -129,6 +114,9 @@ impl Step<'_> {
         if instance.tasks.iter().any(|it| it.id == *id && it.ended.is_some()) {
             return;
         }
+        if status.state != TaskState::Error {
+            self.record_data_access(id, status);
+        }
         let is_last = instance.tasks.iter().all(|it| it.id == *id || it.ended.is_some());
         let is_unexpected =
             instance.stopping.is_none() && (is_last || status.state != TaskState::Finished);
@@ -151,7 +139,11 @@ impl Step<'_> {
             } else {
                 Event::InstanceRemoved { service, instance: key }
             };
-            return self.record(&event);
+            self.record(&event);
+            if is_unexpected && !is_success {
+                self.judge_crash(&owner.id, &instance, status);
+            }
+            return;
         }
         let (task, state) = (id.clone(), status.state);
         self.record(&Event::InstanceTaskEnded {
@@ -163,6 +155,7 @@ impl Step<'_> {
         if is_unexpected {
             let stopping = Stopping { cause: StopCause::TaskFailed, kill_at: self.now() };
             self.record(&Event::InstanceWithdrawn { service, instance: key, stopping });
+            self.judge_crash(&owner.id, &instance, status);
         } else {
             self.check_readiness(id);
         }

@@ -7,7 +7,6 @@ use statemachine::AgentId;
 use statemachine::agent::Agent;
 
 use crate::model::Amounts;
-use crate::placement::available_quantities;
 
 /// The number of consecutive agent ids that share a bound.
 const BLOCK: u32 = 32;
@@ -48,7 +47,8 @@ impl Vacancies {
                     for (id, agent) in
                         cluster.agents.range(AgentId(block * BLOCK)..AgentId(block_end))
                     {
-                        let unused = Amounts::of(&available_quantities(agent));
+                        let used = Amounts::sum(&agent.used, |resource| !resource.shared);
+                        let unused = Amounts::sum(&agent.total, |_| true).plus(-1, used);
                         (bound, checked) = (bound.merge(unused, i64::max), checked + 1);
                         let is_vacant = (from..to).contains(&id.0) && unused.copies(needed) > 0;
                         if is_vacant && visit(agent).is_break() {

@@ -119,7 +119,7 @@ impl Step<'_> {
             return;
         }
         let (agent, is_used) = (holding.agent.id, holding.is_used());
-        let resize = Resize::of(holding, (&service.id, instance), &target.spec.needs);
+        let resize = Resize::of(cluster, holding, (&service.id, instance), &target.spec.needs);
         let Ok(Resize { reserve, create, grow }) = resize else { return };
         let requests = (!reserve.is_empty()).then_some(Request::Reserve(Ok(reserve))).into_iter();
         let requests = requests.chain((!create.is_empty()).then_some(Request::Create(Ok(create))));

@@ -10,8 +10,8 @@ use super::lifecycle::{retarget, start_rollout};
 use super::{Event, replicas};
 use crate::model::{
     Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Images, Instance,
-    InstanceTask, Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid,
-    VERSIONS_MAX, Version,
+    InstanceTask, Outcome, Path, Phase, Release, Rollout, Scale, Scaling, Service, Spec, State,
+    Uuid, VERSIONS_MAX, Version,
 };
 
 /// Applies one event that was decided at `at`. Leaders, followers, restarts and replay all use this function.
@@ -37,6 +37,12 @@ impl State {
             Event::GroupDeleted { group, version } => self.delete_group(group, *version),
             Event::ServiceDefined { service, deployment, spec, scale, restarted_at } => {
                 self.define(service, *deployment, spec.as_ref(), *scale, *restarted_at)?;
+            }
+            Event::ServiceAutoscaled { service, step } => {
+                super::scaling::apply_step(self.service_mut(service)?, at, *step);
+            }
+            Event::ScaleLimitChanged { service, limit } => {
+                self.service_mut(service)?.scaling.limit.clone_from(limit);
             }
             Event::ImagesPinned { service, version, images } => {
                 super::images::pin(self.service_mut(service)?, *version, images);
@@ -81,12 +87,31 @@ impl State {
             Event::RolloutFinished { deployment, service } => {
                 self.deployment_mut(*deployment)?.pending.remove(service);
                 let service = self.service_mut(service)?;
-                service.stable = service.target;
+                (service.stable, service.has_newer_data) = (service.target, false);
                 service.rollout.as_mut()?.phase = Phase::Done;
             }
             Event::DeploymentEnded { deployment, outcome } => {
                 self.end_deployment(*deployment, at, outcome)?;
             }
+            Event::ReleaseRequested { project, release, kind, request, author } => {
+                self.add_release(
+                    project,
+                    crate::model::releases::Release::new(
+                        *release,
+                        at,
+                        *kind,
+                        request,
+                        author.clone(),
+                    ),
+                );
+            }
+            Event::ReleaseSourceStored { project, release, source } => {
+                self.store_source(project, *release, source)?
+            }
+            Event::ReleaseAdvanced { project, release, stage, snapshot } => {
+                self.advance_release(project, *release, at, stage, snapshot.as_ref())?
+            }
+            Event::ReleasesDeleted { project } => self.delete_releases(project)?,
             Event::UpdateFailureChanged { service, failure } => {
                 self.service_mut(service)?.failed_update.clone_from(failure);
             }
@@ -100,6 +125,15 @@ impl State {
             Event::HealthReported { service, instance, task, is_healthy, cause } => {
                 let task = self.task_mut(service, *instance, task)?;
                 record_health(task, at, *is_healthy, cause.as_ref());
+            }
+            Event::PortsProbed { service, instance, ports } => {
+                super::ports::probe(self.service_mut(service)?, *instance, ports, at)?;
+            }
+            Event::PortsWaived { service, instance } => {
+                super::ports::waive(self.service_mut(service)?, *instance)?
+            }
+            Event::UpdateReachedData { service } => {
+                self.service_mut(service)?.has_newer_data = true
             }
             Event::InstanceReady { service, instance } => {
                 self.instance_mut(service, *instance)?.ready_at = Some(at);
@@ -148,6 +182,15 @@ impl State {
             Event::OwnerAssigned { service, owner } => {
                 self.service_mut(service)?.owner = Some(owner.clone());
             }
+            Event::MoveStarted { service, instance, to } => {
+                self.moves.insert(
+                    service.clone(),
+                    crate::model::Move { instance: *instance, to: *to, since: at },
+                );
+            }
+            Event::MoveEnded { service, .. } => {
+                self.moves.remove(service);
+            }
             Event::RestoreDetected { at } => self.note_restore(*at),
             Event::RestoreConfirmationRequired {} => self.is_restore_unconfirmed = true,
             Event::RestoreConfirmed {} => self.is_restore_unconfirmed = false,
@@ -181,12 +224,13 @@ impl State {
             }
             Event::RunInterrupted { job, run } => self.interrupt(job, *run)?,
             Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
-            Event::AttemptLaunched { job, run, attempt } => {
+            Event::AttemptLaunched { job, run, attempt, .. } => {
                 self.launch_attempt(job, *run, attempt)?;
             }
             Event::TaskSlotAdvanced { job, run, advance } => {
                 self.advance_slot(job, *run, advance)?;
             }
+            Event::TaskBorrowed { task, .. } => drop(self.borrowers.insert(task.clone())),
             Event::AttemptEvacuated { job, run, index, .. } => {
                 self.run_mut(job, *run)?.running.get_mut(index)?.is_evacuated = true;
             }
@@ -295,7 +339,7 @@ impl State {
             it.spec.fingerprint == spec.fingerprint && it.restarted_at == restarted_at
         });
         let changed_at = kept.map_or(at, |it| it.changed_at);
-        let scaled_at = kept.filter(|it| it.scale == scale).map_or(at, |it| it.scaled_at);
+        let scaled_at = kept.filter(|it| it.defined_scale() == scale).map_or(at, |it| it.scaled_at);
         let current = Arc::new(Version {
             at,
             spec,
@@ -305,6 +349,7 @@ impl State {
             restarted_at,
             author,
             images: Images::default(),
+            defined_count: None,
         });
         let mut service = match &before {
             Some(before) => {
@@ -316,6 +361,11 @@ impl State {
         };
         service.versions.insert(at, service.current.clone());
         service.failed_update = None;
+        if previous.is_some_and(|it| {
+            it.spec.lifecycle != service.current.spec.lifecycle || it.scale != scale
+        }) {
+            service.scaling.limit = None;
+        }
         if service.current.spec.lifecycle.keeps_containers {
             service.dormant.get_or_insert_default();
         }
@@ -432,6 +482,9 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         failed_update: None,
         exits: None,
         dormant: None,
+        ports: OrdMap::new(),
+        has_newer_data: false,
+        scaling: Scaling::default(),
     }
 }
 

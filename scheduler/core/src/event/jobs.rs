@@ -202,6 +202,7 @@ impl State {
             Verdict::Succeeded | Verdict::Failed => run.conclude(attempt),
         }
         self.owners.remove(&task);
+        self.borrowers.remove(&task);
         self.count_usage(name, end.usage.as_slice())
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use platform_state::namespaces::{self, prefix_of};
+use platform_state::projects;
 use statemachine::Time;
 
 use crate::model::{Archived, Deployment, Path, Phase, Service, State, Uuid};
@@ -41,14 +42,30 @@ impl State {
         }
     }
 
-    /// Keeps the members of a new namespace from restoring the definitions of its name's earlier users.
+    /// Keeps the members of a new namespace from restoring the definitions of its name's earlier users, and drops those
+    /// of a deleted project.
     pub(super) fn note_platform_event(&mut self, event: &platform_state::Event) {
         use namespaces::Event::{NamespaceCreated, NamespaceDeleted};
+        if let platform_state::Event::Projects(projects::Event::ProjectDeleted { project }) = event
+        {
+            let own = self
+                .archive
+                .keys()
+                .filter(|id| id.parent().is_some_and(|group| group.as_str() == &**project));
+            for id in own.cloned().collect::<Vec<_>>() {
+                self.archive.remove(&id);
+            }
+        }
         if let platform_state::Event::Namespaces(
             NamespaceCreated { name } | NamespaceDeleted { name },
         ) = event
         {
             self.job_usage.remove(&**name);
+            for project in
+                self.projects.clone().keys().filter(|id| prefix_of(id.as_str()) == &**name)
+            {
+                self.delete_releases(project);
+            }
             let own = self.archive.keys().filter(|it| prefix_of(it.as_str()) == &**name);
             for id in own.cloned().collect::<Vec<_>>() {
                 self.archive.remove(&id);

@@ -5,9 +5,12 @@ mod archive;
 mod images;
 mod jobs;
 mod lifecycle;
+mod ports;
+mod releases;
 mod replicas;
 mod restore;
 mod rounds;
+mod scaling;
 mod takeover;
 mod task_slots;
 
@@ -17,10 +20,12 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Time};
 
 pub use self::apply::apply;
+use crate::model::releases::{Kind, Request, Snapshot, Stage};
 use crate::model::{
     Action, Advance, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault,
     Images, Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Replica, Round, RunCause,
-    RunOutcome, Scale, Silence, Skip, Spec, Stopping, Uuid, VolumeRecord, Workload,
+    RunOutcome, Scale, ScaleLimit, ScaleStep, Silence, Skip, Spec, Stopping, Uuid, VolumeRecord,
+    Workload,
 };
 
 macro_rules! events {
@@ -67,6 +72,10 @@ events! {
         scale: Scale,
         restarted_at: Time,
     },
+    /// A service adapted the count of its current version to its load. Requires feature level 7.
+    ServiceAutoscaled { service: Path, step: ScaleStep },
+    /// The load of a service needs more instances than it may have or, with `None`, no longer does. Requires feature level 7.
+    ScaleLimitChanged { service: Path, limit: Option<ScaleLimit> },
     /// Image names of a version, and of the later ones that replaced no instance, got their digests.
     ImagesPinned { service: Path, version: Time, images: Images },
     /// A service was deleted. Its instances stop next.
@@ -108,6 +117,14 @@ events! {
     RolloutFinished { deployment: Uuid, service: Path },
     /// A deployment ended and unlocked its services.
     DeploymentEnded { deployment: Uuid, outcome: Outcome },
+    /// A project has a new release, which waits. Like the next three, it requires feature level 7.
+    ReleaseRequested { project: Path, release: u64, kind: Kind, request: Arc<Request>, author: Option<Principal> },
+    /// A release got the Compose files and variables that it was translated from.
+    ReleaseSourceStored { project: Path, release: u64, source: platform_state::Sealed },
+    /// A release reached a stage, whose work the preceding events have started.
+    ReleaseAdvanced { project: Path, release: u64, stage: Stage, snapshot: Option<Snapshot> },
+    /// A project without services and jobs lost its releases and their sources.
+    ReleasesDeleted { project: Path },
     /// The update of a service failed or, with `None`, all its instances became healthy after all.
     UpdateFailureChanged { service: Path, failure: Option<Arc<FailedUpdate>> },
     /// An instance's tasks were launched in this entry.
@@ -120,12 +137,22 @@ events! {
         is_healthy: bool,
         cause: Option<Arc<str>>,
     },
+    /// An agent reported which routed and published ports of an instance accept connections. Requires feature level 7.
+    PortsProbed { service: Path, instance: Uuid, ports: crate::model::PortStates },
+    /// An instance becomes ready without its closed ports, as later ones of its definition do. Requires feature level 7.
+    PortsWaived { service: Path, instance: Uuid },
+    /// A version that is not deployed completely has run on the data of a service. Requires feature level 7.
+    UpdateReachedData { service: Path },
     /// An instance is running, healthy and ready for the first time.
     InstanceReady { service: Path, instance: Uuid },
     /// The agent of an instance is out of contact or, with `None`, in contact again.
     InstanceContactChanged { service: Path, instance: Uuid, silence: Option<Silence> },
     /// An instance was withdrawn from discovery, and will be killed.
     InstanceWithdrawn { service: Path, instance: Uuid, stopping: Stopping },
+    /// An instance is replaced on another agent to restore the spread. Requires feature level 7.
+    MoveStarted { service: Path, instance: Uuid, to: AgentId },
+    /// The instance that moved was withdrawn, or it stays because of `failure`. Requires feature level 7.
+    MoveEnded { service: Path, instance: Uuid, failure: Option<Arc<str>> },
     /// One task of a pod terminated before the others.
     InstanceTaskEnded { service: Path, instance: Uuid, task: TaskId, state: TaskState },
     /// The tasks of a stateful instance terminated. It keeps its reservation.
@@ -203,7 +230,16 @@ events! {
     /// A run has no tasks left.
     RunEnded { job: JobName, run: u64, outcome: RunOutcome },
     /// A job's task was launched in this entry.
-    AttemptLaunched { job: JobName, run: u64, attempt: Attempt },
+    AttemptLaunched {
+        job: JobName,
+        run: u64,
+        attempt: Attempt,
+        /// Why its agent was chosen. Requires feature level 7.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        grounds: Vec<crate::model::Criterion>,
+    },
+    /// A task that was launched in this entry runs on lent capacity. Requires feature level 7.
+    TaskBorrowed { job: JobName, task: TaskId },
     /// A job's task is killed for a drain.
     AttemptEvacuated { job: JobName, run: u64, index: u32, task: TaskId },
     /// A job's task terminated, or was abandoned on an unreachable agent.
@@ -233,10 +269,16 @@ events! {
 }
 
 impl Event {
+    pub(crate) fn release_advanced(project: &Path, release: u64, stage: Stage) -> Self {
+        Self::ReleaseAdvanced { project: project.clone(), release, stage, snapshot: None }
+    }
+
     /// Returns the service that the event is about, if it is about exactly one.
     pub fn service(&self) -> Option<&Path> {
         match self {
             Self::ServiceDefined { service, .. }
+            | Self::ServiceAutoscaled { service, .. }
+            | Self::ScaleLimitChanged { service, .. }
             | Self::ImagesPinned { service, .. }
             | Self::ServiceDeleted { service, .. }
             | Self::ServiceArchived { service, .. }
@@ -250,10 +292,15 @@ impl Event {
             | Self::RolloutFinished { service, .. }
             | Self::InstanceLaunched { service, .. }
             | Self::HealthReported { service, .. }
+            | Self::PortsProbed { service, .. }
+            | Self::PortsWaived { service, .. }
+            | Self::UpdateReachedData { service }
             | Self::InstanceReady { service, .. }
             | Self::InstanceContactChanged { service, .. }
             | Self::UpdateFailureChanged { service, .. }
             | Self::InstanceWithdrawn { service, .. }
+            | Self::MoveStarted { service, .. }
+            | Self::MoveEnded { service, .. }
             | Self::InstanceTaskEnded { service, .. }
             | Self::InstanceStopped { service, .. }
             | Self::InstanceAdopted { service, .. }
@@ -285,6 +332,7 @@ impl Event {
             | Self::RunEnded { job, .. }
             | Self::TaskSlotAdvanced { job, .. }
             | Self::AttemptLaunched { job, .. }
+            | Self::TaskBorrowed { job, .. }
             | Self::AttemptEvacuated { job, .. }
             | Self::GangTaskEnded { job, .. }
             | Self::AttemptEnded { job, .. } => Some(job),

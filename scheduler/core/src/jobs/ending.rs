@@ -59,7 +59,9 @@ pub(crate) fn end_of(
     let verdict = match (state, limit_ms) {
         (TaskState::Finished, _) if !crate::planted("FinishedIndexRetried") => Verdict::Succeeded,
         _ if run.stopping.is_some() => Verdict::Failed,
-        _ if reason == Some(PREEMPTED) => Verdict::Displaced,
+        _ if reason == Some(PREEMPTED) && !crate::planted("PreemptionUsesRetry") => {
+            Verdict::Displaced
+        }
         (TaskState::Killed, Some(limit_ms)) => {
             cause = EndCause::TimeLimit;
             message =

@@ -26,6 +26,11 @@ pub fn peer_name(run: u64, rank: u32) -> String {
 
 /// Rejects a definition that masters of an earlier release would run differently.
 pub(super) fn check_level(view: View<'_>, spec: &JobSpec) -> Result<(), Rejection> {
+    if spec.policy.is_preemptible && !view.has_level_7() {
+        return Err(Rejection::Conflict(
+            "preemptible requires feature level 7; finish upgrading the masters".into(),
+        ));
+    }
     if spec.policy.ends_with_leader && !view.has_level_6() {
         return Err(Rejection::Conflict(
             "endWithLeader requires feature level 6; finish upgrading the masters".into(),
@@ -113,7 +118,13 @@ pub(super) fn needs(view: View<'_>, spec: &JobSpec) -> Arc<Needs> {
 }
 
 fn cause(run: &Run) -> Option<&(u32, AttemptEnd)> {
-    run.gang_ends.iter().find(|(_, it)| it.verdict != Verdict::Succeeded)
+    // An agent may report the preemption of one rank after the failure that it caused in another.
+    let failed = || run.gang_ends.iter().filter(|(_, end)| end.verdict != Verdict::Succeeded);
+    failed()
+        .find(|(_, end)| {
+            end.verdict == Verdict::Displaced && end.state != statemachine::TaskState::Killed
+        })
+        .or_else(|| failed().next())
 }
 
 /// Ends all attempts of a gang whose tasks have terminated, with the verdict of the first that did not succeed.

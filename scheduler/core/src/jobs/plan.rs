@@ -156,7 +156,8 @@ fn watch(
     let drain = agent.and_then(|it| it.drain.as_ref()).filter(|it| it.runs());
     let drain =
         drain.and_then(|it| Some(view.timeout(it.started_at, it.max_grace_ns? / 1_000_000)));
-    let is_evacuated = drain.is_some_and(|it| plan.reached(it, view.now));
+    let is_evacuated = drain.is_some_and(|it| plan.reached(it, view.now))
+        || agent.is_some_and(|it| it.drain.is_some() && view.cluster.is_in_maintenance(it.id));
     let must_stop =
         is_evacuated || is_stopping || limit.is_some_and(|it| plan.reached(it, view.now));
     if task.state == TaskState::Unreachable {
@@ -203,6 +204,7 @@ fn places_alike(one: &JobSpec, other: &JobSpec) -> bool {
     std::ptr::eq(one, other)
         || (a.priority, &a.needs, one.duration_ms()) == (b.priority, &b.needs, other.duration_ms())
             && one.policy.is_gang == other.policy.is_gang
+            && one.policy.is_preemptible == other.policy.is_preemptible
             && a.template.network == b.template.network
             && a.template.group_volumes().eq(b.template.group_volumes())
             && Requirement::of(a) == Requirement::of(b)
@@ -232,12 +234,14 @@ pub(crate) fn demand_of(
     let mut demand = Demand::new(gang::needs(view, spec), task.priority, count);
     demand.workload = Some(Workload::Job(job.name.clone()));
     (demand.is_gang, demand.duration_ms) = (spec.policy.is_gang, spec.duration_ms());
+    demand.is_preemptible = spec.policy.is_preemptible;
     demand.requirements = Requirement::of(task);
+    demand.requirements.extend(demand.is_preemptible.then_some(Requirement::IdlePriority));
     demand.require_network(state, &task.template);
     demand.site = crate::volumes::site(state, view, task);
-    if !task.needs.constraints.is_empty() {
+    if !task.needs.constraints.is_empty() || !task.needs.preferences.is_empty() {
         for attempt in job.started().flat_map(|it| it.running.values()) {
-            demand.spread.add(view, &task.needs.constraints, attempt.agent, false);
+            demand.spread.add(view, &task.needs, attempt.agent, false);
         }
     }
     demand

@@ -1,20 +1,50 @@
 //! Arithmetic on scalar resources.
 
-use statemachine::resources::{Name, Quantities, Scalar};
+use statemachine::resources::{Name, Quantities, Resource, Resources, Scalar, Value};
 
-use super::needs::Amounts;
+use super::needs::{Amounts, BANDWIDTH};
 
 impl Amounts {
     /// Takes the resources that workloads can request.
     pub fn of(quantities: &Quantities) -> Self {
+        Self::from_fn(|name| quantities.get(name))
+    }
+
+    /// Looks up the amount of each resource by its name.
+    pub(crate) fn from_fn(amount: impl Fn(&Name) -> Scalar) -> Self {
         let [cpus, mem, disk, gpus] =
-            [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].map(|it| quantities.get(&it));
-        Self { cpus, mem, disk, gpus }
+            [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].map(|it| amount(&it));
+        Self { cpus, mem, disk, gpus, bandwidth: amount(&BANDWIDTH) }
+    }
+
+    /// Sums some resources without allocating.
+    pub(crate) fn sum(resources: &Resources, counts: impl Fn(&Resource) -> bool) -> Self {
+        let mut sum = Self::default();
+        for resource in resources {
+            let Value::Scalar(amount) = resource.value else { continue };
+            let part = match &resource.name {
+                Name::Cpus => &mut sum.cpus,
+                Name::Mem => &mut sum.mem,
+                Name::Disk => &mut sum.disk,
+                Name::Gpus => &mut sum.gpus,
+                name if *name == *BANDWIDTH => &mut sum.bandwidth,
+                _ => continue,
+            };
+            if counts(resource) {
+                part.0 = part.0.saturating_add(amount.0);
+            }
+        }
+        sum
     }
 
     /// Returns the CPUs, memory, disk and GPUs, in thousandths.
     pub fn thousandths(self) -> [i64; 4] {
         [self.cpus.0, self.mem.0, self.disk.0, self.gpus.0]
+    }
+
+    /// Returns [`Self::thousandths`], and the bandwidth.
+    pub(crate) fn all(self) -> [i64; 5] {
+        [self.cpus.0, self.mem.0, self.disk.0, self.gpus.0, self.bandwidth.0]
     }
 
     /// Returns the amount of one resource.
@@ -30,6 +60,7 @@ impl Amounts {
             mem: pair(self.mem, other.mem),
             disk: pair(self.disk, other.disk),
             gpus: pair(self.gpus, other.gpus),
+            bandwidth: pair(self.bandwidth, other.bandwidth),
         }
     }
 
@@ -40,14 +71,14 @@ impl Amounts {
 
     /// Returns the largest fraction of any resource of `total`, in trillionths.
     pub(crate) fn share_of(self, total: Self) -> u64 {
-        let pairs = self.thousandths().into_iter().zip(total.thousandths());
+        let pairs = self.all().into_iter().zip(total.all());
         let shares = pairs.filter(|(_, all)| *all > 0).map(|(own, all)| own as f64 / all as f64);
         (shares.fold(0.0, f64::max) * 1e12) as u64
     }
 
     /// Counts how often `needed` fits. Resources that it does not need may be overdrawn.
     pub(crate) fn copies(self, needed: Self) -> usize {
-        let pairs = self.thousandths().into_iter().zip(needed.thousandths());
+        let pairs = self.all().into_iter().zip(needed.all());
         let counts = pairs.filter(|(_, it)| *it > 0).map(|(own, it)| (own.max(0) / it) as usize);
         counts.min().unwrap_or(usize::MAX)
     }

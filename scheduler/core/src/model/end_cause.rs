@@ -29,6 +29,7 @@ impl EndCause {
     pub fn of(status: &Status) -> Self {
         match (status.state, status.reason) {
             (_, Some(MEMORY_LIMIT)) => Self::OutOfMemory,
+            (_, Some(super::eviction::PREEMPTED)) => Self::Other,
             (state, reason) if is_loss(state) || reason == Some(AGENT_RESTARTED) => Self::Lost,
             (TaskState::Killed, None) if status.healthy == Some(false) => Self::Unhealthy,
             (_, None) if status.source == Source::Executor => Self::Exited,

@@ -1,6 +1,7 @@
 //! The decision to preempt tasks for waiting work.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Reason, Role, TaskKey, Time};
@@ -32,6 +33,9 @@ pub struct Eviction {
     /// The number of instances that fit afterwards.
     pub instances: usize,
     pub victims: Vec<Victim>,
+    /// The id of the framework whose guarantee the victim had borrowed. `claimant` is then the victim's own job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub framework: Option<Arc<str>>,
 }
 
 /// A preempted task.
@@ -40,12 +44,31 @@ pub struct Victim {
     pub task: TaskKey,
     pub role: Role,
     pub priority: i32,
+    /// `None` if its priority or a guarantee decided. Requires feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ground: Option<Ground>,
+}
+
+/// Why a task yields to work that does not have a higher priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ground {
+    /// It ran on lent capacity.
+    Borrowed,
+    /// It belongs to a job, and a service replaces an instance.
+    Replacement,
 }
 
 impl Eviction {
+    /// Names the service, job or framework that gets the resources.
+    pub fn beneficiary(&self) -> String {
+        self.framework
+            .as_ref()
+            .map_or_else(|| self.claimant.to_string(), |id| format!("framework {id}"))
+    }
+
     /// Says which work displaces a victim, and why that task was chosen.
     pub fn explain(&self, victim: &Victim) -> String {
-        self.explain_as(victim, (&self.claimant.to_string(), &format!("role '{}'", self.role)))
+        self.explain_as(victim, (&self.beneficiary(), &format!("role '{}'", self.role)))
     }
 
     /// Says the same without naming that work or its role.
@@ -54,9 +77,16 @@ impl Eviction {
     }
 
     fn explain_as(&self, victim: &Victim, (claimant, role): (&str, &str)) -> String {
+        if victim.ground == Some(Ground::Borrowed) {
+            return format!(
+                "Preempted by {claimant}, which needs the idle capacity that this task had borrowed"
+            );
+        }
         let priority = &self.priority;
         let ground = if victim.priority < *priority {
             format!("its priority {} is below {priority}", victim.priority)
+        } else if victim.ground == Some(Ground::Replacement) {
+            "its jobs yield to the replacement of a service's instance".to_owned()
         } else {
             format!("{role} is below its quota guarantee")
         };

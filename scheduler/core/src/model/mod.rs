@@ -17,10 +17,16 @@ mod job;
 mod job_task;
 pub mod messages;
 mod needs;
+mod overuse;
+mod placement;
+mod projects;
+mod readiness;
 mod receipt;
+pub mod releases;
 mod replica;
 mod round;
 mod run;
+mod scaling;
 mod service;
 mod spec;
 mod state;
@@ -32,7 +38,7 @@ mod volume_record;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use end_cause::EndCause;
-pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
+pub use eviction::{EVICTIONS_MAX, Eviction, Ground, PREEMPTED, Victim, Workload};
 pub use exits::{Archived, Exits};
 pub use fault::Fault;
 pub use hold::{CapacityHold, Urgency};
@@ -46,12 +52,16 @@ pub use job::{
 };
 pub use job_task::JobTask;
 pub use needs::{
-    Amounts, Constraint, DiskType, Field, Needs, Operator, Port, STATEFUL_ROLE, Volume,
+    Amounts, BANDWIDTH, Constraint, DiskType, Field, Needs, Operator, Port, STATEFUL_ROLE, Volume,
 };
+pub use placement::{Criterion, Move};
+pub use projects::project_of_job;
+pub use readiness::{ClosedPorts, PortStates, Recovery};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
 pub use replica::Replica;
 pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};
 pub use run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
+pub use scaling::{Metric, ScaleLimit, ScaleStep, Scaling};
 pub use service::{
     Backoff, FailedUpdate, Failure, Health, Instance, InstanceTask, Service, Silence, StopCause,
     Stopping, VERSIONS_MAX, Version,

@@ -1,7 +1,7 @@
 //! What one instance requires of an agent.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,9 @@ use crate::pattern::Pattern;
 
 /// The role of a stateful service that would otherwise have `*`, for which nothing can be reserved.
 pub const STATEFUL_ROLE: &str = "marathon";
+
+/// The resource from which agents derive a container's rate limits, in Mbit/s.
+pub static BANDWIDTH: LazyLock<Name> = LazyLock::new(|| Name::Other("network_bandwidth".into()));
 
 /// The resources and constraints of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +36,9 @@ pub struct Needs {
     pub volumes: Vec<Volume>,
     /// The placement constraints, which must all hold.
     pub constraints: Vec<Constraint>,
+    /// The fields over whose values instances are spread if possible. Requires feature level 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub preferences: Vec<Field>,
 }
 
 impl Needs {
@@ -47,12 +53,33 @@ impl Needs {
             ports: Vec::new(),
             volumes: Vec::new(),
             constraints: Vec::new(),
+            preferences: Vec::new(),
         }
     }
 
     /// Returns whether instances reserve their resources and stay on one agent.
     pub fn is_stateful(&self) -> bool {
         !self.volumes.is_empty()
+    }
+
+    /// Returns whether instances that satisfy these needs can stay under `other`. Below feature level 7, a preference
+    /// is stored as `GROUP_BY`.
+    pub fn runs_like(&self, other: &Self) -> bool {
+        let required = |needs: &Self| {
+            let mut needs = Self { preferences: Vec::new(), ..needs.clone() };
+            let is_preferred =
+                |field| self.preferences.contains(&field) || other.preferences.contains(&field);
+            needs.constraints.retain(|rule| {
+                rule.operator != Operator::GroupBy(0) || !is_preferred(rule.field.clone())
+            });
+            needs
+        };
+        self == other || required(self) == required(other)
+    }
+
+    /// Iterates over the preferences that group agents. Instances are spread over the agents of a group in any case.
+    pub(crate) fn groupings(&self) -> impl Iterator<Item = &Field> {
+        self.preferences.iter().take_while(|field| **field != Field::Hostname)
     }
 
     /// Returns the role that its new volumes are reserved for.
@@ -67,6 +94,7 @@ impl Needs {
             mem: Scalar(sum.mem.0.saturating_add(it.mem.0)),
             disk: Scalar(sum.disk.0.saturating_add(it.disk.0)),
             gpus: Scalar(sum.gpus.0.saturating_add(it.gpus.0)),
+            bandwidth: Scalar(sum.bandwidth.0.saturating_add(it.bandwidth.0)),
         })
     }
 }
@@ -78,6 +106,9 @@ pub struct Amounts {
     pub mem: Scalar,
     pub disk: Scalar,
     pub gpus: Scalar,
+    /// Requires feature level 7.
+    #[serde(default, skip_serializing_if = "crate::template::is_default")]
+    pub bandwidth: Scalar,
 }
 
 impl Amounts {
@@ -89,7 +120,8 @@ impl Amounts {
             (Name::Disk, self.disk),
             (Name::Gpus, self.gpus),
         ];
-        all.into_iter().filter(|(_, amount)| amount.0 > 0)
+        let bandwidth = (self.bandwidth.0 > 0).then(|| (BANDWIDTH.clone(), self.bandwidth));
+        all.into_iter().filter(|(_, amount)| amount.0 > 0).chain(bandwidth)
     }
 }
 

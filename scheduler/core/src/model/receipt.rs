@@ -23,6 +23,13 @@ pub enum Reply {
     },
     /// The number of a job's new run.
     Run(u64),
+    /// A new release, or the current one if no definition has changed. Requires feature level 7.
+    Release {
+        number: u64,
+        is_new: bool,
+        /// The id and version of the deployment, if one has started.
+        deployment: Option<(Uuid, Time)>,
+    },
 }
 
 /// The result of a request with an idempotency key.

@@ -43,6 +43,9 @@ pub struct RunPolicy {
     /// Whether a gang succeeds, and its other tasks are killed, once rank 0 has succeeded.
     #[serde(skip_serializing_if = "is_default")]
     pub ends_with_leader: bool,
+    /// Whether its tasks use only idle capacity, and yield to all other work. Requires feature level 7.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_preemptible: bool,
 }
 
 /// What a run was created with, from feature level 5 on.

@@ -13,7 +13,9 @@ use super::exits::Exits;
 use super::id::{Path, Uuid};
 use super::images::Images;
 use super::messages;
+use super::readiness::{ClosedPorts, PortStates, Recovery};
 use super::replica::Replica;
+use super::scaling::Scaling;
 use super::spec::{Scale, Spec};
 use crate::template::Milestone;
 
@@ -54,6 +56,14 @@ pub struct Service {
     /// The last instance of each replica that has no task, by the replica's id. Set once a definition keeps containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dormant: Option<OrdMap<Uuid, Arc<Instance>>>,
+    /// The ports that the retained definitions open, by their fingerprints.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub ports: OrdMap<u64, PortStates>,
+    /// Whether a version other than the stable one has run on its data since that one was deployed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_newer_data: bool,
+    #[serde(default, skip_serializing_if = "crate::template::is_default")]
+    pub scaling: Scaling,
 }
 
 /// A version whose deployment failed.
@@ -61,6 +71,9 @@ pub struct Service {
 pub struct FailedUpdate {
     pub version: Time,
     pub cause: Arc<str>,
+    /// Without it, the running instances stay, and their replacements get the stable version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Recovery>,
 }
 
 /// One definition of a service.
@@ -82,6 +95,9 @@ pub struct Version {
     /// The digests that its instances run.
     #[serde(default, skip_serializing_if = "Images::is_empty")]
     pub images: Images,
+    /// The count that it was deployed with, once autoscaling has changed `scale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defined_count: Option<u32>,
 }
 
 /// A task, or a task group. A stateful instance outlives its tasks.
@@ -129,6 +145,11 @@ pub struct Instance {
     /// The host that its volumes were last moved or restored to. Copies on other hosts are outdated, and all are if it is empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<Arc<str>>,
+    /// Why its agent was chosen. Empty if it was launched below feature level 7, or adopted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grounds: Vec<super::placement::Criterion>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closed_ports: Option<Arc<ClosedPorts>>,
 }
 
 /// The treatment of an instance whose agent is out of contact, and which may or may not be alive.
@@ -182,7 +203,7 @@ pub enum StopCause {
     Surplus,
     /// It failed too many health checks.
     Unhealthy,
-    /// Its agent is draining, or is scheduled for maintenance.
+    /// Its agent is draining, or is scheduled for maintenance, or it has moved to restore the spread.
     Evacuated,
     /// An operator killed it.
     Requested,
@@ -218,6 +239,13 @@ pub struct Failure {
     pub cause: Option<EndCause>,
 }
 
+impl Version {
+    /// Returns the scale that it was deployed with.
+    pub fn defined_scale(&self) -> Scale {
+        self.defined_count.map_or(self.scale, Scale::Count)
+    }
+}
+
 impl Failure {
     /// Returns why the task has ended.
     pub fn cause(&self) -> EndCause {
@@ -236,6 +264,18 @@ impl Service {
                 .author
                 .as_deref()
         })
+    }
+
+    /// Returns its definition with kept containers, and not stopped. A service of release 0.3.0 stays on its hosts.
+    pub fn started_spec(&self, cluster: &statemachine::State) -> Spec {
+        let mut spec = self.current.spec.started();
+        if self.current.spec.implies_homes() {
+            let agents =
+                self.instances.values().filter_map(|instance| cluster.agents.get(&instance.agent));
+            spec.lifecycle.homes =
+                Some(agents.map(|agent| agent.description.hostname.to_string()).collect());
+        }
+        spec
     }
 
     /// Returns the version that is launched, if a deployment has reached the service.
@@ -264,7 +304,7 @@ impl Service {
     }
 
     /// Returns the latest definition that an instance has followed without a restart.
-    pub(crate) fn policy_of(&self, instance: &Instance) -> &Spec {
+    pub fn policy_of(&self, instance: &Instance) -> &Spec {
         let launched = self.version_of(instance);
         if launched.spec.fingerprint == self.current.spec.fingerprint {
             return &self.current.spec;
@@ -274,7 +314,8 @@ impl Service {
     }
 
     /// Iterates over the instances that the cluster network and the ingress send connections to. Docker's health checks
-    /// close no port, and may themselves depend on peers. So while no instance with such a check is ready, all are used.
+    /// close no port, and may themselves depend on peers. So may the opening of a port. While no instance with such
+    /// a check is ready, all are therefore used.
     pub fn endpoints(&self) -> impl Iterator<Item = &Arc<Instance>> {
         let has_ready = self.instances.values().any(|it| it.accepts_traffic());
         self.instances.values().filter(move |instance| {
@@ -282,7 +323,7 @@ impl Service {
                 return instance.accepts_traffic();
             }
             let spec = &self.version_of(instance).spec;
-            spec.template.has_docker_checks()
+            (spec.template.has_docker_checks() || instance.closed_ports.is_some())
                 && !spec.has_readiness_check
                 && !instance.is_stopped()
                 && instance.stopping.is_none()
@@ -373,6 +414,8 @@ impl Instance {
             replica: None,
             is_gated: false,
             home: None,
+            grounds: Vec::new(),
+            closed_ports: None,
         }
     }
 

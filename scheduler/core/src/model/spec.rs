@@ -76,6 +76,15 @@ impl Spec {
                 .map_or_else(|| self.template.fits_compose(), |origin| origin == Origin::Compose)
     }
 
+    /// Returns whether it rejects other groups on the cluster network. Before feature level 7, a Compose service records only
+    /// that all its networks are internal.
+    pub fn is_private(&self) -> bool {
+        self.template
+            .network
+            .cluster()
+            .is_some_and(|network| network.private || network.internal && self.is_compose())
+    }
+
     /// Describes each stored secret and uploaded file by a text that changes with its content, for comparing versions.
     pub fn contents(&self, time: impl Fn(Time) -> String) -> BTreeMap<String, String> {
         let secrets = self.secrets.iter().map(|(name, it)| (format!("secret {name}"), time(*it)));

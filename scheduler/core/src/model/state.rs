@@ -50,11 +50,17 @@ pub struct State {
     pub jobs: OrdMap<JobName, Arc<Job>>,
     /// The roles whose tasks may be evicted, with the priority of other frameworks' tasks in them.
     pub preemptible: OrdMap<Role, i32>,
+    /// The tasks of jobs that run on lent capacity. Any other service or job may evict them.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    pub borrowers: OrdSet<TaskId>,
     /// The evictions whose freed resources are not used yet.
     pub claims: OrdMap<AgentId, Arc<Eviction>>,
     /// The capacity that is held for work which cannot start yet.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub holds: OrdMap<Workload, Arc<CapacityHold>>,
+    /// The instance of each service that is moving to restore the spread.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub moves: OrdMap<Path, super::placement::Move>,
     /// The latest evictions, oldest first.
     pub evictions: Vector<Arc<Eviction>>,
     #[serde(skip_serializing_if = "Receipts::is_empty")]
@@ -71,6 +77,9 @@ pub struct State {
     /// The removed services that a rollback can restore.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub archive: OrdMap<Path, Archived>,
+    /// The releases of each Compose project, by its group.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub projects: OrdMap<Path, Arc<super::releases::History>>,
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
@@ -191,15 +200,41 @@ impl State {
         let claims = self.claims.iter();
         let claims =
             claims.map(|(id, it)| (*id, Exclusion::claimed(it.claimant.to_string().into())));
-        let mut exclusions: Exclusions =
-            claims.chain(self.faults.iter().map(|(id, it)| (*id, it.exclusion()))).collect();
+        let mut exclusions = self.loans();
+        exclusions.extend(claims.chain(self.faults.iter().map(|(id, it)| (*id, it.exclusion()))));
         if let Some(framework) = self.framework.filter(|_| !crate::planted("HoldsSpareFrameworks"))
         {
             for hold in self.holds.values() {
                 hold.withhold(framework, &mut exclusions);
             }
         }
+        if let Some(framework) = self.framework.filter(|_| !crate::planted("OveruseOffered")) {
+            exclusions.set_overuse(
+                framework,
+                self.platform.usage.memory.clone(),
+                self.overuse_by_role(),
+            );
+        }
         exclusions
+    }
+
+    /// Returns the part of [`Self::exclusions`] that names the borrowers.
+    pub fn loans(&self) -> Exclusions {
+        let mut exclusions = Exclusions::default();
+        if let Some(framework) = self.framework.filter(|_| !crate::planted("LoansCountAsUsed")) {
+            exclusions.lend(framework, self.borrowers.clone());
+        }
+        exclusions
+    }
+
+    /// Returns whether a task runs on lent capacity.
+    pub fn is_borrower(&self, task: &TaskKey) -> bool {
+        Some(task.framework) == self.framework && self.borrowers.contains(&task.task)
+    }
+
+    /// Returns whether any task may be evicted.
+    pub(crate) fn allows_evictions(&self) -> bool {
+        !self.preemptible.is_empty() || !self.borrowers.is_empty()
     }
 
     /// Returns a service unless it is removed.

@@ -8,7 +8,7 @@ use statemachine::{Principal, Role};
 use super::id::Path;
 use super::needs::Needs;
 use super::service::Instance;
-use crate::template::is_default;
+use crate::template::{VolumeKind, is_default};
 
 /// The volumes of one reservation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ pub struct VolumeRecord {
     /// What a group volume stands for, from the definition that created it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub origin: Option<String>,
+    /// What a group volume is for. Requires feature level 7.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kind: Option<VolumeKind>,
 }
 
 /// What volumes belong to. The stored form is whether that is a group.
@@ -88,6 +91,7 @@ impl VolumeRecord {
             is_discarded: false,
             owner,
             origin: None,
+            kind: None,
         }
     }
 

@@ -4,9 +4,6 @@ use std::collections::BTreeSet;
 
 use statemachine::AgentId;
 
-/// Outweighs any number of instances on an agent.
-const FAILURE_PENALTY: u32 = 1 << 24;
-
 /// The agents that waiting instances avoid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Avoidance {
@@ -21,12 +18,12 @@ pub struct Avoidance {
 }
 
 impl Avoidance {
-    pub(super) fn penalty(&self, agent: AgentId) -> u32 {
-        if self.latest == Some(agent) {
-            2 * FAILURE_PENALTY
-        } else {
-            let is_unprepared = !self.prepared.is_empty() && !self.prepared.contains(&agent);
-            u32::from(self.failed.contains(&agent)) * FAILURE_PENALTY + u32::from(is_unprepared)
-        }
+    /// Ranks an agent by the workload's failures, lowest first.
+    pub(super) fn failures(&self, agent: AgentId) -> u8 {
+        if self.latest == Some(agent) { 2 } else { u8::from(self.failed.contains(&agent)) }
+    }
+
+    pub(super) fn is_unprepared(&self, agent: AgentId) -> bool {
+        !self.prepared.is_empty() && !self.prepared.contains(&agent)
     }
 }

@@ -9,6 +9,7 @@ use statemachine::{Role, TaskState, Time};
 
 use super::demand::{Demand, available};
 use super::offers::own_pool;
+use super::overuse::{against_quota, overused, without_overuse};
 use crate::host::View;
 use crate::model::{Amounts, CapacityHold, Owner, State, Urgency, Workload};
 
@@ -114,7 +115,8 @@ pub(crate) fn binding_holds<'a>(
     let is_binding = move |(holder, hold): &(&Workload, &CapacityHold)| {
         let is_earlier = hold.is_restart || own.is_none_or(|own| (hold.since, *holder) < own);
         demand.workload.as_ref() != Some(*holder)
-            && binds(state, hold, (&demand.needs.role, demand.urgency()), is_earlier)
+            && (demand.is_preemptible
+                || binds(state, hold, (&demand.needs.role, demand.urgency()), is_earlier))
             && end.zip(hold.start).is_none_or(|(end, start)| end > start)
     };
     state.holds.iter().map(|(holder, hold)| (holder, &**hold)).filter(is_binding)
@@ -131,7 +133,13 @@ pub(crate) fn allowance(
     let unused = |holder: &Role| {
         if *holder == demand.needs.role { available(agent) } else { own_pool(state, view, agent) }
     };
-    allowance_of((state, view), demand, agent, taken, unused)
+    allowance_of((state, view), demand, agent, taken, unused).min(beside_overuse(
+        state,
+        demand,
+        agent,
+        taken,
+        || own_pool(state, view, agent),
+    ))
 }
 
 /// Returns the [`allowance`] once other frameworks have declined their offers.
@@ -141,6 +149,22 @@ pub(crate) fn allowance_after_offers(
     agent: &Agent,
 ) -> usize {
     allowance_of((state, view), demand, agent, Amounts::default(), |_| available(agent))
+        .min(beside_overuse(state, demand, agent, Amounts::default(), || available(agent)))
+}
+
+/// Counts the instances whose memory fits beside what services really use.
+fn beside_overuse(
+    state: &State,
+    demand: &Demand,
+    agent: &Agent,
+    taken: Amounts,
+    unused: impl FnOnce() -> Resources,
+) -> usize {
+    if overused(state, demand, agent.id).is_none() {
+        return usize::MAX;
+    }
+    let spare = usable(&demand.needs.role, &*without_overuse(state, demand, agent.id, &unused()));
+    spare.plus(-1, taken).copies(Amounts { mem: demand.needs.total().mem, ..Amounts::default() })
 }
 
 fn allowance_of(
@@ -158,6 +182,8 @@ fn allowance_of(
         let all = binding_holds(state, view.now, demand);
         all.filter_map(|(_, it)| Some((it, *it.agents.get(&agent.id)?)))
     };
+    let mem = overused(state, demand, agent.id).unwrap_or_default();
+    let taken = taken.plus(1, Amounts { mem, ..Amounts::default() });
     let held = holds().fold(taken, |sum, (it, tasks)| sum.plus(tasks.into(), it.amounts));
     let spare = |(hold, _): (&CapacityHold, u32)| {
         let is_gone = |it: &Departure<'_>| it.at.is_some() && it.at <= hold.start;
@@ -210,7 +236,8 @@ pub(crate) fn quota_allowance(
         let held = holds.fold(taken, |sum, (_, it)| sum.plus(it.tasks.into(), it.amounts));
         for (name, needed) in demand.needs.total().named() {
             let Some(limit) = quota.limits.get(&name) else { continue };
-            let left = limit.0.saturating_sub(consumed.get(&name).0 + held.get(&name).0);
+            let used = consumed.get(&name).0 + against_quota(state, demand, (&role, &name));
+            let left = limit.0.saturating_sub(used + held.get(&name).0);
             allowed = allowed.min((left.max(0) / needed.0) as usize);
         }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use platform_state::network::Host;
 use statemachine::agent::Agent;
-use statemachine::resources::{Name, Quantities, Resources};
+use statemachine::resources::{Quantities, Resources};
 use statemachine::{AgentId, Time};
 
 use super::avoidance::Avoidance;
@@ -17,7 +17,7 @@ use super::requirement::Requirement;
 use super::site::Site;
 use super::spread::Spread;
 use crate::host::View;
-use crate::model::{Constraint, Field, Needs, State, Urgency, Uuid, Workload};
+use crate::model::{Constraint, Criterion, Field, Needs, State, Urgency, Uuid, Workload};
 use crate::template::Template;
 
 /// Instances leave an agent this long before its maintenance window starts.
@@ -33,6 +33,8 @@ pub struct Demand {
     pub workload: Option<Workload>,
     /// Whether a service gets back instances that it had.
     pub is_replacement: bool,
+    /// Whether it is a job that uses only idle capacity.
+    pub is_preemptible: bool,
     /// Whether all instances must start together.
     pub is_gang: bool,
     /// How long an instance has its resources at most.
@@ -45,6 +47,8 @@ pub struct Demand {
     pub homes: Vec<AgentId>,
     /// Stateful instances that return to their reservation.
     pub pinned: Vec<Pinned>,
+    /// The instance that the new one replaces to restore the spread. Nothing is evicted for that.
+    pub moved: Option<Uuid>,
     pub spread: Spread,
     pub avoidance: Avoidance,
     /// The agents on the cluster network, if the instances need it.
@@ -75,6 +79,8 @@ pub enum Obstacle {
     Claimed(Option<Workload>),
     /// Its unused resources are held for work that is ahead in the queue.
     Held,
+    /// Its unallocated memory is in use by services, above their reservations.
+    Overused,
     Maintenance,
     /// It is in another region than the masters, and no constraint names `@region`.
     RemoteRegion,
@@ -98,12 +104,14 @@ impl Demand {
             priority,
             workload: None,
             is_replacement: false,
+            is_preemptible: false,
             is_gang: false,
             duration_ms: None,
             count,
             agents: None,
             homes: Vec::new(),
             pinned: Vec::new(),
+            moved: None,
             spread,
             avoidance,
             network: None,
@@ -174,11 +182,18 @@ impl Demand {
         self.needs.total().named().all(|(name, needed)| pool.get(&name) >= needed)
     }
 
-    /// Ranks an agent for the next instance, lowest first: it avoids agents where the workload failed, spreads
-    /// instances over agents, and leaves agents with GPUs to those that need them.
-    pub(crate) fn penalty(&self, agent: &Agent) -> u32 {
-        let wastes_gpus = agent.total.scalar(&Name::Gpus).0 > 0 && self.needs.total().gpus.0 == 0;
-        self.avoidance.penalty(agent.id) + self.spread.on(agent.id) * 2 + u32::from(wastes_gpus)
+    /// Returns why an instance goes to an agent whatever the score, if it does.
+    pub(crate) fn binding_ground(&self, agent: AgentId) -> Option<Criterion> {
+        if self.site.is_some()
+            || self.homes.contains(&agent)
+            || self.pinned.iter().any(|pinned| pinned.agent == agent)
+        {
+            Some(Criterion::Data)
+        } else if self.moved.is_some() {
+            Some(Criterion::Move)
+        } else {
+            self.agents.as_ref().map(|_| Criterion::Required)
+        }
     }
 
     /// Selects resources from `pool` for one waiting instance. Returns them, the rest of the pool, and the stateful
@@ -190,6 +205,9 @@ impl Demand {
         pool: &Resources,
         seed: u64,
     ) -> Result<(Allocation, Resources, Option<Uuid>), Obstacle> {
+        if agent.deactivated && view.cluster.is_in_maintenance(agent.id) {
+            return Err(Obstacle::Maintenance);
+        }
         if !agent.connection.is_connected() || !agent.is_reachable() {
             return Err(Obstacle::Disconnected);
         }
@@ -265,7 +283,7 @@ impl Demand {
             self.homes.remove(position);
         }
         self.avoidance.latest = None;
-        self.spread.add(view, &self.needs.constraints, agent, false);
+        self.spread.add(view, &self.needs, agent, false);
         if let Some(agents) = &mut self.agents {
             agents.remove(&agent);
         }
@@ -275,6 +293,11 @@ impl Demand {
 /// Returns the resources of an agent that no task uses, including those on offer.
 pub(crate) fn available(agent: &Agent) -> Resources {
     agent.total.without(&agent.used)
+}
+
+/// Sums the scalars of [`available`] that are not revocable.
+pub(crate) fn regular_quantities(agent: &Agent) -> Quantities {
+    Quantities::of(available(agent).iter().filter(|resource| !resource.revocable))
 }
 
 /// Sums the scalars of [`available`].

@@ -11,6 +11,7 @@ use super::assign::assign;
 use super::backfill::{allowance, consumption, quota_allowance};
 use super::demand::{Demand, Obstacle, available};
 use super::fit::Shortage;
+use super::overuse::{against_quota, without_overuse};
 use crate::host::View;
 use crate::model::{Amounts, State};
 
@@ -60,7 +61,9 @@ pub fn explain(state: &State, view: View<'_>, demand: &Demand) -> Explanation {
     let allowed =
         quota_allowance((state, view), &consumption(state, view), demand, Amounts::default());
     let mut explanation = Explanation {
-        limit: exceeded_limit(view, demand, together),
+        limit: exceeded_with(view, demand, together, |role, name| {
+            against_quota(state, demand, (role, name))
+        }),
         is_limit_held: demand.count > 0 && allowed < together,
         ..Explanation::default()
     };
@@ -107,7 +110,19 @@ fn check(
             Err(Obstacle::Claimed(is_named.then(|| claim.claimant.clone())))
         }
         (Ok(()), ..) if allowance((state, view), demand, agent, Amounts::default()) == 0 => {
-            Err(Obstacle::Held)
+            if demand.copies(
+                view,
+                agent,
+                &without_overuse(state, demand, agent.id, &available(agent)),
+            ) == 0
+            {
+                Err(Obstacle::Overused)
+            } else if state.holds.values().any(|hold| hold.agents.contains_key(&agent.id)) {
+                Err(Obstacle::Held)
+            } else {
+                // The memory that services leave is on offer to other frameworks.
+                Ok(())
+            }
         }
         _ => fit,
     }
@@ -148,6 +163,16 @@ impl Explanation {
 
 /// Finds a quota limit that `count` new instances would exceed.
 pub(crate) fn exceeded_limit(view: View<'_>, demand: &Demand, count: usize) -> Option<Limit> {
+    exceeded_with(view, demand, count, |_, _| 0)
+}
+
+/// Like [`exceeded_limit`], if each role consumes `more` thousandths of a resource than it has allocated.
+fn exceeded_with(
+    view: View<'_>,
+    demand: &Demand,
+    count: usize,
+    more: impl Fn(&Role, &Name) -> i64,
+) -> Option<Limit> {
     if view.cluster.quotas.is_empty() || demand.count == 0 {
         return None;
     }
@@ -157,7 +182,8 @@ pub(crate) fn exceeded_limit(view: View<'_>, demand: &Demand, count: usize) -> O
         let limits = &view.cluster.quotas.get(&role)?.limits;
         let consumed = consumption.get(&*role).unwrap_or(&none);
         demand.needs.total().named().find_map(|(name, needed)| {
-            let (limit, consumed) = (*limits.get(&name)?, consumed.get(&name));
+            let (limit, consumed) =
+                (*limits.get(&name)?, Scalar(consumed.get(&name).0 + more(&role, &name)));
             let total = consumed.0.saturating_add(needed.0.saturating_mul(count as i64));
             let needed = if demand.is_gang { Scalar(total - consumed.0) } else { needed };
             (total > limit.0).then(|| Limit { role: role.clone(), name, limit, consumed, needed })
@@ -245,7 +271,10 @@ impl fmt::Display for Obstacle {
             Self::Claimed(Some(claimant)) => write!(f, "claimed by a preemption for {claimant}"),
             Self::Claimed(None) => f.write_str("claimed by a preemption"),
             Self::Held => f.write_str("held for work ahead in the queue"),
-            Self::Maintenance => f.write_str("scheduled for maintenance"),
+            Self::Overused => {
+                f.write_str("short of mem, which services use above their reservations")
+            }
+            Self::Maintenance => f.write_str("in or scheduled for maintenance"),
             Self::RemoteRegion => f.write_str("in a remote region"),
             Self::OffNetwork => {
                 f.write_str("not on the cluster network; see `mesolith network show`")

@@ -28,9 +28,9 @@ pub enum Shortage {
 /// The resources that an instance may use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source<'a> {
-    /// Those that its role accepts. A stateful instance uses only unreserved ones, because it reserves them.
+    /// Those that its role accepts. A stateful instance needs unreserved disk space and ports, because it reserves them.
     Common(&'a dyn Wire),
-    /// The reservation with these labels, including these host ports. Port 0 is any.
+    /// The reservation with these labels, including these host ports. Port 0 is any. The role's own reservation completes it.
     Reservation(&'a Bytes, &'a [u16]),
 }
 
@@ -52,6 +52,17 @@ pub fn accepts_any(wire: &dyn Wire, needs: &Needs, agent: &statemachine::agent::
 /// Returns whether the innermost reservation of a resource has these labels.
 pub(crate) fn reserved_by(resource: &Resource, labels: &Bytes) -> bool {
     resource.dynamic_reservation().is_some_and(|it| it.labels == *labels)
+}
+
+/// Returns whether an instance may use a resource that is reserved for its whole role. A reservation with labels belongs to
+/// the instance or framework that made it.
+pub(crate) fn is_shared_with_role(needs: &Needs, resource: &Resource) -> bool {
+    needs.accepts_reserved
+        && resource
+            .reservations
+            .last()
+            .is_some_and(|held| held.labels.is_empty() && needs.role.is_within(&held.role))
+        && !(needs.is_stateful() && matches!(resource.name, Name::Disk | Name::Ports))
 }
 
 /// Returns the name of a volume. It is the second part of the scheduler's persistence ids, and of Marathon's.
@@ -91,15 +102,11 @@ impl Source<'_> {
             return false;
         }
         match (self, resource.reservations.last()) {
-            (Self::Reservation(labels, _), _) => reserved_by(resource, labels),
-            (Self::Common(_), None) => needs.accepts_unreserved,
-            // A reservation with labels belongs to the instance or framework that made it.
-            (Self::Common(_), Some(reservation)) => {
-                needs.accepts_reserved
-                    && !needs.is_stateful()
-                    && reservation.labels.is_empty()
-                    && needs.role.is_within(&reservation.role)
+            (Self::Reservation(labels, _), _) => {
+                reserved_by(resource, labels) || is_shared_with_role(needs, resource)
             }
+            (Self::Common(_), None) => needs.accepts_unreserved,
+            (Self::Common(_), Some(_)) => is_shared_with_role(needs, resource),
         }
     }
 
@@ -181,10 +188,15 @@ struct Taking<'a> {
 }
 
 impl Taking<'_> {
-    /// Lists the usable resources of one name, reserved ones first.
+    /// Lists the usable resources of one name, reserved ones first, and among those the instance's own.
     fn usable(&self, name: &Name) -> Vec<Resource> {
         let named = self.pool.iter().rev().filter(|it| it.name == *name);
-        named.filter(|it| self.source.includes(self.needs, it)).cloned().collect()
+        let mut usable: Vec<Resource> =
+            named.filter(|it| self.source.includes(self.needs, it)).cloned().collect();
+        if let Source::Reservation(labels, _) = self.source {
+            usable.sort_by_key(|resource| !reserved_by(resource, labels));
+        }
+        usable
     }
 
     fn amounts(&mut self, amounts: Amounts) -> Result<Resources, Shortage> {
@@ -279,7 +291,7 @@ fn random_port(ranges: &Ranges, seed: u64) -> Option<u16> {
 }
 
 impl Allocation {
-    /// Reserves everything under `labels`, and turns the disk space into volumes. Returns the arguments of RESERVE
+    /// Reserves what is unreserved under `labels`, and turns the disk space into volumes. Returns the arguments of RESERVE
     /// and CREATE.
     pub(crate) fn reserve(
         &mut self,
@@ -297,8 +309,12 @@ impl Allocation {
         let reserve = |it: &Resource| Resource { reservations: reservations.clone(), ..it.clone() };
         let mut reserved = Resources::default();
         for resources in self.tasks.iter_mut().chain(&mut self.executor) {
-            *resources = resources.iter().map(reserve).collect();
-            reserved.add_all(resources);
+            // A role cannot refine its own reservation, so the instance uses that as it is.
+            let own: Resources =
+                resources.iter().filter(|part| part.reservations.is_empty()).map(reserve).collect();
+            *resources = resources.filtered(|part| !part.reservations.is_empty());
+            resources.add_all(&own);
+            reserved.add_all(&own);
         }
         for (space, volume) in self.volumes.iter_mut().zip(&needs.volumes) {
             *space = reserve(space);

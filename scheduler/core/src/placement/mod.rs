@@ -6,10 +6,13 @@ mod backfill;
 mod demand;
 mod explain;
 mod fit;
+mod links;
 mod offers;
 mod oversize;
+mod overuse;
 mod permissions;
 mod requirement;
+mod score;
 mod site;
 mod spread;
 
@@ -20,18 +23,21 @@ pub(crate) use backfill::{
     quota_allowance, usable,
 };
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
-pub(crate) use demand::{available, available_quantities, maintenance_period};
+pub(crate) use demand::{available, available_quantities, maintenance_period, regular_quantities};
 pub(crate) use explain::exceeded_limit;
 pub use explain::{Explanation, Limit, Rejected, explain, obstacles, simulate};
 pub(crate) use fit::{
-    Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
+    Allocation, Source, into_volume, is_shared_with_role, match_volumes, reserved_by, size,
+    volume_name,
 };
 pub use fit::{Shortage, accepts_any};
 pub(crate) use offers::{foreign_offers, own_pool};
 pub use oversize::never_fits;
+pub(crate) use overuse::{is_overdrawn, without_overuse};
 pub(crate) use permissions::policy;
 pub use permissions::prohibition;
 pub use requirement::Requirement;
+pub(crate) use score::{SAMPLE, Score, Scorer};
 pub use site::Site;
 pub use spread::Spread;
-pub(crate) use spread::{field_value, is_eligible};
+pub(crate) use spread::{field_value, groups_of, is_eligible};

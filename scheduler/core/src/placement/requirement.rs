@@ -18,6 +18,8 @@ pub enum Requirement {
     Checks,
     /// Hooks and joined networks, which only the typed launch message can express.
     Hooks,
+    /// The idle CPU priority of a preemptible job.
+    IdlePriority,
     /// Something that a Mesolith agent can deny.
     Permission(Permission),
 }
@@ -46,6 +48,9 @@ impl Requirement {
     pub(crate) fn is_met(self, agent: &Agent) -> bool {
         if let Self::Permission(permission) = self {
             return permissions::policy(agent).allows(permission);
+        }
+        if self == Self::IdlePriority {
+            return permissions::policy(agent).reads_level_7();
         }
         let description = &agent.description;
         if self == Self::Hooks {
@@ -82,6 +87,7 @@ impl fmt::Display for Requirement {
                 "running Apache Mesos without support for these health or readiness checks",
             ),
             Self::Hooks => f.write_str("running a release without hooks and joined networks"),
+            Self::IdlePriority => f.write_str("running a release without preemptible jobs"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }
     }

@@ -1,4 +1,4 @@
-//! Evaluates placement constraints against the instances that exist.
+//! Evaluates placement constraints and preferences against the instances that exist.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use statemachine::AgentId;
 use statemachine::agent::Agent;
 
 use crate::host::View;
-use crate::model::{Constraint, Field, Operator};
+use crate::model::{Constraint, Field, Needs, Operator};
 
 /// Where the instances of one workload are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,19 +15,33 @@ pub struct Spread {
     /// For each constraint, the number of instances per value.
     values: Vec<BTreeMap<String, u32>>,
     agents: BTreeMap<AgentId, u32>,
+    /// The number of instances in each group of the first preference, of the first two, and so on.
+    groups: BTreeMap<Vec<Option<String>>, u32>,
+}
+
+/// The instances of one workload that are near an agent. Less is better.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Crowding {
+    /// Those in the agent's group under each preference.
+    pub(crate) groups: Vec<u32>,
+    pub(crate) agent: u32,
+}
+
+impl Crowding {
+    pub(super) fn is_none(&self) -> bool {
+        self.agent == 0 && self.groups.iter().all(|count| *count == 0)
+    }
 }
 
 impl Spread {
     /// Counts an instance. One that is `leaving` still occupies its place, but does not affect the balance.
-    pub fn add(
-        &mut self,
-        view: View<'_>,
-        constraints: &[Constraint],
-        agent: AgentId,
-        leaving: bool,
-    ) {
+    pub fn add(&mut self, view: View<'_>, needs: &Needs, agent: AgentId, leaving: bool) {
         *self.agents.entry(agent).or_default() += u32::from(!leaving);
         let Some(agent) = view.cluster.agents.get(&agent) else { return };
+        let (constraints, groups) = (&needs.constraints, groups_of(view, needs, agent));
+        for depth in 1..=groups.len() {
+            *self.groups.entry(groups[..depth].to_vec()).or_default() += u32::from(!leaving);
+        }
         self.values.resize_with(constraints.len(), BTreeMap::new);
         for (constraint, values) in constraints.iter().zip(&mut self.values) {
             let counts = match constraint.operator {
@@ -46,6 +60,12 @@ impl Spread {
         self.agents.get(&agent).copied().unwrap_or(0)
     }
 
+    pub(crate) fn crowding(&self, view: View<'_>, needs: &Needs, agent: &Agent) -> Crowding {
+        let groups = groups_of(view, needs, agent);
+        let count = |depth: usize| self.groups.get(&groups[..depth]).copied().unwrap_or(0);
+        Crowding { groups: (1..=groups.len()).map(count).collect(), agent: self.on(agent.id) }
+    }
+
     /// Returns the first constraint that one more instance on `agent` would violate.
     pub fn violated<'c>(
         &self,
@@ -60,6 +80,11 @@ impl Spread {
         };
         constraints.iter().enumerate().find(|(index, it)| !holds(*index, it)).map(|(_, it)| it)
     }
+}
+
+/// Returns an agent's value for each preference. As in Swarm, the agents without a value form one group.
+pub(crate) fn groups_of(view: View<'_>, needs: &Needs, agent: &Agent) -> Vec<Option<String>> {
+    needs.groupings().map(|field| field_value(view, agent, field).map(Cow::into_owned)).collect()
 }
 
 /// Returns whether an agent satisfies the constraints when no instance exists.

@@ -10,7 +10,8 @@ use statemachine::task::Task;
 use statemachine::{Role, TaskState};
 
 use crate::host::View;
-use crate::model::{Instance, Owner, Path, Scale, Service, State, Victim, Workload};
+use crate::model::{Ground, Instance, Owner, Path, Scale, Service, State, Victim, Workload};
+use crate::placement::Demand;
 use crate::reconciliation::doubtful_until;
 
 /// A task, or the tasks of a group, which terminate together.
@@ -19,6 +20,9 @@ pub(super) struct Candidate<'a> {
     tasks: Vec<&'a Task>,
     pub(super) role: &'a Role,
     pub(super) priority: i32,
+    /// Set if it yields without a lower priority.
+    pub(super) ground: Option<Ground>,
+    /// Without revocable ones, which no claimant uses.
     pub(super) resources: Resources,
     /// The service, if this instance counts towards its minimum.
     serving: Option<&'a Service>,
@@ -32,11 +36,21 @@ impl Candidate<'_> {
         1 + self.peers
     }
 
+    pub(super) fn is_borrower(&self) -> bool {
+        self.ground == Some(Ground::Borrowed)
+    }
+
+    /// Returns its priority among the victims. Borrowers go first.
+    pub(super) fn rank(&self) -> i32 {
+        if self.is_borrower() { i32::MIN } else { self.priority }
+    }
+
     pub(super) fn victims(&self) -> impl Iterator<Item = Victim> {
         self.tasks.iter().map(|it| Victim {
             task: it.key.clone(),
             role: self.role.clone(),
             priority: self.priority,
+            ground: self.ground,
         })
     }
 }
@@ -45,17 +59,31 @@ pub(super) struct Candidates<'a> {
     state: &'a State,
     view: View<'a>,
     claimant: &'a Workload,
+    /// The claimant's priority, if it replaces an instance. The jobs of that priority yield too.
+    replacement: Option<i32>,
     /// How many more instances each service can lose. It is counted on first use.
     spare: RefCell<BTreeMap<&'a Path, usize>>,
 }
 
 impl<'a> Candidates<'a> {
-    pub(super) fn new(state: &'a State, view: View<'a>, claimant: &'a Workload) -> Self {
-        Self { state, view, claimant, spare: RefCell::default() }
+    pub(super) fn new(
+        state: &'a State,
+        view: View<'a>,
+        claimant: &'a Workload,
+        demand: &Demand,
+    ) -> Self {
+        let is_replacement = demand.is_replacement && view.has_level_7();
+        Self {
+            state,
+            view,
+            claimant,
+            replacement: is_replacement.then_some(demand.priority),
+            spare: RefCell::default(),
+        }
     }
 
-    /// Returns an agent's candidates in the order of eviction: lowest priority, then smallest gang, then largest, then
-    /// youngest.
+    /// Returns an agent's candidates in the order of eviction: borrowers, then lowest priority, then smallest gang, then
+    /// largest, then youngest.
     pub(super) fn on(
         &self,
         agent: &Agent,
@@ -73,20 +101,29 @@ impl<'a> Candidates<'a> {
         }
         for candidate in &mut found {
             for task in &candidate.tasks {
-                candidate.resources.add_all(&task.resources);
+                candidate
+                    .resources
+                    .add_all(&task.resources.filtered(|resource| !resource.revocable));
             }
         }
-        let total = Quantities::of(&agent.total);
+        let total = Quantities::of(&agent.firm());
         found.sort_by_cached_key(|it| {
             let millionths = (Quantities::of(&it.resources).share_of(&total) * 1e6) as u64;
-            (it.priority, it.peers, Reverse(millionths), Reverse(it.tasks[0].launched))
+            (it.rank(), it.priority, it.peers, Reverse(millionths), Reverse(it.tasks[0].launched))
         });
         found
     }
 
     fn candidate(&self, task: &'a Task) -> Option<Candidate<'a>> {
-        let mut priority = self.state.preemptible_priority(&task.role)?;
-        let is_kept = task.resources.iter().any(|it| it.volume_id().is_some() || it.revocable);
+        let is_borrower =
+            self.state.is_borrower(&task.key) && !crate::planted("BorrowerNotEvicted");
+        let mut ground = is_borrower.then_some(Ground::Borrowed);
+        let mut priority =
+            self.state.preemptible_priority(&task.role).or(is_borrower.then_some(0))?;
+        let is_kept = task
+            .resources
+            .iter()
+            .any(|it| it.volume_id().is_some() || it.revocable && !is_borrower);
         if is_kept
             || task.kill.is_some()
             || task.state.is_terminal()
@@ -101,6 +138,8 @@ impl<'a> Candidates<'a> {
             Some(Owner::Attempt(job, run, _)) => {
                 let spec = self.state.spec_of_run(job, *run)?;
                 priority = spec.task.priority;
+                ground =
+                    ground.or((self.replacement == Some(priority)).then_some(Ground::Replacement));
                 peers = if spec.policy.is_gang { spec.count.saturating_sub(1) as usize } else { 0 };
             }
             Some(Owner::Instance(..)) => {
@@ -120,6 +159,7 @@ impl<'a> Candidates<'a> {
             tasks: vec![task],
             role: &task.role,
             priority,
+            ground,
             resources: Resources::default(),
             serving,
             peers,

@@ -2,6 +2,7 @@
 
 mod candidates;
 mod quota;
+mod recall;
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,12 @@ use statemachine::{AgentId, OfferId};
 
 use self::candidates::{Candidate, Candidates};
 use self::quota::Quotas;
+pub(crate) use self::recall::{ActiveGuarantees, recall};
 use crate::host::View;
 use crate::model::{Eviction, State, Victim, Workload};
-use crate::placement::{Demand, Explanation, binding_holds, explain, foreign_offers, own_pool};
+use crate::placement::{
+    Demand, Explanation, binding_holds, explain, foreign_offers, own_pool, without_overuse,
+};
 
 /// The number of agents with a solution, beyond those needed, after which the search takes the best so far.
 const ALTERNATIVES_MAX: usize = 32;
@@ -24,11 +28,26 @@ const INSTANCES_MAX: usize = 64;
 
 /// Returns whether the free resources that a demand could use are kept for the guarantees of other roles.
 pub fn is_withheld(state: &State, view: View<'_>, demand: &Demand) -> bool {
-    !state.preemptible.is_empty() && !Quotas::new(state, view, &demand.needs).leaves_headroom(&[])
+    state.allows_evictions() && !Quotas::new(state, view, &demand.needs).leaves_headroom(&[])
+}
+
+/// Returns whether a demand may run on lent capacity: that of a preemptible job, or of a job in a preemptible role.
+pub fn may_borrow(state: &State, view: View<'_>, demand: &Demand) -> bool {
+    demand.is_preemptible
+        || view.has_level_7()
+            && !view.cluster.quotas.is_empty()
+            && matches!(demand.workload, Some(Workload::Job(_)))
+            && state.preemptible_priority(&demand.needs.role).is_some()
 }
 
 /// Explains why the instances of a demand wait, including the guarantees of other roles.
 pub fn explain_wait(state: &State, view: View<'_>, demand: &Demand) -> Explanation {
+    if may_borrow(state, view, demand)
+        && (demand.is_preemptible || is_withheld(state, view, demand))
+    {
+        let guarantee = ActiveGuarantees::new(state, view).withholding_role(demand.needs.total());
+        return Explanation { guarantee: guarantee.cloned(), ..explain(state, view, demand) };
+    }
     // A stateful instance returns to its reservation, which no guarantee affects.
     let quotas = (demand.count > 0).then(|| Quotas::new(state, view, &demand.needs));
     Explanation {
@@ -105,7 +124,7 @@ pub fn select(
     demand: &Demand,
     mut count: usize,
 ) -> Vec<Eviction> {
-    if state.preemptible.is_empty() || count == 0 {
+    if !state.allows_evictions() || demand.is_preemptible || count == 0 {
         return Vec::new();
     }
     let mut search = Search {
@@ -113,7 +132,7 @@ pub fn select(
         view,
         demand: demand.clone(),
         quotas: Quotas::new(state, view, &demand.needs),
-        candidates: Candidates::new(state, view, claimant),
+        candidates: Candidates::new(state, view, claimant, demand),
         pools: BTreeMap::new(),
     };
     for claim in state.claims.values().filter(|it| it.claimant == *claimant) {
@@ -133,7 +152,16 @@ pub fn select(
             let (claimant, role, priority) =
                 (claimant.clone(), demand.needs.role.clone(), demand.priority);
             let at = view.now;
-            evictions.push(Eviction { at, agent, claimant, role, priority, instances, victims });
+            evictions.push(Eviction {
+                at,
+                agent,
+                claimant,
+                role,
+                priority,
+                instances,
+                victims,
+                framework: None,
+            });
         }
         instances
     };
@@ -145,7 +173,7 @@ pub fn select(
     let mut ranked: BTreeMap<(i32, usize, AgentId), &Agent> = BTreeMap::new();
     for agent in agents() {
         if let Some(victims) = search.victims_on(agent, None, |_| true) {
-            let highest = victims.iter().map(|it| it.priority).max().unwrap_or_default();
+            let highest = victims.iter().map(Candidate::rank).max().unwrap_or_default();
             ranked.insert((highest, victims.iter().map(Candidate::cost).sum(), agent.id), agent);
             if ranked.len() >= count + ALTERNATIVES_MAX {
                 break;
@@ -191,7 +219,7 @@ impl<'a> Search<'a> {
         while placed < count {
             if placed == 0 && highest.is_some() || !self.makes_room(agent, &pool, &[]) {
                 let is_left = |it: &Candidate<'_>| {
-                    Some(it.priority) <= highest && it.victims().all(|it| !victims.contains(&it))
+                    Some(it.rank()) <= highest && it.victims().all(|it| !victims.contains(&it))
                 };
                 let chosen = highest.and_then(|_| self.victims_on(agent, Some(&pool), is_left));
                 let Some(chosen) = chosen else { break };
@@ -229,6 +257,7 @@ impl<'a> Search<'a> {
         let short = self.quotas.shortages(&free);
         let is_outranked = |it: &Candidate<'_>| {
             it.priority < self.demand.priority
+                || it.ground.is_some()
                 || self.quotas.may_reclaim(it.role, &short)
                 || crate::planted("HigherPriorityEvicted")
         };
@@ -269,6 +298,7 @@ impl<'a> Search<'a> {
         for victim in victims {
             pool.add_all(&victim.resources);
         }
+        let pool = without_overuse(self.state, &self.demand, agent.id, &pool);
         self.demand.fit(self.view, agent, &pool, 0).is_ok()
             && self.quotas.leaves_headroom(victims)
             && self.quotas.is_within_limits(victims)

@@ -2,30 +2,36 @@
 //!
 //! Guarantees are compared for the resources that are short. No eviction takes a role below its guarantee of those, and
 //! a role reclaims them only up to its own. So two roles cannot evict each other in turn.
+//!
+//! As in the allocator, the resources of borrowers count as free for guarantees, and as consumed for limits.
 
 use std::collections::BTreeMap;
 
 use statemachine::Role;
+use statemachine::quota::counts;
 use statemachine::resources::{Name, Quantities, Resource, Resources};
 
 use super::candidates::Candidate;
+use super::recall::borrowers;
 use crate::host::View;
 use crate::model::{Needs, State};
-use crate::placement::{consumption, usable};
+use crate::placement::{available, consumption, usable};
 
 pub(super) struct Quotas<'a> {
     view: View<'a>,
     needs: &'a Needs,
     /// The consumption of each role with a quota, in thousandths, once all decided evictions are complete.
     consumed: BTreeMap<(&'a Role, &'a Name), i64>,
+    /// What the borrowers of each such role use besides.
+    borrowed: BTreeMap<(&'a Role, &'a Name), i64>,
     /// The cluster's unused resources at that time, in thousandths.
     free: BTreeMap<Name, i64>,
 }
 
 impl<'a> Quotas<'a> {
     pub(super) fn new(state: &State, view: View<'a>, needs: &'a Needs) -> Self {
-        let (consumed, free) = Default::default();
-        let mut quotas = Self { view, needs, consumed, free };
+        let (consumed, borrowed, free) = Default::default();
+        let mut quotas = Self { view, needs, consumed, borrowed, free };
         if view.cluster.quotas.is_empty() {
             return quotas;
         }
@@ -40,7 +46,7 @@ impl<'a> Quotas<'a> {
         let foreign =
             view.cluster.offers.values().filter(|it| Some(it.framework) != state.framework);
         for offer in foreign {
-            let amounts = Quantities::of(offer.resources.iter().filter(|it| it.role().is_none()));
+            let amounts = Quantities::of(offer.resources.iter().filter(|it| counts(it)));
             let is_other = |role: &Role| offer.role.is_within(role) && !needs.role.is_within(role);
             for (key, consumed) in quotas.consumed.iter_mut().filter(|(key, _)| is_other(key.0)) {
                 *consumed -= amounts.get(key.1).0;
@@ -51,11 +57,29 @@ impl<'a> Quotas<'a> {
         for free in view.cluster.book.free.values() {
             unused.add_all(free);
         }
+        let lenders = view
+            .cluster
+            .agents
+            .values()
+            .filter(|agent| !agent.estimate.is_empty() && agent.is_reachable());
+        for agent in lenders {
+            unused.remove_all(&Quantities::of(
+                available(agent).iter().filter(|resource| resource.revocable),
+            ));
+        }
         quotas.free = unused.amounts().map(|(name, it)| (name, it.0)).collect();
+        for task in borrowers(state, view) {
+            quotas.release(&task.role, task.resources.iter().filter(|resource| counts(resource)));
+            quotas.count_borrowed(&task.role, &task.resources, 1);
+        }
         for claim in state.claims.values() {
             let victims = claim.victims.iter().filter_map(|it| view.cluster.tasks.get(&it.task));
             for task in victims.filter(|it| !it.state.is_terminal()) {
-                quotas.release(&task.role, task.resources.iter());
+                if state.is_borrower(&task.key) {
+                    quotas.count_borrowed(&task.role, &task.resources, -1);
+                } else {
+                    quotas.release(&task.role, task.resources.iter());
+                }
             }
             if let Some(spec) = state.spec_of(&claim.claimant) {
                 (0..claim.instances).for_each(|_| quotas.charge(&spec.needs));
@@ -111,7 +135,10 @@ impl<'a> Quotas<'a> {
             !self.needs.role.is_within(key.0) && (short.is_empty() || short.contains(key.1))
         });
         others.all(|(key, consumed)| {
-            let lost = freed(victims.iter().filter(|it| it.role.is_within(key.0)), key.1);
+            let lost = freed(
+                victims.iter().filter(|it| !it.is_borrower() && it.role.is_within(key.0)),
+                key.1,
+            );
             lost == 0 || consumed - lost >= self.guarantee(*key)
         })
     }
@@ -141,7 +168,8 @@ impl<'a> Quotas<'a> {
             }
         }
         let (needed, free) = (self.needed(name), self.free.get(name).unwrap_or(&0));
-        role.filter(|_| needed > own && free + freed(victims.iter(), name) - needed < others)
+        let freed = freed(victims.iter().filter(|victim| !victim.is_borrower()), name);
+        role.filter(|_| needed > own && free + freed - needed < others)
     }
 
     /// Returns whether one more instance stays within the limits of its role, once the victims are gone.
@@ -154,7 +182,8 @@ impl<'a> Quotas<'a> {
             .consumed
             .iter()
             .filter(|(key, _)| key.1 == name && self.needs.role.is_within(key.0));
-        own.all(|((role, _), consumed)| {
+        own.all(|(key @ (role, _), consumed)| {
+            let consumed = consumed + self.borrowed.get(key).unwrap_or(&0);
             let lost = freed(victims.iter().filter(|it| it.role.is_within(role)), name);
             let limit = self.view.cluster.quotas.get(*role).and_then(|it| it.limits.get(name));
             limit.is_none_or(|limit| consumed - lost + self.needed(name) <= limit.0)
@@ -163,7 +192,18 @@ impl<'a> Quotas<'a> {
 
     pub(super) fn release_all(&mut self, victims: &[Candidate<'_>]) {
         for victim in victims {
-            self.release(victim.role, victim.resources.iter());
+            if victim.is_borrower() {
+                self.count_borrowed(victim.role, &victim.resources, -1);
+            } else {
+                self.release(victim.role, victim.resources.iter());
+            }
+        }
+    }
+
+    fn count_borrowed(&mut self, role: &Role, resources: &Resources, sign: i64) {
+        let amounts = Quantities::of(resources.iter().filter(|resource| counts(resource)));
+        for key in self.consumed.keys().filter(|key| role.is_within(key.0)) {
+            *self.borrowed.entry(*key).or_default() += sign * amounts.get(key.1).0;
         }
     }
 

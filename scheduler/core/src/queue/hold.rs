@@ -10,6 +10,7 @@ use crate::host::View;
 use crate::model::{Amounts, CapacityHold, State};
 use crate::placement::{
     Demand, Departure, assign, available, consumption, departures, foreign_offers, quota_allowance,
+    without_overuse,
 };
 
 /// The number of suitable agents, beyond those needed, after which the search takes the best so far.
@@ -124,7 +125,7 @@ pub(crate) fn eventual_copies(
 ) -> usize {
     let mut pool = available(agent);
     departures(state, view, agent).for_each(|it| pool.add_all(&it.task.resources));
-    demand.copies(view, agent, &pool)
+    demand.copies(view, agent, &without_overuse(state, demand, agent.id, &pool))
 }
 
 /// An agent with the number of further tasks that fit after a wait.
@@ -154,7 +155,7 @@ fn add_openings<'a>(
     ends.sort_by_key(|(wait, _)| *wait);
     let mut ends = ends.into_iter().zip(1..);
     loop {
-        let copies = demand.copies(view, agent, &pool);
+        let copies = demand.copies(view, agent, &without_overuse(state, demand, agent.id, &pool));
         if copies > fitting {
             openings.push((wait, agent, copies - fitting));
             fitting = copies;

@@ -72,11 +72,16 @@ impl<'a> Shares<'a> {
     /// Counts all of the offers up to `last`, and only the CPUs and GPUs of later ones.
     pub(crate) fn with_offers_up_to(state: &State, view: View<'a>, last: Option<OfferId>) -> Self {
         let mut roles: BTreeMap<&'a str, Usage> = BTreeMap::new();
+        let overuse = state.overuse_by_role();
         for ((framework, role), holding) in view.cluster.book.held.iter() {
             let usage = roles.entry(&**role).or_default();
             usage.direct.add_all(&holding.quantities);
             if Some(framework) == state.framework {
                 usage.builtin.add_all(&holding.quantities);
+                if let Some(more) = overuse.get(role) {
+                    usage.direct.add_all(more);
+                    usage.builtin.add_all(more);
+                }
             }
         }
         for offer in view.cluster.offers.values() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
+use super::autoscale::kept_scale;
 use super::command::{Change, Decision, Definition, Rejection, Reply, Treatment};
 use super::exits::has_stopped;
 use super::images::inherited;
@@ -48,7 +49,10 @@ pub(super) fn deploy(
             ));
         }
     }
-    Builder::new(state, now, seed).change(change)
+    let cancellations = super::releases::interference(state, change)?;
+    let mut decision = Builder::new(state, now, seed).change(change)?;
+    decision.events.extend(cancellations);
+    Ok(decision)
 }
 
 /// Ends a deployment with `outcome`, and starts one that restores the earlier versions. The services that it
@@ -238,16 +242,19 @@ impl<'a> Builder<'a> {
             }
             old.fingerprint == spec.fingerprint
                 && (starts_keeping
+                    || old.lifecycle.monitor.is_none() && spec.lifecycle.monitor.is_some()
                     || old.template.has_docker_checks() != spec.template.has_docker_checks())
         });
         let is_deployed = |it: &Arc<Service>| {
             !it.is_removed
                 && it.stable == Some(it.current.at)
                 && (it.current.spec == *spec || is_upgrade)
-                && it.current.scale == *scale
+                && it.current.scale == kept_scale(Some(it), spec, *scale)
                 && !has_stopped(it)
                 && restores
-                    .and_then(|at| it.versions.get(&at))
+                    .and_then(|at| {
+                        it.versions.get(&at).or_else(|| self.state.released_version(id, at))
+                    })
                     .is_none_or(|restored| !restored.images.conflicts_with(&it.current.images))
                 && it.instances.values().all(|it| !it.is_adopted || it.is_stopped())
         };
@@ -271,9 +278,15 @@ impl<'a> Builder<'a> {
         restores: Option<Time>,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
+        let scale = kept_scale(existing.map(AsRef::as_ref), spec, scale);
         let archived = self.state.archive.get(id).filter(|it| Some(it.version.at) == restores);
         let images = existing.map(|it| inherited(it, spec, restarted_at, restores));
         let images = images.or(archived.map(|it| it.version.images.clone())).unwrap_or_default();
+        let released =
+            restores.filter(|at| existing.is_none_or(|service| !service.versions.contains_key(at)));
+        let images = released
+            .and_then(|at| self.state.released_version(id, at))
+            .map_or(images, |version| version.images.clone());
         check_definition(id, spec, scale, existing.map(AsRef::as_ref))?;
         let is_outdated = |service: &Service, it: &Instance| {
             it.is_adopted

@@ -1,19 +1,22 @@
 //! The requests that change services, and their results.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use statemachine::{FrameworkId, Principal, Role, Time};
 
 use crate::event::Event;
 pub use crate::model::Reply;
-use crate::model::{Instance, JobName, Path, Scale, Spec, Uuid};
+pub use crate::model::releases::Definition;
+use crate::model::releases::{Kind, Request};
+use crate::model::{Instance, JobName, Path, ScaleLimit, ScaleStep, Uuid};
 
 /// A request about services.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// Starts a deployment.
     Change(Change),
+    /// Records a release of a project, which the leader then carries out.
+    StartRelease(Box<Proposal>),
     /// Replaces a running deployment with one that restores the earlier versions.
     Rollback(Uuid),
     /// Ends a deployment without undoing it.
@@ -31,6 +34,8 @@ pub enum Command {
     ConfirmRestore,
     /// Kills withdrawn instances now, because every proxy has finished their requests.
     Release(Vec<(Path, Uuid)>),
+    /// Adapts a service to its load, without a deployment.
+    Autoscale(Autoscaling),
     /// Ends a service's launch delay.
     ResetBackoff(Path),
     /// Makes a role preemptible, with the priority of other frameworks' tasks in it. `None` ends that.
@@ -39,6 +44,16 @@ pub enum Command {
     Adopt(Adoption),
     /// Changes nodes, people, namespaces, secrets, the network or the ingress.
     Platform(platform_state::Command),
+}
+
+/// What the controller of autoscaling has decided for one service.
+#[derive(Clone, Debug)]
+pub struct Autoscaling {
+    pub service: Path,
+    /// The version whose settings it follows.
+    pub version: Time,
+    pub step: Option<ScaleStep>,
+    pub limit: Option<ScaleLimit>,
 }
 
 /// A framework with the instances that it runs.
@@ -51,6 +66,7 @@ pub struct Adoption {
 
 /// Changes that are deployed together.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent option")]
 pub struct Change {
     pub services: Vec<Definition>,
     /// The services to delete.
@@ -71,6 +87,8 @@ pub struct Change {
     pub undoes: Option<Uuid>,
     /// What happens to the containers of some services.
     pub treatments: BTreeMap<Path, Treatment>,
+    /// Whether it is a stage of a release.
+    pub is_release: bool,
 }
 
 /// What a [`Change`] does to the containers of a service.
@@ -84,16 +102,38 @@ pub enum Treatment {
     Signal(i32),
 }
 
-/// The complete new definition of a service.
+/// The request for a release.
 #[derive(Clone, Debug)]
-pub struct Definition {
-    pub id: Path,
-    pub spec: Arc<Spec>,
-    pub scale: Scale,
-    /// Whether to replace the instances even if the definition is unchanged.
-    pub restart: bool,
-    /// The earlier version whose exact images it runs.
-    pub restores: Option<Time>,
+pub struct Proposal {
+    pub project: Path,
+    pub kind: Kind,
+    pub request: Request,
+    pub source: Option<platform_state::Sealed>,
+    /// Whether it is accepted while a deployment locks any of its services.
+    pub force: bool,
+}
+
+impl Proposal {
+    /// Returns what it would do to the services now.
+    pub fn change(&self) -> Change {
+        Change { force: self.force, ..Change::of_release(&self.request) }
+    }
+}
+
+impl Change {
+    pub(crate) fn of_release(request: &Request) -> Self {
+        Self {
+            services: request.services.clone(),
+            deleted: request.removed.clone(),
+            keeps_volumes: true,
+            force: true,
+            archives: request.undoes.is_none(),
+            undoes: request.undoes,
+            treatments: request.renewed.iter().map(|id| (id.clone(), Treatment::Renew)).collect(),
+            is_release: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// Why a [`Command`] changed nothing.
@@ -133,6 +173,7 @@ pub const STEP_CAUSE: &str = "Schedule";
 /// All causes that the journal records for the scheduler's events.
 pub const CAUSES: &[&str] = &[
     "ChangeServices",
+    "StartRelease",
     "RollBackDeployment",
     "CancelDeployment",
     "PromoteDeployment",
@@ -141,6 +182,7 @@ pub const CAUSES: &[&str] = &[
     "AssignVolumes",
     "ConfirmRestore",
     "ReleaseInstances",
+    "Autoscale",
     "ResetBackoff",
     "SetPreemptible",
     "AdoptFramework",
@@ -154,6 +196,7 @@ impl Command {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Change(_) => "ChangeServices",
+            Self::StartRelease(_) => "StartRelease",
             Self::Rollback(_) => "RollBackDeployment",
             Self::Cancel(_) => "CancelDeployment",
             Self::Promote(_) => "PromoteDeployment",
@@ -162,6 +205,7 @@ impl Command {
             Self::AssignVolumes { .. } => "AssignVolumes",
             Self::ConfirmRestore => "ConfirmRestore",
             Self::Release(_) => "ReleaseInstances",
+            Self::Autoscale(_) => "Autoscale",
             Self::ResetBackoff(_) => "ResetBackoff",
             Self::SetPreemptible { .. } => "SetPreemptible",
             Self::Adopt(_) => "AdoptFramework",

@@ -1,5 +1,8 @@
 //! Decides the commands about services.
 
+use platform_state::backups::Command::RecordVerification;
+use platform_state::projects::Command::DeleteProject;
+use platform_state::secrets::Command::StoreFile;
 use statemachine::Time;
 
 use super::adopt::adopt;
@@ -26,6 +29,8 @@ pub fn decide(
     }
     let events = match command {
         Command::Change(change) => return deploy(state, now, seed, change),
+        // This predicts its deployment. The engine records the release itself.
+        Command::StartRelease(proposal) => return deploy(state, now, seed, &proposal.change()),
         Command::Adopt(adoption) => return adopt(state, now, seed, adoption),
         Command::Rollback(id) => {
             return reverse(state, now, seed, running(id)?, true, Outcome::RolledBack);
@@ -48,6 +53,7 @@ pub fn decide(
             },
         )?,
         Command::Release(instances) => release(state, now, instances),
+        Command::Autoscale(decision) => super::autoscale::decide(state, decision)?,
         Command::Wipe(instances) => wipe(state, now, instances)?,
         Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,
         Command::ConfirmRestore => {
@@ -56,11 +62,24 @@ pub fn decide(
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }
+        Command::Platform(platform_state::Command::Secrets(
+            upload @ StoreFile { uploader, .. },
+        )) => super::old_files::store(state, now, upload, uploader)?
+            .into_iter()
+            .map(Event::Platform)
+            .collect(),
         Command::Platform(platform_state::Command::Secrets(command)) => {
             return super::secrets::decide(state, now, seed, command);
         }
         Command::Platform(platform_state::Command::Images(command)) => {
             super::pushed::decide(state, now, command)?
+        }
+        Command::Platform(platform_state::Command::Projects(DeleteProject { project })) => {
+            super::purge::decide(state, now, project)?
+        }
+        Command::Platform(platform_state::Command::Backups(RecordVerification { at, expired })) => {
+            let command = super::releases::spare_snapshots(state, *at, expired);
+            state.platform.decide(now, &command.into())?.into_iter().map(Event::Platform).collect()
         }
         Command::Platform(command) => {
             state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect()

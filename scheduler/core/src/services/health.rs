@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{Reason, TaskState};
 
+use super::ports::describe_wait;
 use crate::host::View;
 use crate::model::{Instance, Service, Spec, State};
 
@@ -40,12 +41,17 @@ pub(crate) fn passes_checks(
     has_readiness || !needs_readiness
 }
 
-/// Returns the latest failure of a health check of the deployed version, even if a grace period keeps it from counting.
+/// Returns the latest failure of a health check of the deployed version, even if a grace period keeps it from counting,
+/// or else the port that it waits for.
 pub(super) fn failing_probe(state: &State, view: View<'_>, service: &Service) -> Option<Arc<str>> {
     let target = service.target()?;
-    let instances = service.instances.values();
-    let current = instances.filter(|it| it.stopping.is_none() && !service.is_outdated(it, target));
-    current.flat_map(|it| &it.tasks).find_map(|own| {
+    let current = || {
+        service
+            .instances
+            .values()
+            .filter(|it| it.stopping.is_none() && !service.is_outdated(it, target))
+    };
+    let failure = current().flat_map(|it| &it.tasks).find_map(|own| {
         if let Some(health) = &own.health {
             return health.cause.clone().filter(|_| health.failures > 0);
         }
@@ -54,6 +60,9 @@ pub(super) fn failing_probe(state: &State, view: View<'_>, service: &Service) ->
         status.message.clone().filter(|message| {
             status.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED) && !message.is_empty()
         })
+    });
+    failure.or_else(|| {
+        current().find_map(|instance| describe_wait(state, view, service, instance)).map(Arc::from)
     })
 }
 

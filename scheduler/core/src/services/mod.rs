@@ -1,6 +1,7 @@
 //! Long-running services: the commands that change them, and the plan that moves each towards its definition.
 
 mod adopt;
+pub mod autoscale;
 mod capacity;
 mod change;
 mod command;
@@ -10,13 +11,19 @@ mod dependants;
 mod exits;
 mod health;
 mod images;
+pub(crate) mod monitor;
+pub(crate) mod moves;
 mod names;
 mod namespaces;
+mod old_files;
 mod order;
 mod plan;
+mod ports;
 mod preparation;
 mod prerequisites;
+mod purge;
 pub mod pushed;
+mod releases;
 pub(crate) mod replicas;
 mod routes;
 pub mod secrets;
@@ -32,8 +39,8 @@ mod volumes;
 pub(crate) use change::reverse;
 pub use change::{CHANGE_BYTES_MAX, DEPENDENCIES_MAX, INSTANCES_MAX, SERVICES_MAX};
 pub use command::{
-    Adoption, CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE,
-    Treatment,
+    Adoption, Autoscaling, CAUSES, Change, Command, Decision, Definition, Proposal, Rejection,
+    Reply, STEP_CAUSE, Treatment,
 };
 pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
@@ -42,9 +49,13 @@ pub use decide::decide;
 pub(crate) use dependants::stops_after;
 pub(crate) use exits::{count_exit, is_rolling_back};
 pub(crate) use health::{health_failures, passes_checks};
+pub use monitor::MONITOR_MS;
+pub use names::former_aliases;
 pub(crate) use namespaces::owner as volume_owner;
+pub use old_files::reclaimable_files;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
+pub(crate) use ports::{PortWait, port_wait};
 pub use preparation::prepared_on;
 pub(crate) use preparation::{prepared_task, replaced_by, successor};
 pub(crate) use prerequisites::{awaited, awaits_first_start, is_gated};

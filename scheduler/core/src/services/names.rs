@@ -1,7 +1,9 @@
 //! Keeps the DNS names and the published ports of services distinct.
 
+use std::collections::BTreeSet;
+
 use super::command::Rejection;
-use crate::model::{Path, Service, State};
+use crate::model::{Path, Service, State, Version};
 use crate::template::Transport;
 
 /// Rejects a new service whose DNS name another service has in `after`. Existing services keep a name that they share.
@@ -75,4 +77,30 @@ pub(super) fn check_ingress_ports(
         }
         _ => Ok(()),
     }
+}
+
+/// Lists the aliases that a service has dropped since the start of an unfinished update in its group. The old instances
+/// of that update may still use them.
+pub fn former_aliases<'a>(state: &State, service: &'a Service) -> BTreeSet<&'a String> {
+    let aliases = |version: &'a Version| {
+        version.spec.template.network.cluster().map_or(&[][..], |own| &own.aliases[..])
+    };
+    let current = aliases(&service.current);
+    let has_changed = service.versions.values().any(|version| aliases(version) != current);
+    let Some(group) = service.id.parent().filter(|_| has_changed) else { return BTreeSet::new() };
+    let starts = state.services_in(&group).filter_map(|other| {
+        let stable = other.outgoing()?;
+        other.versions.keys().find(|at| **at > stable.at).copied()
+    });
+    let Some(start) = starts.min() else { return BTreeSet::new() };
+    let since = service
+        .versions
+        .range(..start)
+        .next_back()
+        .into_iter()
+        .chain(service.versions.range(start..));
+    since
+        .flat_map(|(_, version)| aliases(version))
+        .filter(|alias| !current.contains(alias))
+        .collect()
 }

@@ -6,7 +6,7 @@ use statemachine::Principal;
 
 use super::command::Rejection;
 use crate::model::{Path, Spec, State, VolumeOwner};
-use crate::template::MountSource;
+use crate::template::{MountSource, Template};
 
 /// Rejects a new namespace whose name or role is in use outside it, and the deletion of one that is not empty.
 pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<(), Rejection> {
@@ -37,38 +37,54 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
             own.map(|(kind, name)| format!("it contains {kind} '{name}'; remove that first"))
         }
         Command::SetShare { namespace, path, mode } if *mode != Some(ShareMode::ReadWrite) => {
-            let user = share_user(state, namespace, path, mode.is_some());
+            let user = confined_user(state, namespace, |template| {
+                template.containers.iter().flat_map(|container| &container.mounts).any(|mount| {
+                    matches!(&mount.source, MountSource::Host(own) if own.trim_end_matches('/') == &**path)
+                        && !(mode.is_some() && mount.read_only)
+                })
+            });
             user.map(|name| format!("'{name}' mounts the directory; change or remove that first"))
+        }
+        Command::SetPortGrants { namespace, ports, is_granted: false } => {
+            let user = confined_user(state, namespace, |template| {
+                let mut published =
+                    template.network.cluster().into_iter().flat_map(|network| &network.published);
+                published.any(|published| ports.contains(&published.port))
+            });
+            user.map(|name| format!("'{name}' publishes the port; change or remove that first"))
         }
         _ => None,
     };
     obstacle.map_or(Ok(()), |cause| Err(Rejection::Conflict(cause)))
 }
 
-/// Finds a service or job that runs with a shared directory, or can.
-fn share_user<'a>(
+/// Finds a confined service or job that runs with a template that `needs_grant`, or can.
+fn confined_user<'a>(
     state: &'a State,
     namespace: &str,
-    path: &str,
-    only_writers: bool,
+    needs_grant: impl Fn(&Template) -> bool,
 ) -> Option<&'a str> {
-    let mounts = |spec: &Spec| {
-        let mut all = spec.template.containers.iter().flat_map(|it| &it.mounts);
-        spec.is_confined
-            && all.any(|mount| {
-                matches!(&mount.source, MountSource::Host(own) if own.trim_end_matches('/') == path)
-                    && !(only_writers && mount.read_only)
-            })
-    };
+    let is_user = |spec: &Spec| spec.is_confined && needs_grant(&spec.template);
+    for (project, history) in
+        state.projects.iter().filter(|(id, _)| prefix_of(id.as_str()) == namespace)
+    {
+        let mut requests = history.active().filter_map(|release| release.request.as_ref());
+        if requests.any(|new| {
+            new.services.iter().any(|it| is_user(&it.spec))
+                || new.jobs.iter().any(|(_, job)| is_user(&job.task))
+        }) {
+            return Some(project.as_str());
+        }
+    }
     let mut services = state.services.values().filter(|it| prefix_of(it.id.as_str()) == namespace);
     let service = services.find(|service| {
         let used = service.instances.values().map(|it| it.version).chain(service.stable);
         let mut versions =
             used.filter_map(|at| service.versions.get(&at)).chain([&service.current]);
-        versions.any(|version| mounts(&version.spec))
+        versions.any(|version| is_user(&version.spec))
     });
     let mut jobs = state.jobs.values().filter(|it| prefix_of_job(&it.name) == Some(namespace));
-    let job = jobs.find(|job| job.specs().any(|spec| mounts(&spec.task)));
+    let job = jobs.find(|job| job.specs().any(|spec| is_user(&spec.task)));
     service.map(|it| it.id.as_str()).or(job.map(|it| &*it.name))
 }
 

@@ -9,6 +9,7 @@ use statemachine::Time;
 use super::command::Rejection;
 use super::secrets::in_use;
 use crate::event::Event;
+use crate::model::releases::Content;
 use crate::model::{Images, Spec, State, Version, Workload};
 
 /// The maximum number of images that one command collects.
@@ -54,6 +55,21 @@ pub fn retained(state: &State) -> impl Iterator<Item = (Workload, Reference<'_>)
     of_services.chain(of_jobs).chain(of_runs)
 }
 
+/// Iterates over the pushed images of some releases, and of all that are yet to be deployed.
+fn released<'a>(
+    state: &'a State,
+    contents: impl Iterator<Item = &'a Content>,
+) -> impl Iterator<Item = Reference<'a>> {
+    let deployed = contents.flat_map(|content| {
+        let of_services = content
+            .services
+            .values()
+            .flat_map(|version| pinned(&version.spec, Some(&version.images)));
+        of_services.chain(content.jobs.values().flat_map(|job| named(&job.task)))
+    });
+    deployed.chain(state.requested_specs().flat_map(|(_, spec)| named(spec)))
+}
+
 /// Returns the command that deletes the images that have no tag and that no retained version runs, if there are any.
 pub fn collection(state: &State, now: Time) -> Option<Command> {
     let all = state.platform.images.all().map(|(name, id, _)| (name.clone(), id.clone()));
@@ -82,6 +98,7 @@ fn needed(state: &State) -> BTreeSet<&str> {
     for action in state.deployments.values().flat_map(|it| it.actions()) {
         needed.extend(action.previous.iter().flat_map(|it| ids(it)));
     }
+    needed.extend(released(state, state.fallback_contents()).filter_map(|image| image.id));
     needed.extend(state.archive.iter().flat_map(|(_, it)| ids(&it.version)));
     for service in state.services.values() {
         let deployed = service.stable.unwrap_or(service.current.at);
@@ -107,7 +124,9 @@ fn needed(state: &State) -> BTreeSet<&str> {
 fn unused(state: &State, now: Time, mut images: Vec<(Arc<str>, Digest)>) -> Option<Command> {
     images.retain(|(name, id)| state.platform.images.is_collectable(name, id, now));
     if !images.is_empty() {
-        let used: BTreeSet<_> = retained(state).map(|(_, it)| (it.repository, it.id)).collect();
+        let used =
+            retained(state).map(|(_, it)| it).chain(released(state, state.released_contents()));
+        let used: BTreeSet<_> = used.map(|it| (it.repository, it.id)).collect();
         images.retain(|(name, id)| !used.contains(&(&**name, Some(&**id))));
         images.truncate(COLLECTED_MAX);
     }

@@ -17,7 +17,7 @@ use crate::volumes::anonymous::home;
 use crate::volumes::users::is_held;
 
 /// `REASON_CONTAINER_LAUNCH_FAILED`.
-const LAUNCH_FAILED: Reason = Reason(21);
+pub(super) const LAUNCH_FAILED: Reason = Reason(21);
 
 /// Returns whether an agent can keep containers.
 pub fn keeps_containers(view: View<'_>, agent: AgentId) -> bool {

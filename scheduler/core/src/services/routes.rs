@@ -8,7 +8,14 @@ use statemachine::Time;
 
 use super::command::Rejection;
 use crate::event::{Event, apply};
-use crate::model::{Path, State};
+use crate::model::{Path, Service, State};
+use crate::template::Route;
+
+/// The number of redirects after which browsers give up.
+const REDIRECTS_MAX: usize = 20;
+
+/// The routes of all services, by host and prefix.
+type Routes<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a Route>>;
 
 /// Returns the outermost group of a service, which owns its host names. It is empty in the root group.
 pub fn host_owner(id: &Path) -> &str {
@@ -46,9 +53,11 @@ pub(super) fn claim_hosts<'a>(
     }
     let services = after.services.clone();
     let mut users: BTreeMap<(&str, &str), Vec<&Path>> = BTreeMap::new();
+    let mut routes = Routes::new();
     for service in services.values().filter(|it| !it.is_removed) {
         for route in &service.current.spec.template.routes {
             users.entry((&route.host, route.prefix())).or_default().push(&service.id);
+            routes.entry(&route.host).or_default().insert(route.prefix(), route);
         }
     }
     for service in &routed {
@@ -66,9 +75,34 @@ pub(super) fn claim_hosts<'a>(
             {
                 return Err(invalid(format!("{other} already serves {host}{prefix}")));
             }
+            if is_loop(&routes, route) && is_new(service, route) {
+                return Err(invalid(format!(
+                    "the redirect of {host}{prefix} forms a loop; give its target a route that serves it"
+                )));
+            }
         }
     }
     Ok(events)
+}
+
+/// Returns whether no earlier version has a route. A stored loop must not prevent other changes of its service.
+fn is_new(service: &Service, route: &Route) -> bool {
+    let mut earlier = service.versions.values().filter(|version| version.at != service.current.at);
+    earlier.all(|version| !version.spec.template.routes.contains(route))
+}
+
+/// Follows a route's redirect as a browser would, and returns whether that never ends.
+fn is_loop<'a>(routes: &Routes<'a>, first: &'a Route) -> bool {
+    let next = |(route, path): &(&'a Route, String)| {
+        let (host, path) = route.redirected(path)?;
+        let wildcard = || routes.get(format!("*.{}", host.split_once('.')?.1).as_str());
+        let prefixes = routes.get(host).or_else(wildcard)?;
+        let mut ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]).rev();
+        let matched = *ends.find_map(|end| prefixes.get(&path[..end]))?;
+        Some((matched, path))
+    };
+    let start = (first, first.prefix().to_owned());
+    std::iter::successors(Some(start), next).nth(REDIRECTS_MAX + 1).is_some()
 }
 
 /// Returns whether no other namespace owns a host name. Groups that are not namespaces share their names, unless an

@@ -12,6 +12,7 @@ use statemachine::{AgentId, TaskId, Time};
 use super::change::deploy;
 use super::command::{Change, Decision, Definition, Rejection, Reply};
 use crate::event::Event;
+use crate::model::releases::Content;
 use crate::model::{JobSpec, Owner, Service, Spec, State, Workload};
 use crate::template::{Container, Template};
 
@@ -41,7 +42,7 @@ pub fn in_use(state: &State) -> impl Iterator<Item = (Workload, &Spec)> {
     let jobs = state.jobs.values().filter(|it| !it.is_removed);
     let jobs =
         jobs.flat_map(|job| job.specs().map(|it| (Workload::Job(job.name.clone()), &*it.task)));
-    services.chain(jobs).chain(restorable(state))
+    services.chain(jobs).chain(restorable(state)).chain(state.requested_specs())
 }
 
 /// Iterates over the definitions that the rollback of a running deployment restores, also of removed services.
@@ -107,7 +108,11 @@ fn unused(
     let versions = state.services.values().flat_map(|it| it.versions.values()).map(|it| &*it.spec);
     let versions = versions.chain(state.archive.values().map(|it| &*it.version.spec));
     let jobs = state.jobs.values().flat_map(|it| it.specs()).map(|it| &*it.task);
-    for spec in jobs.chain(versions).chain(restorable(state).map(|(_, it)| it)) {
+    let versions = versions.chain(state.released_contents().flat_map(Content::specs));
+    for spec in jobs
+        .chain(versions)
+        .chain(restorable(state).chain(state.requested_specs()).map(|(_, it)| it))
+    {
         if values.is_empty() && files.is_empty() {
             break;
         }

@@ -48,6 +48,13 @@ pub(super) fn is_cut_off(state: &State, instance: &Instance) -> bool {
         && instance.network_of.as_ref().is_some_and(|task| !state.owners.contains_key(task))
 }
 
+/// Returns whether any service joins the network namespace of `owner`.
+pub(super) fn has_sidecars(state: &State, owner: &Path) -> bool {
+    dependants(state, owner).any(|other| {
+        !other.is_removed && owner_id(&other.id, &other.current.spec).as_ref() == Some(owner)
+    })
+}
+
 /// Returns where an owner must run, if one of its sidecars has volumes.
 pub(super) fn site_of_sidecars(
     state: &State,

@@ -290,7 +290,8 @@ pub(super) fn resize_hold(
     instance: &Instance,
 ) -> Option<DataHold> {
     let holding = locate(view.cluster, instance)?;
-    let lack = match Resize::of(holding, (&service.id, instance), &version.spec.needs) {
+    let lack = match Resize::of(view.cluster, holding, (&service.id, instance), &version.spec.needs)
+    {
         Ok(it) if it.is_reserved() && (it.grow.is_empty() || !instance.is_stopped()) => {
             return None;
         }

@@ -158,7 +158,12 @@ impl Status {
                 };
                 let remedy = self.absent_replica.map(|it| format!(": {}", it.describe(view)));
                 let text = format!(
-                    "agent {host} is out of contact; {outlook}{}",
+                    "agent {host} is {}; {outlook}{}",
+                    if view.cluster.is_in_maintenance(id) {
+                        "down for maintenance"
+                    } else {
+                        "out of contact"
+                    },
                     remedy.unwrap_or_default()
                 );
                 return Some((Wait::AbsentAgent, text));

@@ -4,10 +4,15 @@ use statemachine::{TaskState, Time};
 
 use super::exits::is_rolling_back;
 use super::health::exceeds_health_failures;
+use super::monitor::probation_ms;
+use super::versions::replaces_outdated;
 use crate::host::View;
 use crate::model::{Instance, Scale, Service, State, StopCause, Version};
 use crate::placement::maintenance_period;
 use crate::template::Pace;
+
+/// How long an instance on a machine that is down for maintenance waits for its replacement.
+const MAINTENANCE_GRACE_MS: u64 = 30_000;
 
 /// The least advanced state among an instance's tasks. Instances are stopped in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,7 +157,7 @@ pub(super) fn survey<'a>(
     target: &Version,
     timer: &mut Timer,
 ) -> Vec<Member<'a>> {
-    let is_deploying = service.active_rollout().is_some();
+    let is_deploying = replaces_outdated(service);
     let in_place = is_replaced_in_place(service, target);
     let unreachable = target.spec.unreachable.filter(|_| !in_place);
     let is_pinned = in_place || target.spec.template.has_group_volumes();
@@ -184,6 +189,14 @@ pub(super) fn survey<'a>(
             evacuation(view, instance, is_pinned, timer).filter(|_| may_evacuate)
         {
             Standing::Evacuating(deadline)
+        } else if service.rollout.is_none()
+            && state.moves.get(&service.id).is_some_and(|moving| moving.instance == instance.id)
+        {
+            Standing::Evacuating(if crate::planted("MoveStopsFirst") {
+                view.now
+            } else {
+                Time(u64::MAX)
+            })
         } else if is_outdated {
             Standing::Outdated
         } else {
@@ -192,12 +205,14 @@ pub(super) fn survey<'a>(
         let is_serving = condition == Condition::Running && instance.is_ready();
         let is_unconfirmed = is_serving && !is_in_contact(view.cluster, instance)
             || instance.is_ready() && matches!(condition, Condition::Unreachable(_));
+        // The instance of a superseded update may still crash, and must not stand in for those that it was to replace.
+        let delay_ms =
+            probation_ms(view, service, instance).max(if is_outdated { 0 } else { delay_ms });
         let is_healthy = is_serving
             && !is_unconfirmed
-            && (is_outdated
-                || instance
-                    .ready_at
-                    .is_some_and(|at| at > timer.now || timer.reached(at.after_ms(delay_ms))));
+            && instance
+                .ready_at
+                .is_some_and(|at| at > timer.now || timer.reached(at.after_ms(delay_ms)));
         Member { instance, condition, standing, is_new, is_serving, is_healthy, is_unconfirmed }
     };
     service.instances.values().map(AsRef::as_ref).map(member).collect()
@@ -213,6 +228,11 @@ fn evacuation(
     let agent = view.cluster.agents.get(&instance.agent)?;
     if let Some(drain) = agent.drain.as_ref().filter(|drain| drain.runs()) {
         let limit_ms = drain.max_grace_ns.map_or(u64::MAX, |it| it / 1_000_000);
+        let limit_ms = if view.cluster.is_in_maintenance(agent.id) {
+            limit_ms.min(MAINTENANCE_GRACE_MS)
+        } else {
+            limit_ms
+        };
         return Some(view.timeout(drain.started_at, limit_ms));
     }
     // An instance that cannot move keeps running until the machine goes down.

@@ -2,12 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::model::{FailedUpdate, Outcome, Scale, Service, State, Version};
+use crate::model::{FailedUpdate, Outcome, Recovery, Scale, Service, State, Version};
 
 /// Returns the failure of the current version's deployment, unless it was rolled back or another deployment runs.
 pub(crate) fn current_failure(service: &Service) -> Option<&Arc<FailedUpdate>> {
     let failure = service.failed_update.as_ref().filter(|_| service.rollout.is_none());
     failure.filter(|it| it.version == service.current.at)
+}
+
+/// Returns whether instances are replaced for their version: in a deployment, or because a failed one is reverted.
+pub(super) fn replaces_outdated(service: &Service) -> bool {
+    service.active_rollout().is_some()
+        || service.recovery() == Some(Recovery::Revert) && !crate::planted("FailedVersionStays")
 }
 
 /// Returns the version that new instances get: the target, or after a failed update the last one that was deployed.
@@ -27,6 +33,11 @@ fn fallback(service: &Service, target: &Version) -> Option<Arc<Version>> {
     let shape = |it: &Version| {
         (it.spec.needs.is_stateful(), it.spec.is_exclusive, it.scale == Scale::PerAgent)
     };
+    match service.recovery() {
+        Some(Recovery::Revert) => return Some(stable.clone()),
+        Some(Recovery::Keep) => return None,
+        None => {}
+    }
     let is_usable = stable.scale != Scale::Count(0)
         && stable.spec.fingerprint != target.spec.fingerprint
         && shape(stable) == shape(target);

@@ -18,6 +18,12 @@ pub struct ClusterNetwork {
     /// Workloads of one group can connect only if they share a segment. None means `default`.
     #[serde(skip_serializing_if = "is_default")]
     pub segments: Vec<String>,
+    /// Rejects the workloads of other groups, unless `allow` or `shared` admits them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub private: bool,
+    /// The networks that it shares with other groups of its namespace. `shop_back` is also the segment `back` of the group `shop`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shared: Vec<String>,
     /// The absolute paths of the namespaces, groups, services and jobs that may connect in any case.
     #[serde(skip_serializing_if = "is_default")]
     pub allow: Vec<String>,

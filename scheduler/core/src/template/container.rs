@@ -138,6 +138,13 @@ pub struct Resources {
     pub disk: Amount,
     #[serde(skip_serializing_if = "is_default")]
     pub gpus: u32,
+    /// Mbit/s of the agent's resource `network_bandwidth`. It also limits the container, in each direction.
+    #[serde(
+        rename = "networkBandwidth",
+        alias = "network_bandwidth",
+        skip_serializing_if = "is_default"
+    )]
+    pub bandwidth: Amount,
 }
 
 /// Limits above the allocated resources.

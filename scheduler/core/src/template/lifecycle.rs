@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::autoscale::Autoscale;
 use super::units::{Seconds, is_default};
 
 /// The start order and the restart policy of a service.
@@ -25,6 +26,10 @@ pub struct Lifecycle {
     /// Replaces the update policy during a rollback to this version.
     #[serde(skip_serializing_if = "is_default")]
     pub rollback: Option<Pace>,
+    /// How long each instance of an update must stay ready. With it, a crash fails the update. The default is 5 for a
+    /// Compose service, and otherwise none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub monitor: Option<Seconds>,
     /// Restarts an instance in its container, and keeps its anonymous volumes through updates. It lasts until the service is removed.
     #[serde(skip_serializing_if = "is_default")]
     pub keeps_containers: bool,
@@ -41,6 +46,9 @@ pub struct Lifecycle {
     /// With `stopped`, the seconds between the stop signal and SIGKILL; by default those of each container.
     #[serde(skip_serializing_if = "is_default")]
     pub stop_timeout: Option<u32>,
+    /// Adapts the number of instances to their load. A deployment then keeps the current number.
+    #[serde(skip_serializing_if = "is_default")]
+    pub autoscale: Option<Autoscale>,
 }
 
 /// A command that runs in a container after its start, or before its stop signal.

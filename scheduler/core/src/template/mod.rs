@@ -3,11 +3,13 @@
 //! These types are a stored format and part of the typed API. A new field needs a default that is left out of the
 //! encoding, and a new feature level once the current one is released.
 
+mod autoscale;
 mod checks;
 mod cluster_network;
 mod compose;
 mod container;
 mod contents;
+mod entrances;
 mod equivalence;
 mod lifecycle;
 mod network;
@@ -15,9 +17,11 @@ mod placement;
 mod route;
 mod storage;
 mod units;
+mod volume_kind;
 
 use std::collections::BTreeMap;
 
+pub use autoscale::Autoscale;
 pub use checks::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
 pub use cluster_network::{CLUSTER_NETWORK, ClusterNetwork, PublishedPort, Transport};
 pub use compose::is_system_path;
@@ -26,6 +30,7 @@ pub use container::{
     Runtime, Seccomp, Variable,
 };
 pub use docker_options::NODE_HOSTNAME;
+pub use entrances::Entrance;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};
@@ -36,6 +41,7 @@ pub use storage::{
     Disk, ExternalVolume, File, FileMetadata, GroupVolume, Mount, MountSource, Volume,
 };
 pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
+pub use volume_kind::VolumeKind;
 
 /// Keys and values that the scheduler does not interpret.
 pub type Labels = BTreeMap<String, String>;
@@ -115,6 +121,12 @@ impl Template {
         let mut mounts = self.containers.iter().flat_map(|it| &it.mounts);
         mounts.any(|it| matches!(&it.source, MountSource::External(volume) if !volume.shared))
             || self.group_volumes().any(|it| it.exclusive)
+    }
+
+    /// Returns whether its network or its group volumes have a setting that needs feature level 7.
+    pub fn has_project_settings(&self) -> bool {
+        self.network.cluster().is_some_and(|network| network.private || !network.shared.is_empty())
+            || self.group_volumes().any(|volume| volume.kind.is_some() || volume.prunes)
     }
 
     /// Returns whether it has hooks, or joins the network namespace of a service.

@@ -19,12 +19,33 @@ pub struct Placement {
     pub priority: i32,
     #[serde(skip_serializing_if = "is_default")]
     pub constraints: Vec<Rule>,
+    /// Spreads the instances over the values of these fields as far as capacity allows: `hostname`, `@region`, `@zone` or attributes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub preferences: Vec<String>,
     /// Uses only resources that are reserved for the role.
     #[serde(skip_serializing_if = "is_default")]
     pub avoids_unreserved: bool,
     /// Uses only unreserved resources.
     #[serde(skip_serializing_if = "is_default")]
     pub avoids_reserved: bool,
+}
+
+impl Placement {
+    /// Replaces the preferences with the constraints that stand for them in release 0.4.0.
+    pub fn restrict_to_level_6(&mut self) {
+        for field in std::mem::take(&mut self.preferences) {
+            let rule = Rule { field, operator: "GROUP_BY".into(), value: None };
+            // Another order than that release's would restart the instances.
+            let position = self
+                .constraints
+                .iter()
+                .take_while(|rule| matches!(&*rule.operator, "IS" | "UNLIKE" | "GROUP_BY"))
+                .count();
+            if !self.constraints.contains(&rule) {
+                self.constraints.insert(position, rule);
+            }
+        }
+    }
 }
 
 /// A constraint before it is parsed.

@@ -14,10 +14,12 @@ use super::units::{Seconds, is_default};
 const PREFIX_BYTES_MAX: usize = 256;
 const REDIRECT_BYTES_MAX: usize = 1024;
 const NETWORKS_MAX: usize = 256;
+const HOLD_MS_MAX: u64 = 600_000;
 
 /// A host name and path prefix that the ingress serves from a port. Changing routes restarts no instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct Route {
     /// A lowercase name such as `shop.example.org`, or a wildcard such as `*.example.org`.
     pub host: String,
@@ -62,6 +64,15 @@ pub struct Route {
     /// The time for an instance's response headers, instead of the ingress's.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timeout: Option<Seconds>,
+    /// Redirects to exactly `redirect`, without the request's path and query.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub redirect_exact: bool,
+    /// How long requests wait once no instance accepts them. 50 seconds by default, and 0 fails them at once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hold: Option<Seconds>,
+    /// The HTML of the ingress's own responses with the status 502, 503 or 504.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub error_page: Option<String>,
 }
 
 /// What keeps a client on one instance.
@@ -98,6 +109,12 @@ pub enum RouteProtocol {
 }
 
 impl Route {
+    /// The default of `hold`. It covers the default withdrawal time and grace period, and ends before the 60 seconds
+    /// after which most load balancers give up.
+    pub const HOLD_MS: u64 = 50_000;
+    /// The maximum size of `error_page`.
+    pub const ERROR_PAGE_BYTES_MAX: usize = 32 << 10;
+
     /// Returns the path prefix without a trailing slash, which is empty for all paths.
     pub fn prefix(&self) -> &str {
         self.path.as_deref().unwrap_or_default().trim_end_matches('/')
@@ -133,6 +150,16 @@ impl Route {
         if self.timeout.is_some_and(|it| it.ms == 0) {
             return Err(("timeout", "must be positive"));
         }
+        if self.hold.is_some_and(|hold| hold.ms > HOLD_MS_MAX) {
+            return Err(("hold", "must be at most 10 minutes"));
+        }
+        let sizes = 1..=Self::ERROR_PAGE_BYTES_MAX;
+        if self.error_page.as_ref().is_some_and(|page| !sizes.contains(&page.len())) {
+            return Err(("errorPage", "must have from 1 byte to 32 KiB"));
+        }
+        if self.redirect_exact && self.redirect.is_none() {
+            return Err(("redirectExact", "requires a redirect"));
+        }
         self.check_redirect().map_err(|cause| ("redirect", cause))
     }
 
@@ -148,18 +175,48 @@ impl Route {
             || !matches!(scheme, "http" | "https")
             || host.starts_with('*')
             || names::check(host).is_err()
-            || !path.bytes().all(|it| it.is_ascii_graphic() && !matches!(it, b'?' | b'#'))
+            || !path.bytes().all(|it| it.is_ascii_graphic())
+            || !self.redirect_exact && path.contains(['?', '#'])
         {
             return Err(
-                "must be HOST[/PATH] or an http or https URL, with a lowercase host and no query",
+                "must be HOST[/PATH] or an http or https URL, with a lowercase host, and no query unless the redirect is exact",
             );
         }
-        let kept = if self.strip_prefix { self.prefix() } else { "" };
+        let kept = if self.strip_prefix || self.redirect_exact { self.prefix() } else { "" };
         if authority == self.host && path.trim_end_matches('/') == kept {
             return Err("must not lead to the route itself");
         }
         let proxies = self.sticky.is_some() || self.compress || self.timeout.is_some();
-        if proxies { Err("cannot be combined with sticky, compress or timeout") } else { Ok(()) }
+        if proxies {
+            Err("cannot be combined with sticky, compress or timeout")
+        } else if self.hold.is_some() || self.error_page.is_some() {
+            Err("cannot be combined with a hold time or an error page")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the authority and the path to which it redirects a path that it matches.
+    pub(crate) fn redirected(&self, path: &str) -> Option<(&str, String)> {
+        let url = self.redirect.as_deref()?.split(['?', '#']).next()?;
+        let place = url.split_once("://").map_or(url, |(_, place)| place);
+        let (authority, base) = place.split_at(place.find('/').unwrap_or(place.len()));
+        let rest = match (self.redirect_exact, self.strip_prefix) {
+            (true, _) => "",
+            (false, true) => path.strip_prefix(self.prefix())?,
+            (false, false) => path,
+        };
+        Some((authority, format!("{}{rest}", base.trim_end_matches('/'))))
+    }
+
+    /// Returns whether it has a password or an address list.
+    pub fn is_guarded(&self) -> bool {
+        self.password.is_some() || !self.allow_from.is_empty() || !self.deny_from.is_empty()
+    }
+
+    /// Returns whether it has a field that masters below feature level 7 cannot read.
+    pub fn requires_level_7(&self) -> bool {
+        self.redirect_exact || self.hold.is_some() || self.error_page.is_some()
     }
 
     /// Reads the valid items of an address list.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::placement::Rule;
 use super::units::is_default;
+use super::volume_kind::VolumeKind;
 
 const DERIVED_NAME_BYTES_MAX: usize = 63;
 
@@ -124,6 +125,12 @@ pub struct GroupVolume {
     /// the same value had.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checkout: Option<String>,
+    /// Whether a merge deletes all files that an earlier seed had and `seed` lacks, unless a container has changed them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prunes: bool,
+    /// What a new volume is for. The list of volumes returns it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kind: Option<VolumeKind>,
     /// The file or directory in the volume that is mounted, instead of all of it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subpath: Option<String>,

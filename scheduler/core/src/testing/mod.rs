@@ -39,6 +39,16 @@ pub struct TestHost {
     counter: u64,
 }
 
+impl TestHost {
+    fn apply(&mut self, event: statemachine::Event) -> Vec<statemachine::Event> {
+        let World { state, replica, now, effects, events, .. } = &mut self.world;
+        statemachine::apply(state, *now, &event, effects);
+        statemachine::apply(replica, *now, &event, &mut Vec::new());
+        events.push(event.clone());
+        vec![event]
+    }
+}
+
 impl Host for TestHost {
     fn view(&self) -> View<'_> {
         let World { state, settings, now, .. } = &self.world;
@@ -72,13 +82,20 @@ impl Host for TestHost {
         self.world.cycle(&exclusions, &statemachine::allocator::Allocate::of(agents).into());
     }
 
+    fn propose(
+        &mut self,
+        proposed: statemachine::allocator::ProposeOffers,
+        exclusions: statemachine::allocator::Exclusions,
+    ) {
+        self.world.cycle(&exclusions, &proposed.into());
+    }
+
+    fn offer(&mut self, made: statemachine::offer::OffersMade) {
+        self.apply(made.into());
+    }
+
     fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event> {
-        let event = statemachine::Event::from(statemachine::offer::OffersRescinded { offers });
-        let World { state, replica, now, effects, events, .. } = &mut self.world;
-        statemachine::apply(state, *now, &event, effects);
-        statemachine::apply(replica, *now, &event, &mut Vec::new());
-        events.push(event.clone());
-        vec![event]
+        self.apply(statemachine::offer::OffersRescinded { offers }.into())
     }
 
     fn order(&mut self, agent: AgentId, order: task_orders::Order) {
@@ -432,6 +449,7 @@ pub fn spec(fingerprint: u64) -> Spec {
             ports: Vec::new(),
             volumes: Vec::new(),
             constraints: Vec::new(),
+            preferences: Vec::new(),
         }),
         tasks: vec![TaskPolicy { name: "_app".into(), user: None, max_health_failures: None }],
         has_readiness_check: false,

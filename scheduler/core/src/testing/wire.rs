@@ -139,6 +139,14 @@ impl Wire for PlainWire {
         task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
     }
 
+    /// Reads a payload that has only the ports.
+    fn probed_ports(&self, task: &Task) -> crate::model::PortStates {
+        task.statuses
+            .last()
+            .and_then(|status| rmp_serde::from_slice(&status.payload).ok())
+            .unwrap_or_default()
+    }
+
     /// Reads what follows the first byte of the payload.
     fn accounting(&self, status: &Status) -> Option<task_slots::Accounting> {
         rmp_serde::from_slice(status.payload.get(1..)?).ok()

@@ -51,6 +51,7 @@ pub(crate) fn found_on(
             is_discarded: false,
             owner: volume.volume_id().is_some_and(|(_, id)| is_group_volume(id)).into(),
             origin: None,
+            kind: None,
         };
         found.insert(id, retained);
     }

@@ -176,14 +176,20 @@ pub(crate) fn companions<'a>(
 ) -> (BTreeSet<&'a str>, Vec<(&'a Spec, u32)>) {
     let names_of = |it: &'a Template| it.group_volumes().map(|it| it.name.as_str());
     let mut names: BTreeSet<&str> = names_of(template).collect();
-    let (mut others, mut found) = (users(state, group), Vec::new());
-    while let Some(at) =
-        others.iter().position(|it| names_of(&it.1.template).any(|it| names.contains(it)))
-    {
-        let (_, spec, count) = others.swap_remove(at);
-        names.extend(names_of(&spec.template));
-        found.push((spec, count));
+    let (all, mut by_name) = (users(state, group), BTreeMap::<&str, Vec<usize>>::new());
+    for (position, (_, spec, _)) in all.iter().enumerate() {
+        names_of(&spec.template).for_each(|name| by_name.entry(name).or_default().push(position));
     }
+    let (mut pending, mut found): (Vec<&str>, _) =
+        (names.iter().copied().collect(), BTreeSet::new());
+    while let Some(name) = pending.pop() {
+        for position in
+            by_name.remove(name).into_iter().flatten().filter(|position| found.insert(*position))
+        {
+            pending.extend(names_of(&all[position].1.template).filter(|name| names.insert(*name)));
+        }
+    }
+    let found = found.into_iter().map(|position| (all[position].1, all[position].2)).collect();
     (names, found)
 }
 
@@ -231,8 +237,10 @@ fn decide(state: &State, view: View<'_>, group: &Path, spec: &Spec) -> Result<Si
     };
     let size = Scalar(missing.values().fold(0, |sum, it| it.0.saturating_add(sum)));
     check_creation(state, view, &spec.needs, (&volume, size))?;
-    let (names, _) = companions(state, group, &spec.template);
+    // A plan decides this for every service, and a new project needs none of these names.
+    let names = std::cell::LazyCell::new(|| companions(state, group, &spec.template).0);
     let agent = home.map(|(it, _)| it.id).or_else(|| {
+        records(state, group).next()?;
         let mut existing = names.iter().filter_map(|it| find(state, group, it));
         existing.find_map(|it| agent_of(view, it))
     });
@@ -250,8 +258,12 @@ fn join_replicas(
     (volume, mut agent): (&str, Option<AgentId>),
     is_user: impl Fn(&Service) -> bool,
 ) -> Result<Option<AgentId>, String> {
-    let own = services(state, group)
-        .filter(|it| !it.is_removed && is_user(it) && it.id.parent().as_ref() == Some(group));
+    let own = services(state, group).filter(|it| {
+        it.replicas().next().is_some()
+            && !it.is_removed
+            && is_user(it)
+            && it.id.parent().as_ref() == Some(group)
+    });
     for service in own {
         let tied = service.replicas().filter(|(it, _)| it.passes_data_to(&service.current));
         for home in tied.filter_map(|(it, _)| anonymous::home(state, view.cluster, it)) {

@@ -15,6 +15,7 @@ use crate::model::{
     Instance, Needs, Path, Service, State, StopCause, Uuid, VolumeOwner, VolumeRecord, Workload,
 };
 use crate::placement::{match_volumes, size, volume_name};
+use crate::template::VolumeKind;
 
 /// One persistent volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,7 @@ pub struct Listed {
     pub is_group: bool,
     /// What a group volume stands for.
     pub origin: Option<String>,
+    pub kind: Option<VolumeKind>,
 }
 
 /// What a volume is used for.
@@ -155,6 +157,7 @@ fn describe(
         is_retained,
         is_group: record.owner == VolumeOwner::Group,
         origin: record.origin.clone(),
+        kind: record.kind,
     };
     let lost = lost.iter().cloned().map(named);
     let Some(holding) = locate(cluster, &record.instance) else { return lost.collect() };

@@ -9,7 +9,9 @@ use statemachine::resources::{Name, Resource, Resources, Scalar, Value};
 use super::holding::Holding;
 use super::name::persistence_id;
 use crate::model::{Instance, Needs, Path};
-use crate::placement::{Shortage, Source, available, into_volume, match_volumes, size};
+use crate::placement::{
+    Shortage, Source, available, into_volume, is_shared_with_role, match_volumes, reserved_by, size,
+};
 
 /// The operations that let a reservation hold a definition, in their order.
 #[derive(Clone, Debug, Default)]
@@ -41,13 +43,15 @@ pub enum Lack {
 impl Resize {
     /// Computes the operations, from the instance's reservation and its agent's unused resources.
     pub(crate) fn of(
+        cluster: &statemachine::State,
         holding: Holding<'_>,
         (service, instance): (&Path, &Instance),
         needs: &Needs,
     ) -> Result<Self, Lack> {
-        let own = holding.rest();
+        let mut own = holding.rest();
+        own.add_all(&shared_with_role(cluster, holding, needs));
         let mut pool = own.clone();
-        pool.add_all(&reservable(holding));
+        pool.add_all(&reservable(holding, needs));
         let (all, mut resize) = (pool.clone(), Self::default());
         let ports = host_ports(needs, &instance.ports, &own, &pool);
         let source = Source::Reservation(holding.labels, &ports);
@@ -79,13 +83,49 @@ impl Resize {
     }
 }
 
+/// Returns what the instance uses or can use of its role's reservation, as it would be in its own.
+fn shared_with_role(
+    cluster: &statemachine::State,
+    holding: Holding<'_>,
+    needs: &Needs,
+) -> Resources {
+    let Some(volume) = holding.volumes().next() else { return Resources::default() };
+    if !holding.agent.total.iter().any(|resource| is_shared_with_role(needs, resource)) {
+        return Resources::default();
+    }
+    let is_own = |resources: &Resources| {
+        resources.iter().any(|resource| reserved_by(resource, holding.labels))
+    };
+    let executors: Vec<_> = cluster
+        .executors_on(holding.agent.id)
+        .filter(|executor| is_own(&executor.resources))
+        .collect();
+    let tasks =
+        holding.agent.tasks.iter().filter_map(|key| cluster.tasks.get(key)).filter(|task| {
+            let is_in_pod = executors
+                .iter()
+                .any(|executor| task.executor.as_ref() == Some(&executor.key.executor));
+            !task.state.is_terminal() && (is_in_pod || is_own(&task.resources))
+        });
+    let free = available(holding.agent);
+    let all = tasks
+        .map(|task| &task.resources)
+        .chain(executors.iter().map(|executor| &executor.resources))
+        .chain([&free]);
+    let shared = all.flatten().filter(|resource| is_shared_with_role(needs, resource));
+    shared
+        .map(|resource| Resource { reservations: volume.reservations.clone(), ..resource.clone() })
+        .collect()
+}
+
 /// Returns the agent's unused resources as they would be in the reservation.
-fn reservable(holding: Holding<'_>) -> Resources {
+fn reservable(holding: Holding<'_>, needs: &Needs) -> Resources {
     let Some(volume) = holding.volumes().next() else { return Resources::default() };
     let below = volume.unreserved().reservations;
     let free = available(holding.agent);
     let usable = free.iter().filter(|it| {
         it.reservations == below
+            && !is_shared_with_role(needs, it)
             && it.volume_id().is_none()
             && !it.revocable
             && it.provider.is_none()
@@ -95,10 +135,13 @@ fn reservable(holding: Holding<'_>) -> Resources {
 
 /// Returns the reserved resources that a running instance does not use. Volumes never shrink.
 pub(crate) fn excess(holding: Holding<'_>, instance: &Instance, needs: &Needs) -> Resources {
+    let mut pool = holding.agent.total.filtered(|resource| is_shared_with_role(needs, resource));
+    pool.add_all(&holding.rest());
     let needs = Needs { volumes: Vec::new(), ..needs.clone() };
-    let taken =
-        Source::Reservation(holding.labels, &instance.ports).take(&needs, &holding.rest(), 0);
-    let unused = taken.map(|(_, unused)| unused).unwrap_or_default();
+    let taken = Source::Reservation(holding.labels, &instance.ports).take(&needs, &pool, 0);
+    let unused = taken
+        .map(|(_, unused)| unused.filtered(|resource| reserved_by(resource, holding.labels)))
+        .unwrap_or_default();
     if unused.is_empty() || available(holding.agent).contains(&unused) {
         unused
     } else {
@@ -137,7 +180,7 @@ impl From<Shortage> for Lack {
     fn from(shortage: Shortage) -> Self {
         match shortage {
             Shortage::Amount { name, needed, available } => {
-                let names = ["cpus", "mem", "disk", "gpus", "ports"];
+                let names = ["cpus", "mem", "disk", "gpus", "network_bandwidth", "ports"];
                 let name = names.into_iter().find(|it| *it == name.as_str()).unwrap_or("resources");
                 Self::Amount { name, needed, available }
             }

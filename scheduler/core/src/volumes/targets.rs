@@ -15,7 +15,7 @@ use super::resize::port_ranges;
 use super::units::{Part, Unit};
 use crate::host::View;
 use crate::model::{self, Amounts, DiskType, Field, Needs, Operator, Path, State, Workload};
-use crate::placement::{self, available, available_quantities, is_eligible, size};
+use crate::placement::{self, available, is_eligible, regular_quantities, size};
 
 const NONE_SUITABLE: &str = "no other active, upgraded agent satisfies the constraints of its users and has no volume of that name";
 const NO_CAPACITY: &str =
@@ -205,7 +205,7 @@ pub(crate) fn choose_target(
             })
     };
     let has_room = |agent: &&Agent| {
-        let (free, mut pool) = (available_quantities(agent), available(agent));
+        let (free, mut pool) = (regular_quantities(agent), available(agent));
         let total = arriving(agent).into_iter().fold(demand(transfer), |sum, it| {
             take_space((state, view), it, agent, &mut pool);
             sum.plus(1, demand(it))
@@ -222,7 +222,7 @@ pub(crate) fn choose_target(
         let neighbors = peers(agent) + members.iter().filter(|it| **it == agent.id).count();
         // It may have failed together with the former leader.
         let is_awaited = !agent.connection.is_connected();
-        let free_memory = available_quantities(agent).get(&Name::Mem).0;
+        let free_memory = regular_quantities(agent).get(&Name::Mem).0;
         (is_awaited, neighbors, arriving(agent).len(), -free_memory)
     };
     let best = suitable.iter().copied().filter(has_room).min_by_key(rank);

@@ -71,6 +71,7 @@ pub(super) fn definition(
                 .iter()
                 .filter_map(|it| rule(it).ok())
                 .collect(),
+            preferences: Vec::new(),
             avoids_unreserved: avoids("*"),
             avoids_reserved: avoids(role),
         },

@@ -115,7 +115,13 @@ fn labels(map: &Value) -> Labels {
 fn resources(of: &Value) -> Resources {
     let amount = |name: &str| Amount::of(of[name].number());
     let gpus = of["gpus"].number() as u32;
-    Resources { cpus: amount("cpus"), mem: amount("mem"), disk: amount("disk"), gpus }
+    Resources {
+        cpus: amount("cpus"),
+        mem: amount("mem"),
+        disk: amount("disk"),
+        gpus,
+        bandwidth: Amount::default(),
+    }
 }
 
 fn image(shape: &Shape<'_>, container: &Value) -> Option<Image> {

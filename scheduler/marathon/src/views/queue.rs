@@ -102,6 +102,7 @@ fn reason(
         | Obstacle::Inactive
         | Obstacle::Maintenance
         | Obstacle::Unhealthy(_)
+        | Obstacle::Overused
         | Obstacle::Held
         | Obstacle::Claimed(_) => "AgentMaintenance",
         Obstacle::RemoteRegion

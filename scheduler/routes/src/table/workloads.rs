@@ -43,6 +43,16 @@ routes! {
     PROJECT = GET "projects/{id}", () => ProjectRecords, Member, LARGE, Safe;
     /// Set or delete some of those records
     CHANGE_PROJECT = POST "projects/{id}", ChangeProject => () | Plan, Member, LARGE, Replayed;
+    /// Delete the records, removed definitions, host names and group of a project that has no service or job
+    DELETE_PROJECT = DELETE "projects/{id}", () => () | Plan, Member, LARGE, Replayed;
+
+    /// List the releases of a Compose project
+    RELEASES = GET "releases/{id}" [number], () => Releases, Member, LARGE, Safe;
+    /// Start a release, which the leader carries out
+    START_RELEASE = PUT "releases/{id}" [force, sharesWith, recreate, renew, noRecreate],
+        DefineRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;
+    /// Start a release that restores an earlier one
+    ROLL_BACK_RELEASE = POST "releases/{id}/rollback", RollBackRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;
 
     /// Create or replace a list of Marathon apps
     MARATHON_APPS = PUT "marathon/apps" [force, forceUnsatisfiable, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;
@@ -153,6 +163,14 @@ routes! {
     SHARE = POST "namespaces/{name}/share", SharedDirectory => () | Plan, Administrator, LARGE, Replayed;
     /// Revoke a directory that no workload mounts
     UNSHARE = POST "namespaces/{name}/unshare", SharedDirectory => () | Plan, Administrator, LARGE, Replayed;
+    /// Let a namespace publish reserved ports
+    GRANT_PORTS = POST "namespaces/{name}/grant-ports", GrantedPorts => () | Plan, Administrator, LARGE, Replayed;
+    /// Revoke ports that no service publishes
+    REVOKE_PORTS = POST "namespaces/{name}/revoke-ports", GrantedPorts => () | Plan, Administrator, LARGE, Replayed;
+    /// Close the projects of a namespace to each other
+    ISOLATE_NAMESPACE = POST "namespaces/{name}/isolate", () => () | Plan, Administrator, LARGE, Replayed;
+    /// Open the default networks of its projects to each other
+    OPEN_NAMESPACE = POST "namespaces/{name}/open", () => () | Plan, Administrator, LARGE, Replayed;
     /// List the principals that may run frameworks
     FRAMEWORK_GRANTS = GET "framework-grants", () => FrameworkGrants, Administrator, LARGE, Safe;
     /// Let a principal run a framework
@@ -177,6 +195,8 @@ routes! {
 
     /// Deploy a self-contained Compose file
     COMPOSE = POST "compose" [force], ComposeFile => Composed | ComposePlan, Member, 1 << 20, Safe;
+    /// Show the stored Compose files of a project
+    COMPOSE_SOURCE = GET "compose/{id}" [release], () => StoredSource, Member, LARGE, Safe;
     /// Describe the routes of services and jobs
     WORKLOADS_DESCRIPTION = GET "openapi.json", () => Value, Member, LARGE, Safe;
 }

@@ -15,6 +15,12 @@ pub struct ComposeFile {
     /// In the syntax of `.env`.
     pub variables: String,
     pub remove_orphans: bool,
+    /// The release that `file` is an edit of. It provides the other variables, local files, secrets and builds.
+    pub release: Option<u64>,
+    /// Edits of that release's further Compose files, by name.
+    pub other_files: BTreeMap<String, String>,
+    /// Whether to back up the project's volumes first.
+    pub snapshot: bool,
 }
 
 /// The records to set. Null deletes one, and the others stay.
@@ -23,6 +29,8 @@ pub struct ComposeFile {
 pub struct ChangeProject {
     pub images: BTreeMap<String, Option<String>>,
     pub homes: BTreeMap<String, Option<HostPaths>>,
+    /// Closes the project to the others of its namespace, or opens it. Null changes nothing.
+    pub isolated: Option<bool>,
 }
 
 body! {
@@ -32,6 +40,8 @@ body! {
         pub images: BTreeMap<String, String>,
         /// By the last segment of a removed service's id.
         pub homes: BTreeMap<String, HostPaths>,
+        /// Whether it neither reaches other projects, nor they it, whatever its namespace's setting.
+        pub isolated: bool,
     }
 
     /// The host paths that a service has written to.
@@ -44,6 +54,9 @@ body! {
     /// A deployed project. One without services has neither a deployment nor a plan.
     pub struct Composed {
         pub group: String,
+        /// It has no deployment while it waits.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub release: Option<u64>,
         pub secrets: Vec<String>,
         pub warnings: Vec<String>,
         #[serde(skip_serializing_if = "Vec::is_empty")]

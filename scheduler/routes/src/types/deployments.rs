@@ -60,6 +60,9 @@ body! {
         pub deployment: Deployment,
         /// The services that the current step waits for.
         pub pending: Vec<ServiceSummary>,
+        /// Once it has succeeded, what does not work although that is no failure.
+        #[serde(default)]
+        pub warnings: Vec<String>,
     }
 
     /// What a request would do to services.

@@ -26,6 +26,16 @@ body! {
         pub unconfined: Vec<String>,
         /// The directories of the hosts that it may mount.
         pub shares: Vec<SharedDirectory>,
+        /// The reserved ports that it may publish.
+        pub ports: Vec<u16>,
+        /// Whether its projects cannot connect to each other.
+        pub isolated: bool,
+    }
+
+    #[serde(deny_unknown_fields)]
+    pub struct GrantedPorts {
+        /// Each for both TCP and UDP.
+        pub ports: Vec<u16>,
     }
 
     #[serde(deny_unknown_fields)]

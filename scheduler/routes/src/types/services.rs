@@ -184,6 +184,8 @@ body! {
         pub skipped_edits: Vec<String>,
         /// Whether any of those edits is more than a deletion. Older masters omit it.
         pub has_stale_files: Option<bool>,
+        /// Describes the latest step of autoscaling, with its time and its measurement.
+        pub last_scaling: Option<String>,
         /// Newest first.
         pub versions: Vec<Version>,
         /// Newest first.

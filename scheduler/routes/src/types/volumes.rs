@@ -1,5 +1,7 @@
 //! Persistent volumes, and what exists without a definition.
 
+use scheduler_core::template::VolumeKind;
+
 words! {
     VolumeState {
         InUse = "in-use",
@@ -36,6 +38,8 @@ body! {
         pub volumes: Vec<Volume>,
         /// Whether the feature level allows files with metadata, and the `origin`, `subpath` and `host` of a group volume.
         pub accepts_metadata: bool,
+        /// Whether the cluster has feature level 7, which allows private networks, and the `kind` and `prunes` of a group volume.
+        pub has_level_7: bool,
     }
 
     /// A persistent volume of the built-in scheduler.
@@ -64,6 +68,8 @@ body! {
         pub shared: bool,
         /// What a group volume stands for, from the definition that created it.
         pub origin: Option<String>,
+        /// What a group volume is for. Unset if it was created before feature level 7, or found on an agent.
+        pub kind: Option<VolumeKind>,
     }
 
     pub struct UndefinedWorkloads {

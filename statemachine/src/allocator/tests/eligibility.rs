@@ -412,7 +412,7 @@ fn flags_control_gpu_filtering_and_fair_sharing_exclusions() {
     world.launch(framework, "t", "gpus:1");
     for (unshared, expected) in [(vec![], 1.0), (vec![Name::Gpus], 0.0)] {
         world.settings.unshared = unshared;
-        let tree = crate::allocator::tree::Tree::new(&world.state, &world.settings, 0);
+        let tree = crate::allocator::tree::Tree::new(&world.state, &world.settings, 0, None);
         let role = tree
             .children(crate::allocator::tree::ROOT, crate::allocator::siblings::PartitionMask::ALL)
             .next()

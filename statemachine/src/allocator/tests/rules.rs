@@ -45,7 +45,7 @@ fn check_share(act: impl FnOnce(&mut World, FrameworkId), expected: f64) {
     world.agent("cpus:4;mem:4096;ports:[1-10];cpus(a):4");
     let framework = world.framework(&["a"]);
     act(&mut world, framework);
-    let tree = Tree::new(&world.state, &world.settings, 0);
+    let tree = Tree::new(&world.state, &world.settings, 0, None);
     let role = tree.children(ROOT, PartitionMask::ALL).next().expect("a role");
     let share = tree.share(role);
     assert!((share - expected).abs() < 1e-9, "{share} is not {expected}");

@@ -42,6 +42,13 @@ impl Decide for Reactivate {
         if !agent.deactivated {
             return Err(Rejection::Invalid("Agent is not deactivated".into()));
         }
+        if state.is_in_maintenance(self.agent) && state.outlasts_maintenance(agent) {
+            let reason = format!(
+                "Agent is down for maintenance; run `mesolith maintenance stop {}`",
+                state.agent_text(self.agent)
+            );
+            return Err(Rejection::Invalid(reason.into()));
+        }
         draft.record(AgentReactivated { id: self.agent });
         Ok(Reply::Done)
     }

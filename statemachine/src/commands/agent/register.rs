@@ -78,7 +78,11 @@ const UNDELIVERED: Termination = Termination {
 impl Decide for Register {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
         let machine = self.description.machine();
-        if draft.state().is_down(&machine) {
+        let returning = self.agent.and_then(|id| draft.state().agents.get(&id));
+        let is_drained_node = returning.is_some_and(|agent| {
+            agent.drain.is_some() && draft.state().outlasts_maintenance(agent)
+        });
+        if draft.state().is_down(&machine) && !is_drained_node {
             let reason = format!("machine {machine} is down for maintenance");
             return Err(Rejection::AgentDismissed(reason.into()));
         }

@@ -8,7 +8,7 @@ use crate::events::agent::removal::AgentUnregistered;
 use crate::model::effect::Directive;
 use crate::types::id::{AgentId, Session};
 use crate::types::rejection::Rejection;
-use crate::types::status::{Reason, TaskState};
+use crate::types::status::{Reason, Source, Status, TaskState};
 
 /// An agent's request to leave the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,6 +29,13 @@ pub(super) const LEFT: Termination = Termination {
 /// The status of tasks on a machine that goes down for maintenance.
 const DOWN: Termination =
     Termination { message: "Agent's machine is down for maintenance", ..LEFT };
+
+impl Status {
+    /// Returns whether the master ended the task because its machine went down for maintenance. Mesos has no reason code for that.
+    pub fn is_lost_to_maintenance(&self) -> bool {
+        self.source == Source::Master && self.message.as_deref() == Some(DOWN.message)
+    }
+}
 
 impl Decide for Unregister {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {

@@ -1,8 +1,11 @@
 //! Lookups and updates of the maintenance schedule and of inverse offers.
 
 use super::State;
+use crate::model::agent::Agent;
 use crate::model::effect::{Effect, FrameworkMessage};
 use crate::model::maintenance::{InverseOffer, Machine, Mode, Unavailability, Window};
+use crate::types::capability::agent::RELOCATES;
+use crate::types::feature_level::FeatureLevel;
 use crate::types::id::{AgentId, FrameworkId};
 
 impl State {
@@ -18,6 +21,18 @@ impl State {
     /// Returns whether a machine is down.
     pub(crate) fn is_down(&self, machine: &Machine) -> bool {
         self.maintenance.machines.get(machine).is_some_and(|(mode, _)| *mode == Mode::Down)
+    }
+
+    /// Returns whether the machine of a known agent is down for maintenance.
+    pub fn is_in_maintenance(&self, agent: AgentId) -> bool {
+        self.maintenance.agents.contains(&agent)
+            && self.agents.get(&agent).is_some_and(|known| self.is_down(&known.machine()))
+    }
+
+    /// Returns whether an agent stays registered while its machine is down. Only managed nodes do.
+    pub(crate) fn outlasts_maintenance(&self, agent: &Agent) -> bool {
+        agent.description.capabilities.has(RELOCATES)
+            && self.cluster.feature_level >= FeatureLevel::CONDITIONS
     }
 
     /// Records whether an agent's machine is scheduled. If it no longer is, its inverse offers are rescinded.

@@ -57,7 +57,7 @@ impl Components {
         }
         let reference = Reference::Mount(path);
         let fetched = self.store.fetch((&task.framework_id, &task.task_id), reference).await;
-        let (files, entries, Layout { subpath, checkout, .. }) =
+        let (files, entries, Layout { subpath, checkout, prunes, .. }) =
             match fetched.map_err(io::Error::other)? {
                 Content::Directory(files) => (files, Vec::new(), Layout::default()),
                 Content::Tree(entries, layout) => (BTreeMap::new(), entries, layout),
@@ -76,6 +76,7 @@ impl Components {
                     workload: container.message.workload.as_deref().unwrap_or_default(),
                     is_job: container.message.is_job,
                     checkout: &checkout,
+                    prunes,
                 };
                 skipped = merge((&directory, &opened), (&record, None), upload)?;
             } else if let Some(image) =

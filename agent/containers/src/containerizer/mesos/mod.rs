@@ -441,6 +441,7 @@ impl Components {
 
     fn kill(&self, container_id: &str, grace: Duration) {
         let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+        self.isolation.isolators.iter().for_each(|isolator| isolator.before_kill(container_id));
         self.launcher.order(container_id, ShimCommand::Kill { grace_ms });
     }
 

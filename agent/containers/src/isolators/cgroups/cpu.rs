@@ -1,5 +1,8 @@
 //! Isolator `cgroups/cpu`: sets CPU shares from requests and CFS quotas from limits.
+//!
+//! The task of a preemptible job gets `cpu.idle`: it runs only while no other container wants its CPU.
 
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +14,7 @@ use agent_shim::cgroups::{Cgroups, Subsystem};
 use agent_shim::container::spec::Spec;
 use cgroups_rs::cpu::CpuController;
 use protocol::v1;
+use task_usage::load::NORMAL_MILLICPUS;
 
 use super::{not_set, prepare};
 use crate::container::Container;
@@ -32,6 +36,8 @@ const PERIOD_US: f64 = 100_000.0;
 const QUOTA_US_MIN: f64 = 1_000.0;
 /// The kernel's maximum CFS quota. A larger limit is treated as unlimited.
 const QUOTA_US_MAX: f64 = ((1_u64 << 44) - 1) as f64;
+/// The file that gives a cgroup the `SCHED_IDLE` policy, from Linux 5.15 on. Its weight then cannot be set.
+const IDLE: &str = "cpu.idle";
 const MICROSECONDS: f64 = 1e6;
 const NANOSECONDS: f64 = 1e9;
 
@@ -70,7 +76,14 @@ impl Cpu {
         } else {
             weight(&[v1::Resource::scalar("cpus", scalar(resources, "cpus"))], is_unified)
         };
-        controller.set_shares(shares).map_err(&failed)?;
+        // A command task never grows, so it keeps the minimum that stands in for `cpu.idle`.
+        let has_minimum = || {
+            share.unreserved > 0
+                && controller.shares().is_ok_and(|now| now == weight(&[], is_unified))
+        };
+        if !files::number(directory, IDLE).map_or_else(has_minimum, |idle| idle == 1) {
+            controller.set_shares(shares).map_err(&failed)?;
+        }
         let limit = share.limits.cpus.or(self.limits_requests.then(|| share.cpus()));
         let mut quota = quota_us(limit);
         if !is_unified
@@ -97,9 +110,29 @@ impl Isolator for Cpu {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         prepare(&self.cgroups, Subsystem::Cpuacct, container, spec)?;
-        match prepare(&self.cgroups, Subsystem::Cpu, container, spec)? {
-            Some(directory) => self.apply(&directory, &container.share),
-            None => Ok(()),
+        let Some(directory) = prepare(&self.cgroups, Subsystem::Cpu, container, spec)? else {
+            return Ok(());
+        };
+        self.apply(&directory, &container.share)?;
+        if container.message.is_preemptible && fs::write(directory.join(IDLE), "1").is_err() {
+            let is_unified = self.cgroups.is_unified();
+            let controller = CpuController::new(directory.clone(), is_unified);
+            controller.set_shares(weight(&[], is_unified)).map_err(not_set(&directory))?;
+        }
+        if self.weighs_only_reservations && starts_with_normal_weight(container) {
+            let doing = format!("cannot set the weight of cgroup {}", directory.display());
+            self.cgroups
+                .set_weight(&container.id, NORMAL_MILLICPUS)
+                .map_err(|source| IsolateError::Io { doing, source })?;
+        }
+        Ok(())
+    }
+
+    /// An idle task on a busy host could neither handle its signal nor release its memory.
+    fn before_kill(&self, container_id: &str) {
+        let directory = self.cgroups.directory(Subsystem::Cpu, container_id);
+        if files::number(&directory, IDLE) == Some(1) {
+            let _ = fs::write(directory.join(IDLE), "0");
         }
     }
 
@@ -125,6 +158,15 @@ impl Isolator for Cpu {
             read_times(&directory, self.cgroups.is_unified(), statistics);
         }
     }
+}
+
+/// Returns whether a container is a small service. The agent's runtime adjusts its weight afterwards.
+fn starts_with_normal_weight(container: &Container) -> bool {
+    let reserved = container.share.reserved();
+    container.is_service()
+        && container.parent_sandbox().is_none()
+        && reserved.iter().all(|resource| resource.revocable.is_none())
+        && scalar(reserved, "cpus") * 1000.0 < NORMAL_MILLICPUS as f64
 }
 
 /// Returns the quota of a v1 cgroup, if it has one.

@@ -104,6 +104,9 @@ impl Isolator for DockerLimits {
         self.implied.iter().try_for_each(|isolator| isolator.prepare(container, spec))?;
         let mut written = Vec::new();
         for (key, subsystem, file, value) in settings(options, cgroups, &container.id)? {
+            if key == "cpu-shares" && container.message.is_preemptible {
+                return Err(reject(key, "cannot raise the idle priority of a preemptible job"));
+            }
             let failed = |why: String| reject(key, format!("cannot be applied: {why}"));
             cgroups.open(subsystem).map_err(failed)?;
             super::prepare(cgroups, subsystem, container, spec)?;
@@ -135,6 +138,12 @@ impl Isolator for DockerLimits {
         Ok(())
     }
 
+    fn before_kill(&self, container_id: &str) {
+        self.implied_for(container_id)
+            .iter()
+            .for_each(|isolator| isolator.before_kill(container_id));
+    }
+
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
         self.implied_for(container_id).iter().find_map(|isolator| isolator.watch(container_id))
     }
@@ -159,6 +168,13 @@ impl Isolator for DockerLimits {
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
         self.implied.iter().try_for_each(|isolator| isolator.cleanup(container_id))
     }
+}
+
+/// Returns whether a container has the parameter `cpu-shares`.
+pub fn has_explicit_weight(runtime_dir: &Path, container_id: &str) -> bool {
+    let record = fs::read(runtime_dir.join(container_id).join(RECORD)).unwrap_or_default();
+    let written: Vec<(PathBuf, String)> = serde_json::from_slice(&record).unwrap_or_default();
+    written.iter().any(|(file, _)| file.ends_with("cpu.shares") || file.ends_with("cpu.weight"))
 }
 
 fn cannot_write(file: &Path) -> impl FnOnce(std::io::Error) -> IsolateError {

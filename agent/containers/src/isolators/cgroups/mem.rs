@@ -41,6 +41,12 @@ impl Memory {
         Self { cgroups, pressure: Arc::default(), limits_swap }
     }
 
+    /// Also limits swap if `is_wanted` and the kernel accounts for it.
+    pub(crate) fn limiting_swap_if_possible(self, is_wanted: bool) -> Self {
+        let is_possible = self.cgroups.top(Subsystem::Memory).join(self.swap_file()).exists();
+        Self { limits_swap: self.limits_swap || is_wanted && is_possible, ..self }
+    }
+
     /// Fails if swap is to be limited but the kernel does not account for it.
     pub(crate) fn check_swap(&self) -> Result<(), String> {
         let file = self.swap_file();
@@ -84,7 +90,7 @@ impl Memory {
             let sockets = directory.join("memory.kmem.tcp.limit_in_bytes");
             let _ = kernel_files::write(sockets, &hard.to_string());
         }
-        if self.limits_swap && !is_raised {
+        if self.limits_swap && !is_raised && hard >= 0 {
             limit_swap().map_err(&failed)?;
         }
         Ok(())

@@ -132,8 +132,14 @@ impl DockerRuntime {
         if has_private_ipc {
             let requested =
                 options.shm_bytes.or(linux.shm_size.map(|size_mb| u64::from(size_mb) << 20));
-            let size_bytes =
-                requested.or(self.flags.default_container_shm_size).or(Some(SHM_BYTES));
+            // Shared memory counts towards a job's memory limit, so it needs no lower limit of its own.
+            let of_job = if container.message.is_job {
+                agent_model::allocation::scalar(container.share.reserved(), "mem")
+            } else {
+                0.0
+            };
+            let default = SHM_BYTES.max((of_job as u64).saturating_mul(1 << 20));
+            let size_bytes = requested.or(self.flags.default_container_shm_size).or(Some(default));
             let tmpfs = Tmpfs { size_bytes, has_no_programs: true, ..Tmpfs::default() };
             file_system.add_tmpfs(Path::new(SHARED_MEMORY), tmpfs);
         }

@@ -75,6 +75,11 @@ pub(crate) fn named_by(volume: &v1::Volume) -> Option<&str> {
     new.or_else(|| volume.host_path.as_deref().filter(|path| path.starts_with('/')))
 }
 
+/// Returns whether a confined container keeps its image's file, because the host lacks one such as `/etc/timezone`.
+fn is_omitted(container: &Container, path: &str) -> bool {
+    container.is_confined() && docker_options::is_public_file(path) && !Path::new(path).exists()
+}
+
 impl Isolator for HostPaths {
     fn name(&self) -> &'static str {
         "volume/host_path"
@@ -93,7 +98,8 @@ impl Isolator for HostPaths {
     }
 
     fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        for path in container.volumes().filter_map(named_by).map(Path::new) {
+        let paths = container.volumes().filter_map(named_by);
+        for path in paths.filter(|path| !is_omitted(container, path)).map(Path::new) {
             let may_create = (spec.docker.is_some() || !self.creatable.is_empty())
                 && !container.is_confined()
                 && path.extension().is_none_or(|extension| extension != "sock");
@@ -109,7 +115,7 @@ impl Isolator for HostPaths {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
-            if let Some(path) = named_by(volume) {
+            if let Some(path) = named_by(volume).filter(|path| !is_omitted(container, path)) {
                 // In the place of a missing shared directory, a new one would keep the results on this host.
                 if !container.is_confined() {
                     self.create_missing(Path::new(path), spec).map_err(|source| {

@@ -48,6 +48,8 @@ pub(crate) struct Upload<'a> {
     pub(crate) is_job: bool,
     /// Identifies the client's directory.
     pub(crate) checkout: &'a str,
+    /// Whether the client has stated that each file that it lacks is meant to be deleted.
+    pub(crate) prunes: bool,
 }
 
 /// An edit that a volume has not received.
@@ -67,7 +69,7 @@ pub(crate) fn record_path(work_dir: &Path, volume: &agent_model::volume::Volume)
 pub(crate) fn merge(
     (directory, root): (&Path, &File),
     (record_path, inner): (&Path, Option<&str>),
-    Upload { entries, workload, is_job, checkout }: Upload<'_>,
+    Upload { entries, workload, is_job, checkout, prunes }: Upload<'_>,
 ) -> io::Result<Vec<Skipped>> {
     let parent = directory.parent().unwrap_or(directory);
     let volumes = inner.and(parent.parent()).unwrap_or(parent);
@@ -93,7 +95,7 @@ pub(crate) fn merge(
     let top = entries.first().filter(|_| is_new);
     top.map_or(Ok(()), |it| tree::set_metadata(directory, it))?;
     let edits = volume.compare(&record.files, &new)?;
-    let (edits, mut skipped) = select(edits, &new, |path| record.was_in(checkout, path));
+    let (edits, mut skipped) = select(edits, &new, prunes, |path| record.was_in(checkout, path));
     if !edits.is_empty() {
         let versions = edits.iter().map(|it| (it.path.clone(), it.new.clone())).collect();
         let mut begun = settled;
@@ -117,6 +119,7 @@ pub(crate) fn merge(
 fn select(
     edits: Vec<Edit>,
     new: &BTreeMap<String, Version>,
+    prunes: bool,
     was_uploaded: impl Fn(&str) -> bool,
 ) -> (Vec<Edit>, Vec<String>) {
     // The binary files of a database are valid only together.
@@ -135,10 +138,10 @@ fn select(
         if edit.new.is_some() {
             return is_mixed && edit.is_binary();
         }
-        !was_uploaded(&edit.path)
-            || is_mixed
+        let may_be_data = !was_uploaded(&edit.path)
             || edit.is_binary()
-            || Path::new(&edit.path).ancestors().any(is_placeholder)
+            || Path::new(&edit.path).ancestors().any(is_placeholder);
+        is_mixed || may_be_data && !prunes
     };
     let (held, safe): (Vec<Edit>, Vec<Edit>) =
         edits.into_iter().partition(|it| it.is_conflict() || !it.is_present() && is_unsafe(it));

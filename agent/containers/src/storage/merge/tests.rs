@@ -46,7 +46,13 @@ impl Fixture {
     /// Returns the paths whose edits were not applied.
     fn start_from(&self, checkout: &str, workload: &str, upload: &str) -> String {
         let entries = restrict(&entries(upload), false, None).expect("valid");
-        let upload = Upload { entries: &entries, workload, is_job: workload == "job", checkout };
+        let upload = Upload {
+            entries: &entries,
+            workload,
+            is_job: workload == "job",
+            checkout,
+            prunes: checkout == "pruning",
+        };
         self.merge(None, upload).expect("merged")
     }
 
@@ -146,6 +152,16 @@ fn a_fresh_checkout_deletes_no_ignored_data() {
 }
 
 #[test]
+fn pruning_applies_skipped_deletions_and_keeps_what_a_service_wrote() {
+    let volume = Fixture::new("code=1 edited=1 logo=\0 media media/a=1 page=1");
+    volume.write("edited", "own");
+    volume.write("media/new", "own");
+    assert_eq!(volume.start_from("second", "web", "code=1 media"), "edited logo media/a page");
+    assert_eq!(volume.start_from("pruning", "web", "code=1 media"), "edited");
+    assert_eq!(volume.read("code edited logo media/a media/new page"), "1 own - - own -");
+}
+
+#[test]
 fn bytecode_and_sqlite_hold_back_no_other_edit() {
     let volume = Fixture::new("__pycache__ __pycache__/a=\0a db=SQLite~format~3\0a logo=\0a old=1");
     volume.write("__pycache__/a", "\0own");
@@ -175,7 +191,8 @@ fn a_rollback_undoes_an_interrupted_merge() {
     let mut entries = restrict(&entries("a=2 new=2 x>a z=2"), false, None).expect("valid");
     let link = entries.iter_mut().find(|it| it.path == "x").expect("an entry");
     link.link = Some("too long".repeat(1000));
-    let upload = Upload { entries: &entries, workload: "web", is_job: false, checkout: "first" };
+    let upload =
+        Upload { entries: &entries, workload: "web", checkout: "first", ..Upload::default() };
     volume.merge(None, upload).expect_err("the link cannot be created");
     assert_eq!(volume.read("a new old z"), "2 2 - 1");
     assert_eq!(volume.start("web", "a=1 old=1 z=1"), "");
@@ -201,7 +218,7 @@ fn a_retry_changes_the_modes_that_an_interrupted_merge_has_not_reached() {
     for (target, succeeds) in [("too long".repeat(1000), false), ("z".into(), true)] {
         entries[1].link = Some(target);
         let upload =
-            Upload { entries: &entries, workload: "web", is_job: false, checkout: "first" };
+            Upload { entries: &entries, workload: "web", checkout: "first", ..Upload::default() };
         assert_eq!(volume.merge(None, upload).is_ok(), succeeds);
     }
     assert_eq!(volume.path("z").metadata().expect("a file").mode() & 0o777, 0o700);

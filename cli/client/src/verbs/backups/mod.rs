@@ -5,7 +5,7 @@ mod report;
 pub mod restore;
 pub mod secrets;
 pub mod transfers;
-mod unkept;
+pub(super) mod unkept;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -202,7 +202,6 @@ impl Enable {
 
 /// Backs up the volumes of a project before a release. A new project has none.
 pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()> {
-    unkept::check_group(leader, group).await?;
     if !read(leader, Some(group)).await?.subjects.is_empty() {
         let taken = super::details::time_ms(
             back_up(leader, Some(group.to_owned())).await.context("cannot take the snapshot")?,

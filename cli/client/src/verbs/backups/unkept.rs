@@ -30,7 +30,7 @@ pub(super) async fn warn(leader: &Leader, path: Option<&str>) -> anyhow::Result<
 }
 
 /// Fails if the snapshot of a group would be incomplete.
-pub(super) async fn check_group(leader: &Leader, group: &str) -> anyhow::Result<()> {
+pub(in crate::verbs) async fn check_group(leader: &Leader, group: &str) -> anyhow::Result<()> {
     let Some(lacking) = find(leader, group, None).await? else { return Ok(()) };
     bail!("cannot take the snapshot: it would lack {lacking}")
 }

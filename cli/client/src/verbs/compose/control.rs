@@ -1,8 +1,8 @@
-//! `mesolith compose stop`, `start`, `restart`, `kill` and `rollback`.
+//! `mesolith compose stop`, `start`, `restart` and `kill`.
 
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::Args;
 use routes::types::{ControlAction, ControlGroup, ServiceState};
 
@@ -11,18 +11,17 @@ use super::seeds::volumes_of;
 use super::up::Timeout;
 use crate::client::Leader;
 use crate::say::say;
-use crate::verbs::backups::{restore, transfers};
 use crate::verbs::service::{DeployFlags, Submission};
 
 /// The services that a command acts on.
 #[derive(Debug, Args)]
-struct Selection {
+pub(super) struct Selection {
     /// Only these services
     #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
+    pub(super) services: Vec<String>,
 
     #[command(flatten)]
-    timeout: Timeout,
+    pub(super) timeout: Timeout,
 }
 
 /// The flag of every command that stops containers.
@@ -35,7 +34,7 @@ pub(super) struct GracePeriod {
 
 impl Selection {
     /// Returns the project's group, and the request for the selected services.
-    async fn request(
+    pub(super) async fn request(
         &self,
         leader: &Leader,
         flags: &ProjectFlags,
@@ -185,85 +184,5 @@ impl Restart {
             }
         }
         control(leader, &group, &body, timeout).await
-    }
-}
-
-/// Undo the project's running deployment, or else its latest one, for all of its services
-///
-/// It restores removed services, and runs no step. Each further rollback goes one deployment further back.
-#[derive(Debug, Args)]
-pub(super) struct Rollback {
-    /// Show what would change and whether it fits, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-
-    /// Also return the volumes to the backup of `up --snapshot`. The project is stopped meanwhile
-    #[arg(long)]
-    with_data: bool,
-
-    #[command(flatten)]
-    timeout: Timeout,
-}
-
-impl Rollback {
-    pub(super) async fn run(
-        self,
-        leader: &Leader,
-        flags: &ProjectFlags,
-    ) -> anyhow::Result<ExitCode> {
-        let group = flags.names()?.0.group();
-        if !self.with_data {
-            return self.deploy(leader, &group).await;
-        }
-        let mut selection = backup::api::Selection {
-            path: Some(group.clone()),
-            before_release: true,
-            dry_run: true,
-            ..backup::api::Selection::default()
-        };
-        restore::start(leader, &selection).await?;
-        let predicted = Self { dry_run: true, ..self }.deploy(leader, &group).await?;
-        if self.dry_run || predicted != ExitCode::SUCCESS {
-            return Ok(predicted);
-        }
-        // Neither release may run on the other's data.
-        let all = Selection { services: Vec::new(), timeout: self.timeout };
-        let (_, stop) = all.request(leader, flags, ControlAction::Stop).await?;
-        let mut services = flags.deployed(leader).await?.services;
-        services.retain(|it| !it.step && stop.services.contains(&it.id));
-        // An earlier attempt leaves the whole project stopped.
-        let is_stopped = services.iter().all(|it| it.desired == 0);
-        if is_stopped {
-            say("the project is stopped, so all of its services start after the rollback");
-        }
-        let running = services.into_iter().filter(|it| is_stopped || it.desired > 0);
-        let mut running: Vec<String> = running.map(|it| it.id).collect();
-        ensure!(
-            control(leader, &group, &stop, self.timeout).await? == ExitCode::SUCCESS,
-            "the project has not stopped"
-        );
-        selection.dry_run = false;
-        let restored = async {
-            transfers::follow(
-                leader,
-                &leader.call(routes::RESTORE_VOLUMES.with(&selection)).await?.transfers,
-            )
-            .await
-        };
-        restored
-            .await
-            .context("the project stays stopped; run this again, or `mesolith compose start`")?;
-        let code = self.deploy(leader, &group).await?;
-        let (_, start) = all.request(leader, flags, ControlAction::Start).await?;
-        running.retain(|it| code == ExitCode::SUCCESS && start.services.contains(it));
-        let started =
-            control(leader, &group, &ControlGroup { services: running, ..start }, self.timeout)
-                .await?;
-        Ok(if code == ExitCode::SUCCESS { started } else { code })
-    }
-
-    async fn deploy(&self, leader: &Leader, group: &str) -> anyhow::Result<ExitCode> {
-        let flags = DeployFlags { dry_run: self.dry_run, force: false, wait: self.timeout.flags() };
-        flags.deploy(leader, &[Submission::new(routes::ROLL_BACK_GROUP.at(group))]).await
     }
 }

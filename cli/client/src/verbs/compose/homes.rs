@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use compose::{ANCHOR_PREFIX, Home, Names};
 use routes::types::{HostPaths, Service, VolumeState, Volumes};
+use scheduler_core::template::VolumeKind;
 
 use super::records::Records;
 use crate::client::{Leader, ServiceError};
@@ -22,8 +23,10 @@ pub(super) fn of_service(service: &Service) -> Option<Home> {
 
 /// Returns whether only its placement rules or its `homes` keep a service on its hosts.
 fn needs_record(service: &Service) -> bool {
-    let has_anchor = service.template.group_volumes().any(|it| it.name.starts_with(ANCHOR_PREFIX))
-        || service.template.volumes.iter().any(|it| it.name == ANCHOR_PREFIX);
+    let has_anchor = service.template.group_volumes().any(|volume| {
+        volume.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&volume.name, None))
+            == VolumeKind::Anchor
+    }) || service.template.volumes.iter().any(|it| it.name == ANCHOR_PREFIX);
     let is_placed =
         !service.spec.placement.constraints.is_empty() || service.spec.lifecycle.homes.is_some();
     is_placed && !has_anchor && !service.summary.per_agent

@@ -9,15 +9,14 @@ use clap::Args;
 use compose::{Names, Project, Workload};
 use images::api::Image;
 use images::builder::{Builder, Recipe};
-use images::pack::cluster_name;
 use platform_state::images::{REGISTRY, Reference};
-use platform_state::namespaces::prefix_of;
 use routes::types::Service;
 use scheduler_core::template;
 
 use super::logins;
 use super::project::{ProjectFlags, warn};
 use super::pulled::Pulled;
+use super::tags::Tags;
 use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::verbs::image::{BuilderFlag, checked_name, push};
@@ -42,6 +41,10 @@ pub(super) struct Build {
     /// Pull newer versions of the base images
     #[arg(long)]
     pull: bool,
+
+    /// Have the builder print only the image's id
+    #[arg(long, short)]
+    quiet: bool,
 
     #[command(flatten)]
     builder: BuilderFlag,
@@ -92,6 +95,10 @@ pub(super) struct BuildFlags {
     #[arg(long)]
     no_build: bool,
 
+    /// Whether an earlier step of the same command has provided the images.
+    #[arg(skip)]
+    is_repeated: bool,
+
     /// Whether to run `pull` first [default: each service's `pull_policy`]
     #[arg(long, value_name = "POLICY")]
     pull: Option<PullPolicy>,
@@ -120,7 +127,7 @@ impl Policy {
     pub(super) fn repeated(self) -> Self {
         let flags = BuildFlags {
             build: false,
-            no_build: true,
+            is_repeated: true,
             pull: Some(PullPolicy::Missing),
             ..self.flags
         };
@@ -131,10 +138,7 @@ impl Policy {
 /// The images that a project can use.
 struct Store<'a> {
     leader: &'a Leader,
-    namespace: String,
-    /// Whether images outside the namespaces count too.
-    is_unconfined: bool,
-    pushed: Vec<Image>,
+    tags: Tags,
     builder: Option<Builder>,
 }
 
@@ -151,11 +155,17 @@ impl Build {
         let (mut builds, warnings) = project.builds();
         warn(&warnings);
         builds.retain(|it| self.services.is_empty() || self.services.contains(&it.service));
-        let mut store =
-            Store::read(leader, &project, flags.namespace.as_deref(), self.builder).await?;
-        let switches = [("--no-cache", self.no_cache), ("--pull", self.pull)]
-            .into_iter()
-            .filter(|(_, it)| *it);
+        let mut store = Store::read(
+            leader,
+            &project,
+            flags.namespace.as_deref(),
+            BuildFlags { builder: self.builder, ..BuildFlags::default() },
+        )
+        .await?;
+        let switches =
+            [("--no-cache", self.no_cache), ("--pull", self.pull), ("--quiet", self.quiet)]
+                .into_iter()
+                .filter(|(_, it)| *it);
         let arguments = self.arguments.iter().map(|it| format!("--build-arg={it}"));
         let extra: Vec<String> = arguments.chain(switches.map(|(flag, _)| flag.into())).collect();
         let mut built = Vec::new();
@@ -180,7 +190,7 @@ impl Pull {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let (project, namespace) = (flags.load(&self.services)?, flags.namespace.as_deref());
-        let store = Store::read(leader, &project, namespace, BuilderFlag::default()).await?;
+        let store = Store::read(leader, &project, namespace, BuildFlags::default()).await?;
         let names = Names::new(namespace, &project.name);
         let (mut pulled, mut seen) = (Pulled::read(leader, &names).await?, BTreeSet::new());
         for (key, service) in project.model.entries_of("services") {
@@ -254,7 +264,7 @@ pub(super) async fn resolve(
     workloads: &mut [Workload],
     policy: Policy,
 ) -> anyhow::Result<()> {
-    let mut store = Store::read(leader, project, namespace, policy.flags.builder).await?;
+    let mut store = Store::read(leader, project, namespace, policy.flags).await?;
     let containers = workloads.iter_mut().map(Workload::container_mut);
     let images: Vec<_> =
         containers.filter_map(|container| container.image.as_deref_mut()).collect();
@@ -336,35 +346,14 @@ impl<'a> Store<'a> {
         leader: &'a Leader,
         project: &Project,
         namespace: Option<&str>,
-        flag: BuilderFlag,
+        flags: BuildFlags,
     ) -> anyhow::Result<Self> {
-        let own = prefix_of(&Names::new(namespace, &project.name).group()).to_owned();
-        let pushed = leader.call(routes::IMAGES).await?.images;
-        Ok(Self {
-            leader,
-            namespace: own,
-            is_unconfined: namespace.is_none(),
-            pushed,
-            builder: flag.builder,
-        })
+        let tags = Box::pin(Tags::read(leader, project, namespace, flags.no_build)).await?;
+        Ok(Self { leader, tags, builder: flags.builder.builder })
     }
 
-    /// Returns the pushed image that a name in the file stands for. The images of other namespaces replace none.
     fn find(&self, local: &str) -> Option<&Image> {
-        let plain = cluster_name(local, None);
-        let names = if local.contains('@') {
-            Vec::new()
-        } else if Reference::of_image(local).is_some() {
-            vec![plain]
-        } else {
-            let outside = Some(plain).filter(|it| self.is_unconfined && !it.contains('/'));
-            [cluster_name(local, Some(&self.namespace))].into_iter().chain(outside).collect()
-        };
-        names.iter().map(|it| Reference::split(it)).find_map(|name| {
-            self.pushed
-                .iter()
-                .find(|it| it.name == name.repository && it.tag.as_deref() == Some(name.tag))
-        })
+        self.tags.find(local)
     }
 
     /// Builds an image if that is due, and returns its name on the cluster.
@@ -374,8 +363,9 @@ impl<'a> Store<'a> {
         is_pulled: bool,
         policy: Policy,
     ) -> anyhow::Result<Option<String>> {
-        let (BuildFlags { build: is_requested, no_build, .. }, image) =
+        let (BuildFlags { build: is_requested, no_build, is_repeated, .. }, image) =
             (policy.flags, &build.image);
+        let no_build = no_build || is_repeated;
         let is_due = !no_build && (is_requested || build.is_forced);
         let is_stale = !is_due && self.is_stale(image).await?;
         if is_stale {
@@ -385,6 +375,7 @@ impl<'a> Store<'a> {
         }
         if !is_due && (no_build || !is_stale) {
             if let Some(pushed) = self.find(image) {
+                self.tags.warn_of_moved(image);
                 if pushed.hosts == 0 {
                     say(&format!(
                         "warning: no connected agent has all of {image}; if its hosts are lost, pass --build"
@@ -433,8 +424,7 @@ impl<'a> Store<'a> {
     }
 
     fn name_of(&self, build: &compose::Build) -> anyhow::Result<String> {
-        let namespace = Reference::of_image(&build.image).is_none().then_some(&*self.namespace);
-        Ok(checked_name(&build.image, namespace)
+        Ok(checked_name(&self.tags.own_name(&build.image), None)
             .map_err(|error| build.place.report(error.to_string()))?)
     }
 
@@ -456,24 +446,19 @@ impl<'a> Store<'a> {
         let builder = self.prepare(build).map_err(|it| failed(&it))?;
         say(&format!("building {image} with {builder}"));
         let compose::Build { context, dockerfile, inline, flags, .. } = build;
-        let recipe = Recipe { name: image, context, dockerfile, inline: inline.as_deref(), flags };
+        // Another project's build on this host can move the file's name before the export.
+        let flags = &[flags.clone(), vec![format!("--tag={image}")]].concat();
+        let local = &format!("{REGISTRY}/{name}");
+        let recipe = Recipe { name: local, context, dockerfile, inline: inline.as_deref(), flags };
         builder.build(recipe).map_err(|it| failed(&it))?;
         let current = self
             .find(image)
-            .filter(|it| it.hosts > 0 && Some(&it.id) == builder.id(image).as_ref());
+            .filter(|it| it.hosts > 0 && Some(&it.id) == builder.id(local).as_ref());
         if let Some(current) = current {
             say(&format!("{name} is unchanged"));
             return Ok(current.reference.clone());
         }
-        let saved = builder.export(image).map_err(|it| failed(&it))?;
-        let is_mounted =
-            |path: &&String| build.mounts.iter().any(|it| Path::new(path).starts_with(it));
-        for path in saved.volumes.iter().filter(|it| !is_mounted(it)) {
-            let cause = format!(
-                "an update deletes the files in the image's VOLUME {path}; mount a named volume there"
-            );
-            say(&format!("warning: {}", build.place.report(cause)));
-        }
+        let saved = builder.export(local).map_err(|it| failed(&it))?;
         push(self.leader, &name, &saved).await.with_context(|| format!("cannot push {image}"))
     }
 }

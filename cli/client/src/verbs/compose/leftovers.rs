@@ -1,7 +1,8 @@
 //! Names what a deployment has left out: edits that would overwrite data, and data that no instance has.
 
-use compose::{ANONYMOUS_SUFFIX, Workload};
+use compose::Workload;
 use routes::types::{Volume, VolumeState, Volumes};
+use scheduler_core::template::VolumeKind;
 use task_launch::legacy;
 
 use crate::client::{Leader, ServiceError};
@@ -23,8 +24,10 @@ pub(super) async fn warn_of_skipped_edits(
         for summary in &service.skipped_edits {
             is_stale |= service.has_stale_files.unwrap_or_else(|| legacy::has_stale_files(summary));
             let (name, summary) = (&it.name, plain(summary));
+            let can_prune = it.seeds.iter().any(|seed| !seed.prunes);
+            let other = if can_prune { "; `up --delete-missing` applies deletions" } else { "" };
             say(&format!(
-                "warning: {name}: {summary}; to deploy one, delete its file in the container and restart"
+                "warning: {name}: {summary}; to deploy one, delete its file in the container and restart{other}"
             ));
         }
     }
@@ -74,7 +77,12 @@ pub(super) fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Vol
 
 /// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
 pub(super) fn owner(volume: &Volume) -> Option<String> {
-    let end = format!("-{:.8}{ANONYMOUS_SUFFIX}", volume.instance);
-    let (service, _number) = volume.name.strip_suffix(&end)?.rsplit_once('-')?;
+    let service = match volume.kind {
+        Some(VolumeKind::Anonymous) => {
+            volume.origin.as_deref()?.strip_prefix(&volume.service)?.strip_prefix('/')?
+        }
+        Some(_) => return None,
+        None => VolumeKind::service_of_unrecorded(&volume.name, &volume.instance)?,
+    };
     Some(format!("{}/{service}", volume.service))
 }

@@ -16,12 +16,18 @@ mod logins;
 mod older_masters;
 mod project;
 mod pulled;
+mod purge;
 mod record_jobs;
 mod records;
 mod recreate;
+mod releases;
+mod rollback;
 mod run;
+mod scope;
+mod scripts;
 mod seeds;
 mod stack;
+mod tags;
 mod up;
 mod waits;
 
@@ -54,6 +60,9 @@ pub(crate) struct Compose {
     #[command(flatten)]
     project: ProjectFlags,
 
+    #[command(flatten)]
+    _display: scripts::DisplayFlags,
+
     #[command(subcommand)]
     verb: Verb,
 }
@@ -62,6 +71,7 @@ pub(crate) struct Compose {
 enum Verb {
     Up(up::Up),
     Down(down::Down),
+    Rm(down::Rm),
     Ps(inspect::Ps),
     Logs(inspect::Logs),
     Exec(exec::Exec),
@@ -70,7 +80,8 @@ enum Verb {
     Start(control::Start),
     Restart(control::Restart),
     Kill(control::Kill),
-    Rollback(control::Rollback),
+    Releases(releases::Releases),
+    Rollback(rollback::Rollback),
     /// Replace the project's volumes by a backup, on another host if theirs is lost
     Restore(super::backups::restore::RestoreFlags),
     Config(config::Config),
@@ -79,6 +90,7 @@ enum Verb {
     Cp(copy::Cp),
     Ls(list::Ls),
     Top(exec::Top),
+    Version(scripts::Version),
 }
 
 impl Compose {
@@ -92,6 +104,10 @@ impl Compose {
                 Verb::Down(verb) => {
                     verb.run(leader, project).await.context("cannot remove the project")
                 }
+                Verb::Rm(verb) => {
+                    verb.run(leader, project).await.context("cannot remove the services")
+                }
+                Verb::Version(verb) => verb.run(),
                 Verb::Ps(verb) => {
                     verb.run(leader, project).await.context("cannot list the services")
                 }
@@ -113,6 +129,9 @@ impl Compose {
                 }
                 Verb::Restart(verb) => {
                     verb.run(leader, project).await.context("cannot restart the services")
+                }
+                Verb::Releases(verb) => {
+                    verb.run(leader, project).await.context("cannot list the releases")
                 }
                 Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
                 Verb::Restore(flags) => flags

@@ -55,6 +55,11 @@ pub(super) fn warn(warnings: &[Diagnostic]) {
 }
 
 impl ProjectFlags {
+    /// Returns the value of `-p`, unless it is empty.
+    pub(super) fn given_name(&self) -> Option<&str> {
+        self.project_name.as_deref().filter(|name| !name.is_empty())
+    }
+
     pub(super) fn options(&self, services: &[String]) -> anyhow::Result<Options> {
         let directory = std::env::current_dir().context("cannot read the working directory")?;
         let variables = std::env::vars_os();

@@ -28,6 +28,9 @@ pub(super) fn volumes_of(all: &Volumes, group: &str) -> Existing {
         .filter(|it| it.shared && it.service == group && it.state != VolumeState::Destroying);
     let origins = own.clone().map(|it| (it.name.clone(), it.origin.clone()));
     let mut existing = Existing::new(origins.collect(), all.accepts_metadata);
+    existing.kinds =
+        own.clone().filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
+    existing.lacks_level_7 = !all.has_level_7;
     let located = own.filter(|it| !it.host.is_empty());
     existing.hosts = located.map(|it| (it.name.clone(), it.host.clone())).collect();
     existing
@@ -69,12 +72,13 @@ pub(super) fn add_files(
         };
         let deployed = existing.mount(&id, target);
         let older = deployed.filter(|it| read_only && it.is_uploaded() && !it.has_metadata());
-        let is_unchanged =
-            older.is_some_and(|old| Files::default().add(path, target).is_ok_and(|it| it == *old));
+        let is_unchanged = upload.secrets.is_empty()
+            && older
+                .is_some_and(|old| Files::default().add(path, target).is_ok_and(|it| it == *old));
         let mount = if !upload.is_bind || existing.has_older_masters || is_unchanged {
             files.add(path, target)
         } else {
-            files.add_tree(path).map(|tree| {
+            files.add_tree(path, &upload.secrets).map(|tree| {
                 let source =
                     MountSource::Directory(unless_same(tree, deployed.and_then(Mount::entries)));
                 Mount { path: target.trim_end_matches('/').into(), source, read_only, mode: None }
@@ -111,7 +115,8 @@ fn add_seeds(
             continue;
         }
         let mut own = Files::default();
-        let read = if existing.has_older_masters { plain(&mut own) } else { own.add_tree(path) };
+        let read =
+            if existing.has_older_masters { plain(&mut own) } else { own.add_tree(path, &[]) };
         match read {
             Ok(mut tree) => {
                 if let Some(name) = &volume.subpath {
@@ -122,7 +127,9 @@ fn add_seeds(
                 if tree != volume.seed {
                     let is_merged = !existing.has_older_masters && volume.subpath.is_none();
                     (volume.seed, volume.checkout) = (tree, checkout(path).filter(|_| is_merged));
+                    volume.prunes = false;
                 }
+                volume.prunes |= seed.prunes && volume.subpath.is_none();
                 files.append(own);
             }
             Err(error) if exists => {

@@ -6,7 +6,10 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use compose::{Definition, Project, Secret, Source, Target, Workload};
-use routes::types::{InvalidField, JobChanges, Plan, Secrets};
+use routes::Endpoint;
+use routes::types::{
+    DefineRelease, InvalidField, JobChanges, Plan, ReleasePlan, Secrets, StartedRelease,
+};
 use serde_json::json;
 
 use super::images::{self, Policy};
@@ -93,11 +96,60 @@ impl Stack {
             .at(&self.group)
             .query("origin", &"compose")
             .with_bytes(body.to_string().into());
+        Submission::new(self.with_parameters(change))
+    }
+
+    fn with_parameters<R>(&self, change: Endpoint<(), R>) -> Endpoint<(), R> {
         let change =
             self.parameters.iter().fold(change, |change, (key, value)| change.query(key, value));
-        Submission::new(
-            self.shares_with.iter().fold(change, |change, id| change.query("sharesWith", id)),
+        self.shares_with.iter().fold(change, |change, id| change.query("sharesWith", id))
+    }
+
+    /// Returns the request for a release of some workloads, whose other fields are those of `rest`.
+    pub(super) fn release(
+        &self,
+        workloads: &[Workload],
+        rest: &DefineRelease,
+    ) -> Endpoint<(), StartedRelease> {
+        let mut body = rest.clone();
+        for workload in workloads {
+            match workload.definition.clone() {
+                Definition::Service(service) => body.services.push(service),
+                Definition::Job(job) => body.jobs.push(job),
+            }
+        }
+        self.with_parameters(
+            routes::START_RELEASE.at(&self.group).query("force", &true).with(&body),
         )
+    }
+
+    /// Like [`Self::validate`], in one request, so that it reports all errors at once.
+    pub(super) async fn validate_release(
+        &self,
+        leader: &Leader,
+        rest: &DefineRelease,
+    ) -> anyhow::Result<(Plan, JobChanges)> {
+        let workloads = self.checkable(leader).await?;
+        let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
+            workloads.iter().partition(|workload| workload.kind.is_service());
+        let checked =
+            leader.call_as(self.release(&workloads, rest).query("dryRun", &true).request).await;
+        let ReleasePlan { plan, jobs, .. } =
+            checked.map_err(|error| locate(error, &[("services", &services), ("jobs", &jobs)]))?;
+        print_warnings(&plan);
+        Ok((plan, JobChanges { jobs, ..JobChanges::default() }))
+    }
+
+    /// Returns the workloads without the mounts of secrets that do not exist yet, which the master would reject.
+    async fn checkable(&self, leader: &Leader) -> anyhow::Result<Vec<Workload>> {
+        let mut absent: Vec<_> = self.secrets.iter().map(|(name, _)| name.clone()).collect();
+        if !absent.is_empty() {
+            let Secrets { secrets } = leader.call(routes::SECRETS).await?;
+            absent.retain(|name| secrets.iter().all(|it| it.name != *name));
+        }
+        let workloads: Vec<_> =
+            self.workloads.iter().map(|workload| workload.without_secrets(&absent)).collect();
+        Ok(workloads)
     }
 
     /// Validates the deployment of some services and the removal of others, and returns what it would do.
@@ -112,31 +164,20 @@ impl Stack {
             return Ok(Plan::default());
         }
         let plan = self.submission(services, remove).check(leader, true).await;
-        plan.map_err(|error| locate(error, "services", services))
+        plan.map_err(|error| locate(error, &[("services", services)]))
     }
 
-    /// Validates all workloads before anything is stored. The master rejects the mount of a secret that does not exist
-    /// yet, so such mounts are left out.
+    /// Validates all workloads before anything is stored.
     pub(super) async fn validate(
         &self,
         leader: &Leader,
         remove: &[String],
     ) -> anyhow::Result<(Plan, JobChanges)> {
-        let mut absent: Vec<_> = self.secrets.iter().map(|(name, _)| name.clone()).collect();
-        if !absent.is_empty() {
-            let Secrets { secrets } = leader.call(routes::SECRETS).await?;
-            absent.retain(|name| secrets.iter().all(|it| it.name != *name));
-        }
-        let workloads: Vec<_> =
-            self.workloads.iter().map(|workload| workload.without_secrets(&absent)).collect();
+        let workloads = self.checkable(leader).await?;
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
             workloads.iter().partition(|it| it.kind.is_service());
         let plan = self.plan(leader, &services, remove).await?;
-        for service in &plan.services {
-            for warning in &service.warnings {
-                crate::say::say(&format!("warning: {}: {warning}", service.id));
-            }
-        }
+        print_warnings(&plan);
         Ok((plan, self.define_jobs(leader, &jobs, true).await?))
     }
 
@@ -180,7 +221,7 @@ impl Stack {
         if let Some(id) = &self.copy_of {
             change = change.query("copyOf", id);
         }
-        leader.call(change).await.map_err(|error| locate(error, "jobs", jobs))
+        leader.call(change).await.map_err(|error| locate(error, &[("jobs", jobs)]))
     }
 }
 
@@ -188,14 +229,25 @@ pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()
     leader.call(routes::DELETE_JOB.at(name)).await.map(drop)
 }
 
+fn print_warnings(plan: &Plan) {
+    for service in &plan.services {
+        service
+            .warnings
+            .iter()
+            .for_each(|warning| say(&format!("warning: {}: {warning}", service.id)));
+    }
+}
+
 fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Definition> {
     workloads.iter().map(|it| &it.definition).collect()
 }
 
 /// Replaces the positions in a request, which the master's error names, with places in the Compose file.
-fn locate(error: anyhow::Error, list: &str, workloads: &[&Workload]) -> anyhow::Error {
+fn locate(error: anyhow::Error, lists: &[(&str, &[&Workload])]) -> anyhow::Error {
     ServiceError::reword(error, |detail: &InvalidField| {
-        let (index, field) = detail.path.strip_prefix(&format!("/{list}("))?.split_once(")/")?;
+        let (list, position) = detail.path.strip_prefix('/')?.split_once('(')?;
+        let ((_, workloads), (index, field)) =
+            (lists.iter().find(|(name, _)| *name == list)?, position.split_once(")/")?);
         Some(
             workloads
                 .get(index.parse::<usize>().ok()?)?

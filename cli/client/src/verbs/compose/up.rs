@@ -6,28 +6,30 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use compose::{Names, Target, Workload};
-use routes::types::{JobAction, JobChanges, Plan, ServiceState};
+use compose::{Bundle, Names, Target, Workload};
+use platform_state::projects::SOURCE_BYTES_MAX;
+use routes::types::{DefineRelease, JobChanges, Plan, ServiceState};
 
 use super::homes;
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
-use super::older_masters::check_writers;
+use super::older_masters::{self, check_writers};
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
-use super::stack::{Stack, delete_job};
-use super::waits::{await_removal, wait_until_healthy};
+use super::releases;
+use super::stack::Stack;
+use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
-use crate::verbs::backups::snapshot;
+use crate::verbs::backups::unkept;
 use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
 
 /// Deploy the services that have changed, and then follow the logs
 ///
-/// It waits for the deployment, and supersedes a running one. After Ctrl-C, the deployment continues.
+/// The change is one release, which continues after Ctrl-C. It waits for a running step, and then replaces an unfinished release.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Up {
@@ -60,6 +62,9 @@ pub(super) struct Up {
     #[command(flatten)]
     recreate: RecreateFlags,
 
+    #[command(flatten)]
+    scope: super::scope::ScopeFlags,
+
     /// Create the external volumes that the project lacks; `down -v` keeps them
     #[arg(long)]
     create_external: bool,
@@ -71,6 +76,10 @@ pub(super) struct Up {
     /// Back up the project's volumes first, for `rollback --with-data`
     #[arg(long)]
     snapshot: bool,
+
+    /// Stop a running step, such as a migration, instead of waiting for it, and drop the releases that wait
+    #[arg(long)]
+    interrupt: bool,
 
     /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
@@ -104,10 +113,16 @@ impl Timeout {
     }
 }
 
-fn warn_of_missing_instances(deployed: &Deployed) {
-    for it in deployed.services.iter().filter(|it| it.serving + it.completed < it.desired) {
-        say(&format!("warning: {} is {}; see `mesolith service show {0}`", it.id, it.state));
+/// Encodes the source of a release, unless it is too large to store.
+fn encode(source: &Bundle) -> Option<String> {
+    let text = serde_json::to_string(source).ok().filter(|text| text.len() <= SOURCE_BYTES_MAX);
+    if text.is_none() {
+        say(&format!(
+            "warning: the files exceed {} MiB, so the web UI cannot show or edit them",
+            SOURCE_BYTES_MAX >> 20
+        ));
     }
+    text
 }
 
 impl Up {
@@ -122,6 +137,7 @@ impl Up {
             services: self.services.clone(),
             skips_dependencies: self.no_deps,
             creates_external: self.create_external,
+            deletes_missing: self.scope.delete_missing,
             scales: self.scale.clone(),
             ..Target::default()
         };
@@ -130,42 +146,66 @@ impl Up {
         let stack = self.recreate.apply(stack, &self.services)?;
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
-        let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
-        let (services, jobs) = (stack.services(), stack.jobs());
-        let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
-        check_writers(leader, &stack, &deployed, &old_services).await?;
+        let (remove, remove_jobs) = self.obsolete(&stack, &deployed);
+        let (group, services) = (deployed.names.group(), stack.services());
+        let is_release = stack.workloads.len() + remove.len() + remove_jobs.len() > 0
+            && releases::are_supported(leader, &group).await?;
+        let mut request = DefineRelease {
+            remove,
+            remove_jobs,
+            snapshot: self.snapshot,
+            interrupt: self.interrupt,
+            ..DefineRelease::default()
+        };
+        let (plan, changes) = if is_release {
+            stack.validate_release(leader, &request).await?
+        } else {
+            stack.validate(leader, &request.remove).await?
+        };
+        check_writers(leader, &stack, &deployed, &request.remove).await?;
         ensure_allowed(&plan.services, &changes.jobs)?;
+        self.scope.apply(leader, &deployed.names, self.dry_run).await?;
         if self.dry_run {
-            print_plan(&stack, &plan, &changes, &old_jobs)?;
+            print_plan(&stack, &plan, &changes, &request.remove_jobs)?;
             return Ok(ExitCode::SUCCESS);
         }
         if self.snapshot {
-            Box::pin(snapshot(leader, &deployed.names.group())).await?;
+            unkept::check_group(leader, &group).await?;
         }
         stack.store(leader).await?;
-        if !stack.secrets.is_empty() {
-            plan = stack.plan(leader, &services, &old_services).await?;
-            changes = stack.define_jobs(leader, &jobs, true).await?;
-        }
-        let changes_jobs = changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
-        if !plan.services.is_empty() {
-            homes::record(leader, &deployed.names, &old_services).await?;
-            let code = stack.deploy(leader, &old_services, self.timeout.flags()).await?;
-            if code != ExitCode::SUCCESS {
-                return Ok(code);
+        homes::record(leader, &deployed.names, &request.remove).await?;
+        let (code, release) = if is_release {
+            request.source = encode(&project.source);
+            // From here on, the leader needs nothing of this client.
+            let started = leader.call(stack.release(&stack.workloads, &request)).await?;
+            if !started.is_new && started.deployment_id.is_none() {
+                say("no changes");
+                warn_of_missing_instances(&deployed);
             }
-        } else if !changes_jobs && old_jobs.is_empty() {
-            say("no changes");
-            warn_of_missing_instances(&deployed);
-        }
-        // A release that is rolled back must not replace the scheduled jobs.
-        if changes_jobs {
-            stack.define_jobs(leader, &jobs, false).await?;
-        }
-        for name in old_jobs {
-            delete_job(leader, &name).await?;
+            (
+                releases::follow(leader, &group, &started, self.timeout.flags()).await?,
+                started.release,
+            )
+        } else {
+            (
+                Box::pin(older_masters::deploy(
+                    leader,
+                    &stack,
+                    &deployed,
+                    &request,
+                    self.timeout.flags(),
+                ))
+                .await?,
+                None,
+            )
+        };
+        if code != ExitCode::SUCCESS {
+            return Ok(code);
         }
         self.settle(leader, &deployed, &services).await?;
+        if let Some(number) = release.filter(|_| self.wait) {
+            releases::ensure_in_place(leader, &group, number).await?;
+        }
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         homes::forget(leader, &deployed.names, &ids).await?;
         let is_stale = warn_of_skipped_edits(leader, &services).await?;

@@ -6,6 +6,7 @@ use anyhow::{bail, ensure};
 use compose::Workload;
 use routes::types::{ServiceState, ServiceSummary, Services};
 
+use super::project::Deployed;
 use crate::client::Leader;
 use crate::say::say;
 
@@ -49,4 +50,10 @@ pub(super) async fn await_removal(
         }
     }
     Ok(())
+}
+
+pub(super) fn warn_of_missing_instances(deployed: &Deployed) {
+    for it in deployed.services.iter().filter(|it| it.serving + it.completed < it.desired) {
+        say(&format!("warning: {} is {}; see `mesolith service show {0}`", it.id, it.state));
+    }
 }

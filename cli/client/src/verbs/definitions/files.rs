@@ -36,8 +36,13 @@ impl Files {
     }
 
     /// Reads a file or a whole directory with its metadata. It keeps the symlinks inside, and omits sockets, pipes and devices.
-    pub(crate) fn add_tree(&mut self, local: &Path) -> anyhow::Result<BTreeMap<String, File>> {
-        self.read_tree(local).with_context(|| format!("cannot upload {}", local.display()))
+    /// The files at the paths `blanked` become empty.
+    pub(crate) fn add_tree(
+        &mut self,
+        local: &Path,
+        blanked: &[String],
+    ) -> anyhow::Result<BTreeMap<String, File>> {
+        self.read_tree(local, blanked).with_context(|| format!("cannot upload {}", local.display()))
     }
 
     /// Adds a file with this content, and returns its mount at `inside`.
@@ -98,7 +103,11 @@ impl Files {
         })
     }
 
-    fn read_tree(&mut self, root: &Path) -> anyhow::Result<BTreeMap<String, File>> {
+    fn read_tree(
+        &mut self,
+        root: &Path,
+        blanked: &[String],
+    ) -> anyhow::Result<BTreeMap<String, File>> {
         let (mut tree, mut remaining, mut directories) = (BTreeMap::new(), FILE_BYTES_MAX, 0);
         let mut pending = vec![(root.to_owned(), metadata(root)?)];
         while let Some((path, found)) = pending.pop() {
@@ -116,6 +125,8 @@ impl Files {
                 }
             } else if found.is_symlink() {
                 link = Some(text(&fs::read_link(&path).with_context(|| unreadable(&path))?)?);
+            } else if blanked.iter().any(|file| Path::new(file) == path) {
+                digest = self.insert(Vec::new());
             } else if found.is_file() || tree.is_empty() {
                 digest = self.read(&path, &mut remaining)?.digest;
             } else {

@@ -80,3 +80,9 @@ pub(super) fn evictions(victims: &[Victim]) -> impl Iterator<Item = String> {
     };
     victims.iter().map(line)
 }
+
+/// Parses a flag whose amount cannot be zero.
+pub(crate) fn positive_amount(text: &str) -> Result<scheduler_core::template::Amount, String> {
+    let number = text.parse::<f64>().ok().filter(|number| *number >= 0.001);
+    number.ok_or("expected a number of at least 0.001")?.try_into()
+}

@@ -56,7 +56,9 @@ impl Outline {
         let Some(container) = template.containers.first().filter(|_| template.pod.is_none()) else {
             return Self::default();
         };
-        let Resources { cpus, mem, .. } = container.resources;
+        let Resources { cpus, mem, bandwidth, .. } = container.resources;
+        let rate =
+            if bandwidth.0.0 > 0 { format!(", {} Mbit/s", bandwidth.0) } else { String::new() };
         let uploaded = container.mounts.iter().filter(|it| it.is_uploaded());
         Self {
             secrets: Vec::from_iter(container.secrets().collect::<BTreeSet<_>>()).join(", "),
@@ -69,7 +71,11 @@ impl Outline {
                 Command::Entrypoint(arguments) => arguments.join(" "),
             },
             image: container.image.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
-            resources: format!("{:?} CPUs, {:?} MB per {unit}", f64::from(cpus), f64::from(mem)),
+            resources: format!(
+                "{:?} CPUs, {:?} MB{rate} per {unit}",
+                f64::from(cpus),
+                f64::from(mem)
+            ),
         }
     }
 }

@@ -1,5 +1,8 @@
 //! The flags of `service run` that define routes.
 
+use std::fs::File;
+use std::io::{self, Read};
+
 use clap::Args;
 use scheduler_core::template::{Route, RouteProtocol, Seconds, Sticky};
 
@@ -37,6 +40,10 @@ pub(in crate::verbs) struct RouteFlags {
     #[arg(long, value_name = "HOST[/PATH]=TARGET", requires = "host", value_parser = redirect)]
     redirect: Vec<Route>,
 
+    /// Redirect to exactly the target of --redirect, without the request's path and query
+    #[arg(long, requires = "redirect")]
+    redirect_exact: bool,
+
     /// Make browsers use only HTTPS for --host for this long, such as 365d
     #[arg(long, value_name = "DURATION", requires = "host", value_parser = seconds)]
     hsts: Option<Seconds>,
@@ -60,6 +67,19 @@ pub(in crate::verbs) struct RouteFlags {
     /// Time for an instance's response headers [default: the ingress's]
     #[arg(long, value_name = "DURATION", requires = "host", value_parser = seconds)]
     response_timeout: Option<Seconds>,
+
+    /// Time for which requests wait once no instance accepts them; 0s fails them at once [default: 50s]
+    #[arg(long, value_name = "DURATION", requires = "host", value_parser = seconds)]
+    hold: Option<Seconds>,
+
+    /// HTML file, of up to 32 KiB, that the ingress serves when no instance responds
+    #[arg(long, value_name = "FILE", requires = "host", value_parser = error_page)]
+    error_page: Option<String>,
+}
+
+/// Reads enough of a file for the master to accept or reject its size.
+fn error_page(path: &str) -> io::Result<String> {
+    io::read_to_string(File::open(path)?.take(2 * Route::ERROR_PAGE_BYTES_MAX as u64))
 }
 
 fn redirect(text: &str) -> Result<Route, String> {
@@ -82,9 +102,15 @@ impl RouteFlags {
             deny_from: self.deny_from.clone(),
             password: self.password_secret.clone(),
             timeout: self.response_timeout,
+            hold: self.hold,
+            error_page: self.error_page.clone(),
             ..route.clone()
         };
-        let redirects = self.redirect.iter().map(|it| Route { hsts: self.hsts, ..it.clone() });
+        let redirects = self.redirect.iter().map(|it| Route {
+            hsts: self.hsts,
+            redirect_exact: self.redirect_exact,
+            ..it.clone()
+        });
         self.host.iter().map(complete).chain(redirects).collect()
     }
 }

@@ -82,6 +82,11 @@ pub(super) struct Define {
     #[arg(long, requires = "gang")]
     end_with_leader: bool,
 
+    /// Use only idle capacity, including CPUs that services have reserved and other roles' guarantees. A task yields to all
+    /// other work, and then runs again without using a retry
+    #[arg(long)]
+    preemptible: bool,
+
     /// Stop a run once this many indexes have failed
     #[arg(long, value_name = "NUMBER")]
     max_failures: Option<u32>,
@@ -117,6 +122,10 @@ pub(super) struct Define {
     /// GPUs per task
     #[arg(long)]
     gpus: Option<u32>,
+
+    /// Network bandwidth per task, in Mbit/s: allocated from the agent's `network_bandwidth`, and its limit in each direction
+    #[arg(long, value_name = "MBITS", value_parser = crate::verbs::definitions::positive_amount)]
+    bandwidth: Option<Amount>,
 
     /// Docker or OCI image; without a command, its entrypoint runs
     #[arg(long)]
@@ -206,7 +215,13 @@ impl Define {
         let Self { cpus, mem, disk, .. } = *self;
         let own = Container {
             user: self.user.clone().filter(|it| !it.is_empty()),
-            resources: Resources { cpus, mem, disk, gpus: self.gpus.unwrap_or(0) },
+            resources: Resources {
+                cpus,
+                mem,
+                disk,
+                gpus: self.gpus.unwrap_or(0),
+                bandwidth: self.bandwidth.unwrap_or_default(),
+            },
             ..container(&self.command, self.image.as_deref(), &self.env)
         };
         let timetable = |expression| Timetable { expression, time_zone: self.time_zone.clone() };
@@ -232,6 +247,7 @@ impl Define {
             concurrent_runs: self.concurrent_runs,
             gang: self.gang,
             end_with_leader: self.end_with_leader,
+            preemptible: self.preemptible,
             max_failures: self.max_failures,
             no_retry_exit_codes: self.no_retry_exit_code.iter().copied().collect(),
             ..JobDefinition::default()

@@ -20,6 +20,10 @@ pub(crate) struct LogShipping {
     /// `http[s]://HOST:PORT[/PATH]` for OTLP, or `syslog+tcp://HOST[:PORT]`, also with `tls` or `udp`
     url: Option<String>,
 
+    /// Authenticate to an OTLP receiver with the headers in this stored secret, one `NAME: VALUE` per line
+    #[arg(long, value_name = "SECRET", requires = "url")]
+    headers_secret: Option<String>,
+
     /// Stop sending
     #[arg(long, conflicts_with = "url")]
     off: bool,
@@ -34,7 +38,9 @@ pub(crate) struct LogShipping {
 impl LogShipping {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.masters.leader();
-        let change = self.url.map(|url| routes::SHIP_LOGS.with(&Destination { url }));
+        let change = self.url.map(|url| {
+            routes::SHIP_LOGS.with(&Destination { url, headers_secret: self.headers_secret })
+        });
         let change = change.or(self.off.then_some(routes::STOP_LOG_SHIPPING));
         let is_change = change.is_some();
         let mut status = block_on(Box::pin(async {
@@ -52,6 +58,9 @@ impl LogShipping {
             writeln!(stdout, "{}", plain::json(&status)?)?;
         } else {
             writeln!(stdout, "Receiver: {}", plain(status.url.as_deref().unwrap_or("none")))?;
+            if let Some(name) = &status.headers_secret {
+                writeln!(stdout, "Headers: the secret {}", plain(name))?;
+            }
             for (host, problem) in &status.problems {
                 writeln!(stdout, "{}: {}", plain(host), plain(problem))?;
             }

@@ -20,6 +20,8 @@ use crate::say::say;
 use crate::verbs::logs::{Listed, TaskOutput};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval grows to this while a deployment lasts.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the masters may be unreachable while a deployment is followed.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of lines that are printed of each stream of a failed task.
@@ -95,14 +97,17 @@ impl WaitFlags {
     async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
         let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
         let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
-        let mut delays = Delays::default();
+        let (mut delays, started) = (Delays::default(), Instant::now());
         loop {
-            let DeploymentProgress { deployment, pending } =
+            let DeploymentProgress { deployment, pending, warnings } =
                 match leader.call(routes::DEPLOYMENT.at(id)).await {
                     Err(error) if ServiceError::is_not_found(&error) => return Ok(End::Hidden),
                     progress => progress?,
                 };
             if deployment.state != DeploymentState::Running {
+                for warning in &warnings {
+                    say(&format!("warning: {warning}"));
+                }
                 conclude(leader, &deployment, &printed).await;
                 return Ok(End::Ended(Box::new(deployment)));
             }
@@ -155,7 +160,8 @@ impl WaitFlags {
                 ));
                 return Ok(End::TimedOut);
             }
-            tokio::time::sleep(POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50)).await;
+            let pause = POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50);
+            tokio::time::sleep(pause.max((started.elapsed() / 20).min(POLL_INTERVAL_MAX))).await;
         }
     }
 }

@@ -133,6 +133,17 @@ impl fmt::Display for Report {
                 ("Service", &service.id),
                 ("State", &service.state.to_string()),
                 ("Instances", &counts),
+                (
+                    "Autoscaling",
+                    &self
+                        .service
+                        .spec
+                        .lifecycle
+                        .autoscale
+                        .map(|settings| settings.to_string())
+                        .unwrap_or_default(),
+                ),
+                ("Last scaled", self.service.last_scaling.as_deref().unwrap_or_default()),
                 ("URL", &ingress.urls),
                 ("Traffic", &ingress.traffic),
                 ("Failing", failing.map_or("", String::as_str)),

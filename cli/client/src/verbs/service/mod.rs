@@ -3,6 +3,7 @@
 mod adopt;
 mod apply;
 mod archive;
+mod autoscale;
 mod change;
 mod delays;
 mod deploy;

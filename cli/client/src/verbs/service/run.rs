@@ -7,10 +7,11 @@ use clap::Args;
 use routes::types::DefineServices;
 use scheduler_admission::definition::{ServiceDefinition, Update};
 use scheduler_core::template::{
-    Amount, Command, Container, HealthCheck, Labels, Network, Port, PortReference, Probe,
-    Resources, Seconds, Template, Vantage,
+    Amount, Command, Container, HealthCheck, Labels, Lifecycle, Network, Port, PortReference,
+    Probe, Resources, Seconds, Template, Vantage,
 };
 
+use super::autoscale::AutoscaleFlags;
 use super::deploy::{DeployFlags, Submission};
 use super::volumes::VolumeFlag;
 use crate::client::Leader;
@@ -48,6 +49,9 @@ pub(super) struct Run {
     #[arg(long)]
     per_agent: bool,
 
+    #[command(flatten)]
+    scaling: AutoscaleFlags,
+
     /// CPUs per instance
     #[arg(long, default_value = "0.1", value_parser = amount)]
     cpus: Amount,
@@ -59,6 +63,10 @@ pub(super) struct Run {
     /// GPUs per instance
     #[arg(long, default_value_t = 0)]
     gpus: u32,
+
+    /// Network bandwidth per instance, in Mbit/s: allocated from the agent's `network_bandwidth`, and its limit in each direction
+    #[arg(long, value_name = "MBITS", value_parser = crate::verbs::definitions::positive_amount)]
+    bandwidth: Option<Amount>,
 
     /// Docker or OCI image; without a command, its entrypoint runs
     #[arg(long)]
@@ -172,6 +180,7 @@ impl Run {
                 cpus: self.cpus,
                 mem: self.mem,
                 gpus: self.gpus,
+                bandwidth: self.bandwidth.unwrap_or_default(),
                 ..Resources::default()
             },
             labels: self.label.iter().cloned().collect(),
@@ -200,6 +209,7 @@ impl Run {
                 auto_rollback: true,
                 ..Update::default()
             },
+            lifecycle: Lifecycle { autoscale: self.scaling.apply(None)?, ..Lifecycle::default() },
             ..ServiceDefinition::default()
         })
     }

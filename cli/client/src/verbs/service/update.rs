@@ -9,6 +9,7 @@ use scheduler_admission::definition::ServiceDefinition;
 use scheduler_core::template::{Amount, Command, Container, HealthCheck, Limit, Probe};
 use serde_json::{Value, json};
 
+use super::autoscale::AutoscaleFlags;
 use super::deploy::{DeployFlags, Submission};
 use super::run::http_probe;
 use super::submissions::single;
@@ -22,7 +23,8 @@ It fails if another client changes the service meanwhile. The next `service run`
 
 Examples:
   mesolith service update web --image shop:2
-  mesolith service update web --mem 1G --env LOG=debug --env-rm TRACE";
+  mesolith service update web --mem 1G --env LOG=debug --env-rm TRACE
+  mesolith service update web --autoscale 2-10 --target-cpus 0.5";
 
 /// Change some settings of a service in a rolling update, and keep the others
 #[derive(Debug, Args)]
@@ -45,6 +47,9 @@ struct Changes {
     #[arg(long, short = 'n', value_name = "NUMBER")]
     instances: Option<u32>,
 
+    #[command(flatten)]
+    scaling: AutoscaleFlags,
+
     /// CPUs per instance; a lower limit is raised to it
     #[arg(long, value_parser = amount)]
     cpus: Option<Amount>,
@@ -52,6 +57,10 @@ struct Changes {
     /// Memory per instance, in MB or with a unit; a lower limit is raised to it
     #[arg(long, value_name = "SIZE", value_parser = megabytes)]
     mem: Option<Amount>,
+
+    /// Network bandwidth per instance, in Mbit/s; 0 removes it
+    #[arg(long, value_name = "MBITS", value_parser = amount)]
+    bandwidth: Option<Amount>,
 
     /// Docker or OCI image
     #[arg(long)]
@@ -118,6 +127,14 @@ impl Update {
 
 impl Changes {
     fn apply(&self, service: &mut ServiceDefinition) -> anyhow::Result<()> {
+        service.lifecycle.autoscale = self.scaling.apply(service.lifecycle.autoscale)?;
+        ensure!(
+            service.lifecycle.autoscale.is_none()
+                || service.instances == Some(0)
+                || self.instances.is_none_or(|count| count == 0),
+            "--instances has no effect on a service that scales itself; use --autoscale MIN-MAX, or add --autoscale off"
+        );
+        service.instances.take_if(|count| *count > 0 && service.lifecycle.autoscale.is_some());
         service.instances = self.instances.or(service.instances);
         if !self.constraint.is_empty() {
             service.placement.constraints = placement(None, 0, &self.constraint)?.constraints;
@@ -125,6 +142,7 @@ impl Changes {
         let own = service.template.containers.first_mut().context("it has no container")?;
         own.resources.cpus = self.cpus.unwrap_or(own.resources.cpus);
         own.resources.mem = self.mem.unwrap_or(own.resources.mem);
+        own.resources.bandwidth = self.bandwidth.unwrap_or(own.resources.bandwidth);
         if let Some(limits) = &mut own.limits {
             for (limit, amount) in [(&mut limits.cpus, self.cpus), (&mut limits.mem, self.mem)] {
                 if let (Some(Limit::AtMost(limit)), Some(amount)) = (limit, amount)
@@ -173,6 +191,10 @@ impl Changes {
 
     /// Edits Marathon's document, which can have fields that the typed definition lacks.
     fn apply_to_app(&self, app: &mut Value) -> anyhow::Result<()> {
+        ensure!(
+            self.scaling == AutoscaleFlags::default() && self.bandwidth.is_none(),
+            "Marathon's format has no autoscaling or bandwidth; define it with `mesolith service run` or a typed file"
+        );
         if self.health_http.is_some() || self.health_command.is_some() {
             bail!(
                 "its health checks are in Marathon's format; change its file, and run `mesolith service apply`"

@@ -12,7 +12,7 @@ use crate::services::replicas::{predecessors, send_home};
 use crate::services::sidecars::{network_owner, owner_id, site_of_sidecars};
 use crate::services::stateful::{self, Launches};
 use crate::services::survey::{Member, Standing, is_replaced_in_place};
-use crate::services::versions::{is_replacing, is_rescaled};
+use crate::services::versions::{is_replacing, is_rescaled, replaces_outdated};
 use crate::volumes::site;
 
 impl Planner<'_> {
@@ -64,10 +64,12 @@ impl Planner<'_> {
         } else {
             let awaited = predecessors(self.view, self.service, version, &self.members);
             let missing = desired.saturating_sub(current + awaited);
-            let ceiling = match (self.service.active_rollout(), is_evacuating) {
-                (Some(_), _) => ceiling,
-                (None, true) => ceiling.max(desired + 1),
-                (None, false) => usize::MAX,
+            let is_updating = self.service.active_rollout().is_some()
+                || replaces_outdated(self.service) && self.count(|member| !member.is_new) > 0;
+            let ceiling = match (is_updating, is_evacuating) {
+                (true, _) => ceiling,
+                (false, true) => ceiling.max(desired + 1),
+                (false, false) => usize::MAX,
             };
             if missing > 0 && existing >= ceiling {
                 self.plan.hold = Some(Hold::Ceiling(ceiling));
@@ -153,6 +155,13 @@ impl Planner<'_> {
         demand.require_network(self.state, &version.spec.template);
         demand.site = site(self.state, self.view, &version.spec)
             .or_else(|| site_of_sidecars(self.state, self.view, &self.service.id, &version.spec));
+        if let Some(moving) =
+            self.state.moves.get(&self.service.id).filter(|_| self.service.rollout.is_none())
+        {
+            (demand.moved, demand.agents) =
+                (Some(moving.instance), Some(BTreeSet::from([moving.to])));
+            demand.is_replacement = false;
+        }
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost
@@ -163,7 +172,7 @@ impl Planner<'_> {
                 peer.standing,
                 Standing::Current | Standing::Outdated | Standing::Stopped
             );
-            demand.spread.add(self.view, &needs.constraints, peer.instance.agent, leaving);
+            demand.spread.add(self.view, needs, peer.instance.agent, leaving);
         }
         demand
     }

@@ -33,6 +33,7 @@ use crate::volumes::users::is_held;
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent findings")]
 pub(crate) struct Plan {
     /// The instances to launch, with their version.
     pub(crate) launch: Option<(Arc<Version>, Demand)>,
@@ -53,6 +54,8 @@ pub(crate) struct Plan {
     pub(crate) unconfirmed: usize,
     /// Whether an update can proceed only by launching, because the minimum keeps all old instances running.
     pub(crate) is_at_minimum: bool,
+    /// Whether an instance of a monitored update is ready, but not yet for long enough.
+    pub(crate) is_monitoring: bool,
     /// Whether the canaries are healthy, even if `hold` concerns the old instances.
     pub(crate) awaits_promotion: bool,
     /// The number of instances that wait for an agent or for the launch delay.
@@ -339,7 +342,14 @@ impl<'a> Planner<'a> {
         let (instance, agents) = (member.instance, &self.view.cluster.agents);
         let has_served = member.condition == Condition::Running && instance.ready_at.is_some();
         let is_withdrawn = self.plan.withdraw.last().is_some_and(|(id, _)| *id == instance.id);
-        if has_served && is_withdrawn && !instance.is_adopted && target.scale != Scale::Count(0) {
+        // After a failed update, the replacement is a version that has run.
+        let is_deploying = self.service.rollout.is_some();
+        if has_served
+            && is_withdrawn
+            && is_deploying
+            && !instance.is_adopted
+            && target.scale != Scale::Count(0)
+        {
             let chosen = preparer((self.state, self.view), target, instance);
             let own = agents.get(&instance.agent).map(AsRef::as_ref);
             if chosen.or(own).is_some_and(|agent| policy(agent).prepares()) {

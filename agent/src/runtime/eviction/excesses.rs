@@ -1,0 +1,90 @@
+//! Measures what services use above their reservations, so that the leader gives it to no other work.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use agent_shim::cgroups::{Cgroups, Subsystem};
+use task_usage::load::{Excesses, Use};
+use task_usage::names::workload_of;
+
+use super::workloads::Workload;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Growth of all containers by this much is measured before the interval ends, but not more often than `INTERVAL_MIN`.
+const GROWTH_BYTES: u64 = 32 << 20;
+pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// How long an evicted task's memory is still reported, so that there is enough when it restarts.
+const EVICTED_RETENTION: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct ExcessMeter {
+    measured_at: Option<Instant>,
+    /// The least memory that all containers have used since then.
+    lowest_bytes: u64,
+    /// By container.
+    periods: BTreeMap<String, CpuPeriod>,
+    /// The time and the excess megabytes of the latest eviction of each service.
+    evicted: BTreeMap<String, (Instant, u64)>,
+}
+
+#[derive(Clone, Copy)]
+struct CpuPeriod {
+    began: Instant,
+    /// The container's CPU time at that moment.
+    cpu_ms: u64,
+    /// The mean of the period before.
+    millicpus: u64,
+}
+
+impl ExcessMeter {
+    pub(super) fn is_due(&mut self, cgroups: &Cgroups) -> bool {
+        let used = cgroups.used_bytes(&cgroups.top(Subsystem::Memory));
+        self.lowest_bytes = self.lowest_bytes.min(used);
+        let interval =
+            if used - self.lowest_bytes >= GROWTH_BYTES { INTERVAL_MIN } else { INTERVAL };
+        self.measured_at.is_none_or(|time| time.elapsed() >= interval)
+    }
+
+    pub(super) fn note_eviction(&mut self, workload: &Workload, used_mb: u64) {
+        if let Some(name) = workload_of(&workload.name).filter(|_| workload.is_protected()) {
+            self.evicted
+                .insert(name, (Instant::now(), used_mb.saturating_sub(workload.reserved("mem"))));
+        }
+        self.measured_at = None;
+    }
+
+    pub(super) fn measure(&mut self, cgroups: &Cgroups, all: &[Workload]) -> Excesses {
+        let (now, earlier, mut excesses) =
+            (Instant::now(), std::mem::take(&mut self.periods), Excesses::new());
+        (self.measured_at, self.lowest_bytes) =
+            (Some(now), cgroups.used_bytes(&cgroups.top(Subsystem::Memory)));
+        for workload in all.iter().filter(|workload| workload.is_protected()) {
+            let Some(name) = workload_of(&workload.name) else { continue };
+            let cpu_ms = cgroups.cpu_ms(&workload.id).unwrap_or(0);
+            let mut period = earlier.get(&workload.id).copied().unwrap_or(CpuPeriod {
+                began: now,
+                cpu_ms,
+                millicpus: 0,
+            });
+            let length = now.duration_since(period.began);
+            if length >= INTERVAL {
+                let millicpus =
+                    cpu_ms.saturating_sub(period.cpu_ms) * 1000 / length.as_millis() as u64;
+                period = CpuPeriod { began: now, cpu_ms, millicpus };
+            }
+            self.periods.insert(workload.id.clone(), period);
+            let used_mb =
+                cgroups.used_bytes(&cgroups.directory(Subsystem::Memory, &workload.id)) >> 20;
+            let sum = excesses.entry(name).or_default();
+            sum.millicpus += period.millicpus.saturating_sub(workload.reserved_millicpus());
+            sum.memory_mb += used_mb.saturating_sub(workload.reserved("mem"));
+        }
+        self.evicted.retain(|_, (time, _)| time.elapsed() < EVICTED_RETENTION);
+        for (name, (_, excess_mb)) in &self.evicted {
+            let sum = excesses.entry(name.clone()).or_default();
+            sum.memory_mb = sum.memory_mb.max(*excess_mb);
+        }
+        excesses.retain(|_, excess| *excess != Use::default());
+        excesses
+    }
+}

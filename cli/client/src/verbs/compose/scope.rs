@@ -1,0 +1,63 @@
+//! The flags of `mesolith compose up` for pipelines and previews.
+
+use anyhow::Context;
+use clap::Args;
+use compose::Names;
+use routes::types::ChangeProject;
+
+use crate::client::Leader;
+use crate::say::say;
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct ScopeFlags {
+    /// Reject connections to and from other projects, until an `up --isolate=false`
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    isolate: Option<bool>,
+
+    /// Delete the deployed files that a mounted directory now lacks, unless a service has changed them
+    #[arg(long)]
+    pub(super) delete_missing: bool,
+
+    /// Accepted for Docker Compose's scripts; replaced instances get their `stop_grace_period`
+    #[arg(long = "timeout", short = 't', value_name = "SECONDS", value_parser = crate::times::seconds)]
+    stop_timeout: Option<u32>,
+}
+
+impl ScopeFlags {
+    /// Changes the project's isolation. It is called before the release, so that no new instance starts outside it.
+    pub(super) async fn apply(
+        self,
+        leader: &Leader,
+        names: &Names,
+        is_dry_run: bool,
+    ) -> anyhow::Result<()> {
+        if self.stop_timeout.is_some() {
+            say("warning: --timeout is ignored; replaced instances get their `stop_grace_period`");
+        }
+        let Some(is_isolated) = self.isolate else { return Ok(()) };
+        let group = names.group();
+        if leader
+            .call(routes::PROJECT.at(&group))
+            .await
+            .context("cannot read the project's isolation")?
+            .isolated
+            == is_isolated
+        {
+            return Ok(());
+        }
+        if !is_dry_run {
+            let change = ChangeProject { isolated: self.isolate, ..ChangeProject::default() };
+            leader
+                .call(routes::CHANGE_PROJECT.at(&group).with(&change))
+                .await
+                .context("cannot change the project's isolation")?;
+        }
+        let state = if is_isolated {
+            "isolated from other projects"
+        } else {
+            "isolated only if its namespace is"
+        };
+        say(&format!("{group} {} {state}", if is_dry_run { "would be" } else { "is" }));
+        Ok(())
+    }
+}

@@ -1,0 +1,125 @@
+//! Seals the source of a release, and opens it for those who may view or edit it.
+
+use bytes::Bytes;
+use compose::Bundle;
+use platform_state::projects::{SOURCE_BYTES_MAX, Sources};
+use scheduler_api::types::{SourceFile, StoredSource};
+use scheduler_api::{Attachment, Context, Error, Request};
+use scheduler_core::model::releases::Release;
+use scheduler_core::model::{Path, PathError};
+
+use crate::auth::Permissions;
+use crate::service::builtin::Snapshot;
+use crate::service::keys;
+use crate::service::master::Master;
+
+/// The part of a request for a release that must not reach the journal as it is.
+#[derive(serde::Deserialize)]
+struct Plaintext {
+    source: Option<String>,
+}
+
+/// Seals the source in a request of the typed API, if that starts a release. A release does not need its source, so a
+/// cluster that cannot seal deploys without one.
+pub(in crate::frontends) async fn attachment(
+    (master, term): (&Master, u64),
+    permissions: &Permissions,
+    request: &Request,
+    body: Bytes,
+) -> Result<Option<Attachment>, Error> {
+    let ("PUT", ["releases", id @ ..]) = (request.method.as_str(), &request.segments()[..]) else {
+        return Ok(None);
+    };
+    let Ok(project) = id.join("/").parse::<Path>() else { return Ok(None) };
+    Snapshot::latest(master).context(master, permissions).authorize_releases(&project)?;
+    let parsed =
+        tokio::task::spawn_blocking(move || serde_json::from_slice::<Plaintext>(&body)).await;
+    let Ok(Ok(Plaintext { source: Some(source) })) = parsed else { return Ok(None) };
+    if source.len() > SOURCE_BYTES_MAX {
+        return Err(Error::invalid(
+            "/source",
+            format!("must be at most {} MiB", SOURCE_BYTES_MAX >> 20),
+        ));
+    } else if request.flag("dryRun", false)? {
+        return Ok(None);
+    }
+    let sealed =
+        keys::seal(master, term, &Sources::context(project.as_str()), source.as_bytes()).await;
+    let sealed = sealed.inspect_err(
+        |error| tracing::warn!(%project, %error, "cannot store the source of a release"),
+    );
+    Ok(sealed.ok().map(Attachment::Source))
+}
+
+pub(super) fn project(id: &str) -> Result<Path, Error> {
+    id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))
+}
+
+/// Opens the source of a release, or the newest that a project has.
+pub(super) fn open<'a>(
+    master: &Master,
+    context: Context<'a>,
+    project: &Path,
+    number: Option<u64>,
+) -> Result<(&'a Release, Bundle), Error> {
+    let is_meant = |release: &&Release| {
+        number.is_none_or(|number| number == release.number)
+            && context.may_view_project(project.as_str())
+    };
+    let (releases, sources) = (
+        context.state.releases_of(Some(project)).filter(is_meant),
+        &context.state.platform.projects.sources,
+    );
+    let stored = releases
+        .filter_map(|release| Some((release, sources.get(project.as_str(), release.number)?)))
+        .last();
+    let (release, sealed) = stored.ok_or_else(|| {
+        Error::NotFound(format!(
+            "{project} has no such stored file; deploy it with `mesolith compose up`"
+        ))
+    })?;
+    let unreadable = |cause: &dyn std::fmt::Display| {
+        Error::Conflict(format!("cannot read the file of release {}: {cause}", release.number))
+    };
+    let plaintext = master
+        .keyring
+        .open(&Sources::context(project.as_str()), sealed)
+        .map_err(|error| unreadable(&error))?;
+    Ok((
+        release,
+        serde_json::from_slice(&plaintext).map_err(|_| unreadable(&"it has an unknown format"))?,
+    ))
+}
+
+/// Responds to `GET compose/{id}`.
+pub(super) fn show(
+    master: &Master,
+    context: Context<'_>,
+    request: &Request,
+) -> Result<StoredSource, Error> {
+    let project = project(&request.segments()[1..].join("/"))?;
+    let number = request.parameters("release").last().map(str::parse).transpose();
+    let number = number
+        .map_err(|_| Error::BadRequest("Invalid parameter 'release': expected a number".into()))?;
+    let (release, bundle) = open(master, context, &project, number)?;
+    let redacted = context.authorize_releases(&project).is_err();
+    let mut documents: Vec<_> = bundle.documents.iter().collect();
+    documents.sort_by_key(|(path, _)| bundle.files.first() != Some(*path));
+    let mut files = Vec::new();
+    // Aliases let a short file expand.
+    let mut budget = SOURCE_BYTES_MAX;
+    for (path, text) in documents {
+        let text = if redacted { compose::redact(text) } else { text.clone() };
+        let Some(rest) = budget.checked_sub(text.len()) else { break };
+        budget = rest;
+        files.push(SourceFile { name: bundle.shown(path).into(), text });
+    }
+    Ok(StoredSource {
+        release: release.number,
+        namespace: project.parent().and_then(|parent| parent.segments().next().map(str::to_owned)),
+        name: bundle.name,
+        files,
+        variables: bundle.variables.into_keys().collect(),
+        redacted,
+    })
+}

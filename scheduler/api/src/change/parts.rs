@@ -1,0 +1,55 @@
+//! Divides a release into the changes of services and of jobs that it makes later, so that each is admitted like any other.
+
+use std::borrow::Cow;
+
+use routes::types::ReleasePlan;
+use scheduler_admission::json::timestamp;
+use scheduler_admission::{Command, Context, Request};
+use scheduler_core::model::releases::Kind;
+use scheduler_core::services::{self, Proposal};
+use scheduler_core::{Event, jobs};
+
+use super::condition;
+use crate::views::plans;
+
+/// Returns the parts of a command, each with the parameters that apply to it. Any other command is its own only part.
+pub(super) fn of<'a>(
+    command: &'a Command,
+    request: &'a Request,
+) -> Vec<(Cow<'a, Command>, Cow<'a, Request>)> {
+    let Command::Services(services::Command::StartRelease(proposal)) = command else {
+        return vec![(Cow::Borrowed(command), Cow::Borrowed(request))];
+    };
+    let part = |command: Command| {
+        let (mut own, has_ids) = (request.clone(), matches!(command, Command::Services(_)));
+        own.query.retain(|(name, value)| {
+            name != condition::PARAMETER
+                || !value.contains('@')
+                || value.starts_with('/') == has_ids
+        });
+        (Cow::Owned(command), Cow::Owned(own))
+    };
+    let (wanted, mut parts) = (&proposal.request, Vec::new());
+    if wanted.services.len() + wanted.removed.len() > 0 {
+        parts.push(part(Command::Services(services::Command::Change(proposal.change()))));
+    }
+    if wanted.jobs.len() + wanted.removed_jobs.len() > 0 {
+        parts.push(part(Command::Jobs(jobs::Command::Change {
+            defined: wanted.jobs.clone(),
+            deleted: wanted.removed_jobs.clone(),
+        })));
+    }
+    parts
+}
+
+/// Renders the dry run of a release, given the events of its parts.
+pub(super) fn plan(context: Context<'_>, proposal: &Proposal, events: Vec<Event>) -> ReleasePlan {
+    let (of_jobs, of_services): (Vec<_>, Vec<_>) =
+        events.into_iter().partition(|event| event.job().is_some());
+    ReleasePlan {
+        plan: plans::of_services(context, &of_services, Vec::new()),
+        jobs: plans::of_jobs(context, &proposal.request.jobs, &of_jobs, true),
+        restores: if let Kind::Rollback { to, .. } = proposal.kind { Some(to) } else { None },
+        snapshot_at: proposal.request.data.as_ref().map(|snapshot| timestamp(snapshot.at)),
+    }
+}

@@ -1,0 +1,114 @@
+//! Translates a local path that is uploaded: one that is missing, and the secrets in it.
+
+use std::path::Path;
+
+use scheduler_core::template::{Mount, MountSource};
+
+use super::application::{Secret, Source, Upload};
+use super::context::{Context, Draft};
+use super::volumes::empty_directory;
+use crate::node::Node;
+
+/// Adds the upload of a bind mount, whose source is `shown` to the user.
+pub(super) fn add(
+    context: &mut Context<'_>,
+    draft: &mut Draft<'_>,
+    mount: &Node,
+    shown: &str,
+    mut upload: Upload,
+) {
+    if !context.project.is_self_contained && !Path::new(mount.str_of("source")).exists() {
+        return add_missing(context, draft, mount, shown);
+    } else if upload.is_writable {
+        let effect = "each instance has its own copy, which is kept like an anonymous volume";
+        context.warn(mount, format!("{shown} is uploaded, and {effect}"));
+    } else {
+        context.notes.push(mount.error(format!("{shown} is uploaded, and mounted read-only")));
+    }
+    if upload.is_writable || context.target.existing.has_older_masters {
+        reject_secrets(context, mount);
+    } else {
+        upload.secrets = mount_secrets(context, draft, mount);
+    }
+    draft.uploads.push(upload);
+}
+
+/// Mounts an empty directory, as Docker does, unless that would take deployed files away.
+fn add_missing(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, shown: &str) {
+    let is_required =
+        mount.get("bind").is_some_and(|bind| bind.str_of("create_host_path") == "false");
+    let deployed =
+        context.deployed(draft.name).and_then(|deployed| deployed.mount(mount.str_of("target")));
+    if is_required || context.target.existing.has_older_masters {
+        context.error(mount, format!("{shown} does not exist; create it"));
+    } else if deployed.is_some_and(|deployed| deployed.files().next().is_some()) {
+        let choice = "restore it, or create an empty directory to deploy that";
+        context.error(
+            mount,
+            format!("{shown} does not exist, but the deployed service has files there; {choice}"),
+        );
+    } else {
+        context.warn(mount, format!("{shown} does not exist, so an empty directory is mounted"));
+        draft.show(mount, MountSource::Directory(empty_directory()));
+    }
+}
+
+/// Lists the secrets whose files are in a mounted directory, each with its key and its relative path.
+fn secrets_in<'a>(context: &Context<'a>, mount: &Node) -> Vec<(&'a str, &'a Node, &'a Path)> {
+    let inside = |(key, secret): (&'a str, &'a Node)| {
+        let rest = Path::new(secret.str_of("file")).strip_prefix(mount.str_of("source")).ok()?;
+        (rest != Path::new("")).then_some((key, secret, rest))
+    };
+    context.project.model.entries_of("secrets").filter_map(inside).collect()
+}
+
+/// Rejects a directory that has the file of a secret, because its files are not encrypted.
+pub(super) fn reject_secrets(context: &mut Context<'_>, mount: &Node) {
+    for (key, ..) in secrets_in(context, mount) {
+        let choice = "move its file out of the directory, or mount the directory only with `:ro`";
+        context.error(mount, format!("it would upload the secret '{key}' unencrypted; {choice}"));
+    }
+}
+
+/// Mounts each secret in a directory from the encrypted store, and returns the local paths of their files.
+fn mount_secrets(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node) -> Vec<String> {
+    let (directory, mut files) = (Path::new(mount.str_of("source")), Vec::new());
+    for (key, secret, rest) in secrets_in(context, mount) {
+        let file = secret.str_of("file").to_owned();
+        let path = Path::new(mount.str_of("target")).join(rest).display().to_string();
+        if context.project.is_self_contained {
+            // An edited release keeps its files, and with them the secrets among them.
+            if let Some(deployed) =
+                context.deployed(draft.name).and_then(|deployed| deployed.mount(&path))
+                && !draft.container.mounts.contains(deployed)
+            {
+                draft.mount(mount, deployed.clone());
+            }
+            continue;
+        }
+        let is_local = !context.project.is_self_contained;
+        let resolve =
+            |path: &Path| if is_local { path.canonicalize() } else { Ok(path.to_owned()) };
+        let Ok(resolved) = resolve(Path::new(&file)) else { continue };
+        if !resolve(directory).is_ok_and(|directory| directory.join(rest) == resolved) {
+            context.error(
+                mount,
+                format!("a symlink in it leads to the secret '{key}'; name the secret's real file"),
+            );
+        } else if !files.contains(&file) {
+            let name = context.names.secret(key);
+            let stored = Secret {
+                name: name.clone(),
+                source: Source::Path(file.clone()),
+                place: secret.place.clone(),
+            };
+            context.secrets.insert(name.clone(), stored);
+            draft.mount(
+                mount,
+                Mount { path, source: MountSource::Secret(name), read_only: true, mode: None },
+            );
+            files.push(file);
+        }
+    }
+    files
+}

@@ -1,0 +1,162 @@
+//! Records when instances become ready, and fails the deployments whose instances crash or never answer.
+
+use statemachine::{Status, TaskId, Time};
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{Instance, Path, Rollout, Service, Workload};
+use crate::services::monitor::{self, START_LIMIT_MS};
+use crate::services::{Condition, PortWait, condition, is_in_contact, passes_checks, port_wait};
+
+/// The number of reported failures in a row from which an instance that has been ready no longer answers.
+const RELAPSE_FAILURES: u32 = 3;
+
+impl Step<'_> {
+    /// Records that the instance of a task is ready, or else has its service examined.
+    pub(super) fn check_readiness(&mut self, task: &TaskId) {
+        self.record_ports(task);
+        if self.record_ready(task).is_none()
+            && let Some((service, _)) = self.scheduler.state.instance_of(task)
+        {
+            self.scheduler.agenda.workloads.insert(Workload::Service(service.id.clone()));
+        }
+    }
+
+    fn record_ports(&mut self, task: &TaskId) -> Option<()> {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let (service, instance) = state.instance_of(task).filter(|_| view.has_level_7())?;
+        let spec = &service.version_of(instance).spec;
+        spec.template.entrances().next()?;
+        let (mut ports, probed) =
+            (view.wire.probed_ports(state.task(view.cluster, task)?), spec.template.probed_ports());
+        ports.retain(|port, _| probed.iter().any(|entrance| entrance.port == *port));
+        let is_new = |(port, is_open): (&String, &bool)| {
+            *is_open
+                == instance.closed_ports.as_ref().is_some_and(|closed| closed.ports.contains(port))
+                || *is_open && !instance.is_adopted && service.opens(spec, port).is_none()
+        };
+        if ports.iter().any(is_new) {
+            let event =
+                Event::PortsProbed { service: service.id.clone(), instance: instance.id, ports };
+            self.record(&event);
+        }
+        Some(())
+    }
+
+    /// Returns `None` unless the instance of a task has become ready now.
+    fn record_ready(&mut self, task: &TaskId) -> Option<()> {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let (service, instance) = state.instance_of(task)?;
+        let waives_ports = match port_wait(state, view, service, instance) {
+            None => false,
+            Some(PortWait::Until(at))
+                if at <= view.now && is_in_contact(view.cluster, instance) =>
+            {
+                true
+            }
+            Some(_) => return None,
+        };
+        let is_ready = instance.ready_at.is_none()
+            && instance.stopping.is_none()
+            && condition(state, view.cluster, instance) == Condition::Running
+            && passes_checks(state, view, &service.version_of(instance).spec, instance);
+        let (service, instance) = (service.id.clone(), instance.id);
+        (is_ready && self.admit_adopted_images(task)).then(|| {
+            if waives_ports {
+                self.record(&Event::PortsWaived { service: service.clone(), instance });
+            }
+            self.record(&Event::InstanceReady { service, instance });
+        })
+    }
+
+    /// Makes the instances ready that have waited long enough for their ports. Returns when the next one has.
+    pub(super) fn review_ports(&mut self, id: &Path) -> Option<Time> {
+        let service = self.scheduler.state.service(id)?.clone();
+        let waiting = || {
+            service
+                .instances
+                .values()
+                .filter(|own| own.closed_ports.is_some() && own.ready_at.is_none())
+        };
+        for task in waiting().filter_map(|instance| instance.tasks.first()) {
+            self.record_ready(&task.id);
+        }
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let ends =
+            waiting().filter_map(|instance| match port_wait(state, view, &service, instance)? {
+                PortWait::Until(at) if at > view.now => Some(at),
+                _ => None,
+            });
+        ends.min()
+    }
+
+    /// Records that an update has reached the data of a task's service, if this status shows that.
+    pub(super) fn record_data_access(&mut self, task: &TaskId, status: &Status) {
+        if let Some((service, instance)) = self.scheduler.state.instance_of(task)
+            && monitor::reaches_data(self.host.view(), (service, instance), status)
+        {
+            let event = Event::UpdateReachedData { service: service.id.clone() };
+            self.record(&event);
+        }
+    }
+
+    /// Fails the deployment of an instance whose unexpected end was just recorded, if it is monitored.
+    pub(super) fn judge_crash(
+        &mut self,
+        id: &Path,
+        instance: &Instance,
+        end: &Status,
+    ) -> Option<()> {
+        let service = self.scheduler.state.service(id)?.clone();
+        if monitor::is_fatal(&self.scheduler.state, self.host.view(), (&service, instance), end) {
+            let cause =
+                format!("a new instance failed: {}", service.last_failure.as_ref()?.message);
+            self.fail_deployment(&service, service.rollout?.deployment, &cause);
+        }
+        Some(())
+    }
+
+    /// Fails a rollout without a deadline if a new instance has not answered for too long. Returns when that is due.
+    pub(super) fn limit_start(&mut self, service: &Service, rollout: &Rollout) -> Option<Time> {
+        let (state, view, target) = (&self.scheduler.state, self.host.view(), service.target()?);
+        let is_monitored = service.updated_by(target).is_some()
+            && monitor::window_ms(view, &target.spec).is_some();
+        let obstacle = |instance: &Instance| {
+            if let Some(PortWait::Required(port, since)) = port_wait(state, view, service, instance)
+            {
+                return Some((
+                    since,
+                    format!(
+                        "port {port} accepts no connections (if it is unused, do not publish it)"
+                    ),
+                ));
+            }
+            let limit = if instance.ready_at.is_some() { RELAPSE_FAILURES } else { 1 };
+            let failing = instance
+                .tasks
+                .iter()
+                .find(|task| is_monitored && task.health_failures() >= limit)?;
+            Some((
+                instance.launched_at,
+                failing.health.as_ref()?.cause.as_deref().unwrap_or("it is unhealthy").to_owned(),
+            ))
+        };
+        let new = service
+            .instances
+            .values()
+            .filter(|own| !service.is_outdated(own, target) && is_in_contact(view.cluster, own));
+        let (since, detail) = new.filter_map(|instance| obstacle(instance)).min()?;
+        let deadline = view.timeout(since.max(rollout.progress_at), START_LIMIT_MS);
+        if deadline > view.now {
+            return Some(deadline);
+        }
+        let seconds = START_LIMIT_MS / 1000;
+        let setting =
+            if target.spec.is_compose() { "x-mesolith.deadline" } else { "update.deadline" };
+        let cause = format!(
+            "a new instance is not ready after {seconds} s, which `{setting}` can extend: {detail}"
+        );
+        self.fail_deployment(service, rollout.deployment, &cause);
+        None
+    }
+}

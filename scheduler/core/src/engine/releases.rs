@@ -1,0 +1,116 @@
+//! Records the stages of releases.
+
+use statemachine::Principal;
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{Path, Reply, State, project_of_job};
+use crate::releases::{self, Move};
+use crate::services::{Proposal, Rejection};
+
+/// Lists the projects whose releases an event can advance, or leave without workloads.
+pub(super) fn concerned(state: &State, event: &Event) -> Vec<Path> {
+    let project = match event {
+        Event::ReleaseRequested { project, .. } | Event::ReleaseAdvanced { project, .. } => {
+            return vec![project.clone()];
+        }
+        _ if state.projects.is_empty() => None,
+        Event::DeploymentEnded { .. }
+        | Event::RestoreDetected { .. }
+        | Event::Platform(platform_state::Event::Backups(_)) => {
+            let active =
+                state.projects.iter().filter(|(_, history)| history.active().next().is_some());
+            return active.map(|(project, _)| project.clone()).collect();
+        }
+        Event::JobDeleted { job } => project_of_job(job),
+        Event::VolumesRetained { retained } if state.projects.contains_key(&retained.service) => {
+            Some(retained.service.clone())
+        }
+        _ => event.service().and_then(Path::parent),
+    };
+    project.into_iter().filter(|project| state.projects.contains_key(project)).collect()
+}
+
+impl Step<'_> {
+    /// Records a release, and takes it as far as it can go in the entry of its request.
+    pub(super) fn start_release(
+        &mut self,
+        proposal: &Proposal,
+        author: Option<&Principal>,
+    ) -> Result<Reply, Rejection> {
+        let (seed, view) = (self.host.random(), self.host.view());
+        let decision = releases::decide(
+            &self.scheduler.state,
+            view,
+            seed,
+            proposal,
+            author,
+            self.scheduler.restored_at(view.cluster),
+        )?;
+        decision.events.iter().for_each(|event| self.record(event));
+        let Reply::Release { number, is_new: true, .. } = decision.reply else {
+            return Ok(decision.reply);
+        };
+        self.advance_release(&proposal.project, number);
+        let state = &self.scheduler.state;
+        let started = state
+            .projects
+            .get(&proposal.project)
+            .and_then(|history| state.deployment(history.get(number)?.deployment?));
+        Ok(Reply::Release {
+            number,
+            is_new: true,
+            deployment: started.map(|deployment| (deployment.id, deployment.version)),
+        })
+    }
+
+    /// Advances one release of a project, which is then due again. A project without workloads loses its releases.
+    pub(super) fn supervise_project(&mut self, project: &Path) {
+        let state = &self.scheduler.state;
+        let Some(history) = state.projects.get(project).cloned() else { return };
+        let is_empty = state.project_services(project).next().is_none()
+            && state.project_jobs(project).next().is_none();
+        if is_empty && history.active().next().is_none() {
+            return self.record(&Event::ReleasesDeleted { project: project.clone() });
+        }
+        for release in history.active() {
+            if self.advance_release(project, release.number) {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the release has reached another stage.
+    fn advance_release(&mut self, project: &Path, release: u64) -> bool {
+        let (seed, view, state) = (self.host.random(), self.host.view(), &self.scheduler.state);
+        let author =
+            state.projects.get(project).and_then(|history| history.get(release)?.author.clone());
+        let Some(mut next) = releases::next(
+            state,
+            view,
+            seed,
+            project,
+            release,
+            self.scheduler.restored_at(view.cluster),
+        ) else {
+            return false;
+        };
+        if let Some(Err(rejection)) =
+            next.transfers.as_ref().map(|command| self.prepare_transfer(command))
+        {
+            next = Move::failure(&rejection);
+        }
+        for event in next.events {
+            self.record(
+                &author.as_ref().and_then(|author| event.authored_by(author)).unwrap_or(event),
+            );
+        }
+        self.record(&Event::ReleaseAdvanced {
+            project: project.clone(),
+            release,
+            stage: next.stage,
+            snapshot: next.snapshot,
+        });
+        true
+    }
+}

@@ -1,0 +1,88 @@
+//! What the state records about the ports that instances open, and about the end of a failed update.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use statemachine::Time;
+
+use super::service::{Instance, Service, Version};
+use super::spec::Spec;
+
+/// Whether each port has accepted a connection, by [`Entrance::port`](crate::template::Entrance::port).
+pub type PortStates = BTreeMap<String, bool>;
+
+/// The probed ports of a running instance that have not accepted a connection yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClosedPorts {
+    /// Never empty.
+    pub ports: Vec<String>,
+    /// When the instance started, or last opened a port.
+    pub since: Time,
+}
+
+/// What a monitored service runs after its update has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Recovery {
+    /// The stable version replaces the instances of the failed one.
+    Revert,
+    /// The failed version stays, because it may have changed the data.
+    Keep,
+}
+
+impl Instance {
+    /// Returns whether it is not ready, and has yet to open this port.
+    pub fn awaits_port(&self, port: &str) -> bool {
+        self.ready_at.is_none()
+            && self
+                .closed_ports
+                .iter()
+                .flat_map(|closed| &closed.ports)
+                .any(|closed| closed == port)
+    }
+}
+
+impl Service {
+    /// Returns the latest version that was deployed completely.
+    pub fn stable_version(&self) -> Option<&Version> {
+        self.versions.get(&self.stable?).map(AsRef::as_ref)
+    }
+
+    /// Returns the stable version, if `version` has another definition or image.
+    pub fn updated_by(&self, version: &Version) -> Option<&Version> {
+        self.stable_version().filter(|stable| {
+            stable.spec.fingerprint != version.spec.fingerprint
+                || stable.images.conflicts_with(&version.images)
+        })
+    }
+
+    /// Returns how it recovers, if the update to its current version has failed.
+    pub fn recovery(&self) -> Option<Recovery> {
+        let failure = self.failed_update.as_ref().filter(|_| self.rollout.is_none())?;
+        failure.recovery.filter(|_| failure.version == self.current.at)
+    }
+
+    /// Returns the stable version while its instances serve in the place of the current one's, or are about to.
+    pub fn outgoing(&self) -> Option<&Version> {
+        self.updated_by(&self.current).filter(|stable| {
+            let serves = |instance: &Instance| {
+                instance.stopping.is_none() && !self.is_outdated(instance, stable)
+            };
+            !self.is_removed
+                && (self.rollout.is_some()
+                    || self.recovery() == Some(Recovery::Revert)
+                    || self.instances.values().any(|instance| serves(instance)))
+        })
+    }
+
+    /// Returns whether the instances of a definition open a port, if that is known.
+    pub fn opens(&self, spec: &Spec, port: &str) -> Option<bool> {
+        self.ports.get(&spec.fingerprint)?.get(port).copied()
+    }
+
+    /// Lists the routed and published ports of its current version that it serves without.
+    pub fn unopened_ports(&self) -> Vec<String> {
+        let spec = &self.current.spec;
+        let ports = spec.template.probed_ports().into_iter().map(|entrance| entrance.port);
+        ports.filter(|port| self.opens(spec, port) == Some(false)).collect()
+    }
+}

@@ -1,0 +1,12 @@
+//! Releases: the leader takes a project from one set of definitions to the next, with ordinary deployments, backups and
+//! transfers. Each stage is journaled together with the work that it starts, so neither the client nor the leader must stay.
+
+mod progress;
+mod request;
+mod rollback;
+mod snapshot;
+
+pub(crate) use progress::{Move, next};
+pub use progress::{Obstacle, obstacle, running_step};
+pub use request::decide;
+pub use rollback::{Choice, roll_back};

@@ -1,0 +1,125 @@
+//! Decides whether the instances of a service may move to restore its spread, and when a move is over.
+
+use std::sync::Arc;
+
+use super::survey::{Standing, Timer, is_replaced_in_place, survey};
+use crate::host::View;
+use crate::model::{Instance, Move, Scale, Service, State, StopCause, Version, Workload};
+use crate::placement::{Demand, Requirement};
+use crate::template::MountSource;
+
+/// The time in which a successor must be launched, and in which it must become healthy.
+const LAUNCH_TIMEOUT_MS: u64 = 30_000;
+const HEALTH_TIMEOUT_MS: u64 = 15 * 60_000;
+
+/// The state of a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Running,
+    Completed,
+    /// The instance stays, for this reason.
+    Abandoned(&'static str),
+}
+
+/// Returns whether no instance has anything on its agent that a successor elsewhere would lack.
+pub(super) fn is_stateless(service: &Service, version: &Version) -> bool {
+    let mut mounts =
+        version.spec.template.containers.iter().flat_map(|container| &container.mounts);
+    !is_replaced_in_place(service, version)
+        && service.replicas().all(|(_, replica)| !replica.has_volumes)
+        && mounts.all(|mount| match &mount.source {
+            MountSource::Host(path) => mount.read_only || !path.starts_with('/'),
+            MountSource::Group(_) => false,
+            _ => true,
+        })
+}
+
+/// Returns the version and the count of a service that nothing else changes, and that may run one more instance.
+pub(crate) fn movable<'a>(
+    state: &State,
+    service: &'a Service,
+) -> Option<(&'a Arc<Version>, usize)> {
+    let version = service.target()?;
+    let Scale::Count(count @ 2..) = version.scale else { return None };
+    let is_movable = service.rollout.is_none()
+        && !service.is_removed
+        && super::current_failure(service).is_none()
+        && !state.is_restore_unconfirmed
+        && version.spec.update.maximum_surge_ppm > 0
+        && version.spec.template.network.joined().is_none()
+        && is_stateless(service, version)
+        && !super::sidecars::has_sidecars(state, &service.id);
+    is_movable.then_some((version, count as usize))
+}
+
+/// Returns whether a service has exactly its instances, and all are current and healthy.
+pub(crate) fn is_settled(state: &State, view: View<'_>, service: &Service) -> bool {
+    movable(state, service).is_some_and(|(version, count)| {
+        let members =
+            survey(state, view, service, version, &mut Timer { now: view.now, next: None });
+        members.len() == count
+            && members.iter().all(|member| {
+                member.standing == Standing::Current && member.is_new && member.is_healthy
+            })
+    })
+}
+
+/// Returns the demand for the successor of an instance.
+pub(crate) fn successor_demand(
+    (state, view): (&State, View<'_>),
+    service: &Service,
+    version: &Version,
+    leaving: &Instance,
+) -> Demand {
+    let spec = &version.spec;
+    let mut demand = Demand::new(spec.needs.clone(), spec.priority, 1);
+    demand.workload = Some(Workload::Service(service.id.clone()));
+    demand.requirements = Requirement::of(spec);
+    demand.require_network(state, &spec.template);
+    for instance in service.instances.values() {
+        demand.spread.add(view, &spec.needs, instance.agent, instance.id == leaving.id);
+    }
+    demand
+}
+
+/// Assesses a move. It yields to everything else that happens to its service. `is_blocked` says that the successor does not fit.
+pub(crate) fn progress(
+    (state, view): (&State, View<'_>),
+    service: &Service,
+    moving: Move,
+    is_blocked: bool,
+) -> Progress {
+    match service.instances.get(&moving.instance) {
+        Some(instance) if instance.is_stopped_for(StopCause::Evacuated) => {
+            return Progress::Completed;
+        }
+        Some(instance) if instance.stopping.is_none() => {}
+        _ => return Progress::Abandoned("the instance has stopped"),
+    }
+    let Some((version, count)) = movable(state, service) else {
+        return Progress::Abandoned("the service has changed");
+    };
+    let members = survey(state, view, service, version, &mut Timer { now: view.now, next: None });
+    let (new, old): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|member| member.instance.launched_at >= moving.since);
+    let is_intact = old.len() == count
+        && old.iter().all(|member| {
+            member.is_healthy
+                && (member.standing == Standing::Current || member.instance.id == moving.instance)
+        });
+    let has_failed =
+        service.last_failure.as_ref().is_some_and(|failure| failure.at >= moving.since)
+            || new.iter().any(|member| member.standing != Standing::Current);
+    let has_passed = |timeout_ms| view.timeout(moving.since, timeout_ms) <= view.now;
+    if !is_intact {
+        Progress::Abandoned("the other instances have changed")
+    } else if has_failed {
+        Progress::Abandoned("its successor has failed")
+    } else if new.is_empty() && (is_blocked || has_passed(LAUNCH_TIMEOUT_MS)) {
+        Progress::Abandoned("the agent cannot take its successor")
+    } else if has_passed(HEALTH_TIMEOUT_MS) {
+        Progress::Abandoned("its successor did not become healthy")
+    } else {
+        Progress::Running
+    }
+}

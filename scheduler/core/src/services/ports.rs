@@ -1,0 +1,121 @@
+//! Decides whether an instance must open a port before it is ready.
+//!
+//! A file can publish a port that its program never opens, so only the service's history makes a port necessary.
+
+use statemachine::Time;
+
+use super::monitor::START_LIMIT_MS;
+use super::sidecars::has_sidecars;
+use crate::host::View;
+use crate::model::{ClosedPorts, Instance, Service, State, Version};
+
+/// How long an instance may take to open its first port, if nothing shows that it ever will.
+const FIRST_PORT_MS: u64 = 20_000;
+/// The same for each further port.
+const FURTHER_PORT_MS: u64 = 5000;
+/// A shorter wait for a port is not worth a message.
+const QUIET_MS: u64 = 1000;
+
+/// What the closed ports of an instance mean for its readiness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PortWait<'a> {
+    /// It is ready without them from this time on.
+    Until(Time),
+    /// It must open this port, for which it has waited since that time.
+    Required(&'a str, Time),
+}
+
+/// Returns what an instance waits for, unless its ports do not delay it.
+pub(crate) fn port_wait<'a>(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    instance: &'a Instance,
+) -> Option<PortWait<'a>> {
+    let ClosedPorts { ports, since } = instance.closed_ports.as_deref()?;
+    // A sidecar may be what opens the port, and may wait for this instance.
+    if instance.ready_at.is_some()
+        || instance.stopping.is_some()
+        || instance.is_stopped()
+        || has_sidecars(state, &service.id)
+        || crate::planted("ClosedPortReady")
+    {
+        return None;
+    }
+    let version = service.version_of(instance);
+    let (spec, stable) = (&version.spec, service.updated_by(version));
+    let required = |port: &'a String| PortWait::Required(port, *since);
+    if spec.template.has_own_checks() {
+        return ports.iter().find(|port| has_moved_to(service, version, port)).map(required);
+    }
+    let is_silent = ports.len() >= spec.template.probed_ports().len();
+    // A version that answers nowhere must not replace one that answers, whatever their ports.
+    if let Some(stable) = stable.filter(|stable| is_silent && may_answer(service, stable))
+        && let Some(port) =
+            ports.iter().find(|port| service.opens(&stable.spec, port) != Some(false))
+    {
+        return Some(required(port));
+    }
+    let wait_ms = match ports.iter().find(|port| is_expected(service, version, port) == Some(true))
+    {
+        Some(port) if stable.is_some() || is_silent => return Some(required(port)),
+        // A program can stop opening a port by itself, such as that of a setup page.
+        Some(_) => START_LIMIT_MS,
+        None if ports.iter().all(|port| is_expected(service, version, port).is_some()) => {
+            return Some(PortWait::Until(view.now));
+        }
+        None if is_silent => FIRST_PORT_MS,
+        None => FURTHER_PORT_MS,
+    };
+    let wait_ms =
+        spec.update.deadline_ms.map_or(wait_ms, |deadline_ms| wait_ms.min(deadline_ms / 2));
+    // A later time was recorded before the clock was set back.
+    Some(PortWait::Until(if *since > view.now { view.now } else { view.timeout(*since, wait_ms) }))
+}
+
+/// Returns whether a version has a port that is not known to stay closed.
+fn may_answer(service: &Service, version: &Version) -> bool {
+    let template = &version.spec.template;
+    let probed = template.probed_ports();
+    probed.iter().any(|entrance| service.opens(&version.spec, &entrance.port) != Some(false))
+        || probed.is_empty() && template.entrances().next().is_some()
+}
+
+/// Returns whether an update leads a working route or published port to `port` instead.
+fn has_moved_to(service: &Service, version: &Version, port: &str) -> bool {
+    service.updated_by(version).is_some_and(|stable| {
+        let mut moved = version.spec.template.moved_ports(&stable.spec.template);
+        moved.any(|(old, new)| new == port && service.opens(&stable.spec, &old) == Some(true))
+    })
+}
+
+/// Predicts whether a version opens a port: from its own instances, from the stable version, or from any other.
+fn is_expected(service: &Service, version: &Version, port: &str) -> Option<bool> {
+    service.opens(&version.spec, port).or_else(|| {
+        let stable = service.updated_by(version)?;
+        let was_opened =
+            || service.ports.values().any(|states| states.get(port) == Some(&true)).then_some(true);
+        has_moved_to(service, version, port)
+            .then_some(true)
+            .or(service.opens(&stable.spec, port))
+            .or_else(was_opened)
+    })
+}
+
+/// Describes the port that an instance has been waiting for.
+pub(super) fn describe_wait(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    instance: &Instance,
+) -> Option<String> {
+    let closed = instance
+        .closed_ports
+        .as_ref()
+        .filter(|closed| view.now.since_ms(closed.since) >= QUIET_MS)?;
+    let port = match port_wait(state, view, service, instance)? {
+        PortWait::Required(port, _) => port,
+        PortWait::Until(_) => closed.ports.first()?,
+    };
+    Some(format!("port {port} accepts no connections"))
+}

@@ -1,0 +1,316 @@
+//! Releases of a project with a database, a migration and a server, against a model of the data in its volume.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::Sealed;
+use platform_state::backups::{self, Backup, Content, Phase, Policy, Source};
+use statemachine::{TaskId, TaskState};
+
+use super::fingerprints;
+use super::group_volumes::mounting;
+use super::transfers::{add_host, request, unit};
+use crate::model::releases::{History, Kind, RELEASES_MAX, Request, Stage};
+use crate::model::{Origin, Reply, Scale, Spec};
+use crate::releases::{Choice, roll_back};
+use crate::services::{Change, Command, Proposal};
+use crate::template::{Milestone, Prerequisite, Restart};
+use crate::testing::{Harness, definition, path, spec};
+
+const WITH_DATA: Choice =
+    Choice { to: None, with_data: true, snapshot_of: None, interrupts: false };
+
+struct Shop {
+    harness: Harness,
+    /// The version of the last migration that has written to the volume.
+    schema: u64,
+    /// That version in each backup.
+    saved: BTreeMap<Arc<str>, u64>,
+}
+
+fn sealed() -> Sealed {
+    Sealed { key: 1, bytes: "sealed".into() }
+}
+
+fn definitions(version: u64) -> Request {
+    let (mut step, mut web) = (spec(version), spec(version));
+    (step.lifecycle.step, step.lifecycle.restart, step.update.rolls_back) =
+        (true, Restart::Never, version.is_multiple_of(3));
+    web.lifecycle.waits_for =
+        vec![Prerequisite { service: "migrate".into(), until: Milestone::Deployed }];
+    let all = [("a/db", mounting(1, &["data"], true)), ("a/migrate", step), ("a/web", web)];
+    let services = all.map(|(id, spec)| {
+        definition(id, Spec { origin: Some(Origin::Compose), ..spec.started() }, Scale::Count(1))
+    });
+    Request { services: services.into(), ..Request::default() }
+}
+
+impl Shop {
+    /// Returns a project whose first release has succeeded.
+    fn new() -> Self {
+        let mut shop = Self { harness: Harness::new(&[]), schema: 0, saved: BTreeMap::new() };
+        add_host(&mut shop.harness, "node");
+        let policy = Policy {
+            repository: "/r".into(),
+            secrets: sealed(),
+            interval_ms: 60_000,
+            retention_ms: 86_400_000,
+            is_paused: false,
+            is_rehearsal: false,
+        };
+        request(
+            &mut shop.harness,
+            backups::Command::ConfigureBackups { policy: Arc::new(policy), is_copy: false },
+        )
+        .expect("enabled");
+        shop.release(1, TaskState::Finished);
+        shop
+    }
+
+    fn history(&self) -> &History {
+        &self.harness.state().projects[&path("a")]
+    }
+
+    fn stage(&self, number: u64) -> &Stage {
+        &self.history().releases[&number].stage
+    }
+
+    fn start(&mut self, proposal: Proposal) -> Result<u64, String> {
+        match self.harness.request(&Command::StartRelease(Box::new(proposal))) {
+            Ok(Reply::Release { number, .. }) => Ok(number),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
+    fn up(&mut self, request: Request) -> u64 {
+        let number = self.start(Proposal {
+            project: path("a"),
+            kind: Kind::Up,
+            request,
+            source: Some(sealed()),
+            force: true,
+        });
+        self.harness.run(3, |_| ());
+        number.expect("accepted")
+    }
+
+    fn release(&mut self, version: u64, end: TaskState) {
+        self.up(Request { takes_snapshot: true, ..definitions(version) });
+        self.back_up();
+        self.end_step(end);
+    }
+
+    fn roll_back(&mut self, choice: Choice) -> Result<u64, String> {
+        let proposal =
+            roll_back(self.harness.state(), self.harness.host.world.now, &path("a"), choice)?;
+        let number = self.start(proposal.ok_or("no releases")?)?;
+        self.harness.run(6, |_| ());
+        Ok(number)
+    }
+
+    fn step(&self) -> Option<TaskId> {
+        Some(self.harness.instances("a/migrate").first()?.tasks.first()?.id.clone())
+    }
+
+    /// Ends the migration, which writes even if it fails.
+    fn end_step(&mut self, state: TaskState) {
+        let Some(task) = self.step() else { return };
+        self.schema = fingerprints(&self.harness, "a/migrate")[0];
+        self.harness.report(&task, state, None);
+        self.harness.run(8, |_| ());
+    }
+
+    fn back_up(&mut self) {
+        let (unit, snapshot) =
+            (unit(&self.harness), Arc::<str>::from(self.saved.len().to_string()));
+        self.saved.insert(snapshot.clone(), self.schema);
+        let content = Content::Volumes(unit.protected(unit.agent().expect("an agent")));
+        let backup =
+            Arc::new(Backup { at: self.harness.host.world.now, snapshot, bytes: 1, content });
+        request(&mut self.harness, backups::Command::RecordBackup { backup }).expect("recorded");
+        self.harness.run(3, |_| ());
+    }
+
+    /// Takes the restore through one phase under a new leader, or fails it. Returns false if there is none.
+    fn transfer(&mut self, fails: bool) -> bool {
+        let active = self
+            .harness
+            .state()
+            .platform
+            .backups
+            .active()
+            .next()
+            .map(|(number, transfer)| (number, transfer.clone()));
+        let Some((number, transfer)) = active else { return false };
+        assert_eq!(self.harness.serving("a/web") + self.harness.serving("a/db"), 0);
+        let phase = match (&transfer.phase, &transfer.source) {
+            (Phase::Copying(_), _) if fails => Phase::Failed("the disk is full".into()),
+            (Phase::Copying(agent), _) => Phase::Stopping(*agent),
+            (Phase::Stopping(agent), _) => Phase::Installing(*agent),
+            (Phase::Installing(agent), Source::Backup { snapshot, .. }) => {
+                self.schema = self.saved[snapshot];
+                Phase::Done(*agent)
+            }
+            other => panic!("an unexpected transfer: {other:?}"),
+        };
+        self.harness.restart_scheduler();
+        request(&mut self.harness, backups::Command::AdvanceTransfer { number, phase })
+            .expect("advanced");
+        self.harness.run(4, |_| ());
+        true
+    }
+
+    fn code_and_data(&self) -> (Vec<u64>, u64) {
+        (fingerprints(&self.harness, "a/web"), self.schema)
+    }
+
+    fn change(&mut self, change: Change) -> bool {
+        let is_accepted = self
+            .harness
+            .request(&Command::Change(Change { force: true, keeps_volumes: true, ..change }))
+            .is_ok();
+        self.harness.run(6, |_| ());
+        is_accepted
+    }
+
+    /// Scales and starts the server.
+    fn scale(&mut self, count: u32) -> bool {
+        let spec = self.harness.state().services[&path("a/web")].current.spec.started();
+        self.change(Change {
+            services: vec![definition("a/web", spec, Scale::Count(count))],
+            ..Change::default()
+        })
+    }
+}
+
+#[test]
+fn a_release_waits_for_a_running_step_unless_it_interrupts() {
+    let mut shop = Shop::new();
+    let (first, migration) = (shop.up(definitions(2)), shop.step());
+    let second = shop.up(definitions(3));
+    shop.harness.restart_scheduler();
+    assert!(
+        migration.is_some() && shop.step() == migration && *shop.stage(second) == Stage::Waiting
+    );
+    shop.end_step(TaskState::Finished);
+    assert_eq!(*shop.stage(first), Stage::Superseded(second));
+
+    let (waiting, last) =
+        (shop.up(definitions(4)), shop.up(Request { interrupts: true, ..definitions(5) }));
+    shop.harness.run(5, |_| ());
+    shop.end_step(TaskState::Finished);
+    assert_eq!(
+        [second, waiting, last].map(|number| shop.stage(number).clone()),
+        [Stage::Superseded(last), Stage::Superseded(last), Stage::Succeeded]
+    );
+    assert_eq!(shop.code_and_data(), (vec![5], 5));
+}
+
+#[test]
+fn a_rollback_with_data_undoes_only_the_latest_release_and_keeps_the_scale() {
+    for (version, end) in [(3, TaskState::Failed), (4, TaskState::Failed), (4, TaskState::Finished)]
+    {
+        let mut shop = Shop::new();
+        shop.release(2, TaskState::Finished);
+        shop.release(version, end);
+        shop.back_up();
+        assert!(shop.scale(2));
+        shop.roll_back(WITH_DATA).expect("accepted");
+        assert!(!shop.scale(1), "nothing starts during the restore");
+        shop.transfer(true);
+        assert!(!shop.scale(1), "nor after its failure");
+        let number = shop.roll_back(WITH_DATA).expect("repeated");
+        while shop.transfer(false) {}
+        assert_eq!(
+            (shop.stage(number), shop.code_and_data()),
+            (&Stage::Succeeded, (vec![2, 2], 2))
+        );
+    }
+}
+
+#[test]
+fn an_unclear_snapshot_is_refused_with_the_choice() {
+    let mut shop = Shop::new();
+    shop.release(2, TaskState::Failed);
+    shop.release(3, TaskState::Finished);
+    assert!(
+        shop.roll_back(WITH_DATA)
+            .is_err_and(|cause| cause.contains("--snapshot-of 2 or --snapshot-of 3"))
+    );
+    shop.roll_back(Choice::default()).expect("accepted");
+    assert!(shop.roll_back(WITH_DATA).is_err_and(|cause| cause.contains("--to")));
+    let verification = backups::Command::RecordVerification {
+        at: shop.harness.host.world.now,
+        expired: (0..10).collect(),
+    };
+    request(&mut shop.harness, verification).expect("verified");
+    shop.roll_back(Choice { to: Some(1), snapshot_of: Some(2), ..WITH_DATA }).expect("accepted");
+    while shop.transfer(false) {}
+    assert_eq!(shop.code_and_data(), (vec![1], 1));
+}
+
+#[test]
+fn old_releases_are_pruned_and_a_removed_project_leaves_none() {
+    let mut shop = Shop::new();
+    shop.harness.checks_snapshots = false;
+    assert_eq!(shop.up(definitions(1)), 1, "nothing has changed");
+    for version in 2..RELEASES_MAX as u64 + 4 {
+        shop.up(Request { interrupts: true, ..definitions(version) });
+    }
+    assert_eq!(
+        (shop.history().releases.len(), shop.history().current().map(|release| release.number)),
+        (RELEASES_MAX + 1, Some(1))
+    );
+    assert_eq!(
+        shop.harness.state().platform.sealed().len(),
+        RELEASES_MAX + 2,
+        "the sources, and the repository's secrets"
+    );
+    shop.up(Request { takes_snapshot: true, ..definitions(100) });
+    assert!(shop.change(Change { deleted_groups: vec![path("a")], ..Change::default() }));
+    shop.back_up();
+    let state = shop.harness.state();
+    assert!(
+        state.services.is_empty()
+            && state.projects.is_empty()
+            && state.platform.projects.sources.is_empty()
+    );
+}
+
+#[test]
+fn generated_sequences_never_pair_code_with_the_data_of_another_release() {
+    let mut restored = 0;
+    for seed in 0..12_u8 {
+        let mut shop = Shop::new();
+        shop.harness.checks_snapshots = false;
+        for (version, pick) in (2..).zip(*blake3::hash(&[seed]).as_bytes()) {
+            match pick % 10 {
+                0 if shop.history().active().count() < 4 => {
+                    shop.up(Request { takes_snapshot: pick > 64, ..definitions(version) });
+                }
+                1 | 2 if shop.history().active().count() < 4 => {
+                    shop.release(version, TaskState::Finished)
+                }
+                3 => shop.back_up(),
+                4 | 5 => {
+                    shop.end_step(if pick > 80 { TaskState::Finished } else { TaskState::Failed })
+                }
+                6 => shop.harness.restart_scheduler(),
+                7 if shop.history().is_settled() => assert!(shop.scale(1 + u32::from(pick % 3))),
+                _ => {
+                    let Ok(number) = shop.roll_back(WITH_DATA) else { continue };
+                    shop.end_step(TaskState::Finished);
+                    while shop.transfer(false) {}
+                    let (code, data) = shop.code_and_data();
+                    assert_eq!(*shop.stage(number), Stage::Succeeded, "seed {seed}");
+                    assert!(
+                        !code.is_empty() && code.iter().all(|own| *own == data),
+                        "seed {seed}: {code:?} runs on {data}"
+                    );
+                    restored += 1;
+                }
+            }
+        }
+    }
+    assert!(restored >= 10, "only {restored} rollbacks were accepted");
+}

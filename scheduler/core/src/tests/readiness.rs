@@ -1,0 +1,220 @@
+//! Ports, `monitor`, and what a service runs after a failed update.
+
+use std::sync::Arc;
+
+use statemachine::cluster::FeatureLevel;
+use statemachine::task::Update;
+use statemachine::{Reason, Source, Status, TaskState, UpdateId};
+
+use super::{AGENT, fingerprints};
+use crate::model::{Outcome, PortStates, Scale, Service, Spec, Uuid};
+use crate::template::{Container, Mount, MountSource, Port, Route, Seconds, Template};
+use crate::testing::{Harness, path, spec};
+
+/// Builds a monitored service that routes `N.test` to its Nth port.
+fn server(fingerprint: u64, ports: &[u16]) -> Spec {
+    let route = |(index, port): (usize, &u16)| Route {
+        host: format!("{index}.test"),
+        port: Some(port.to_string()),
+        ..Route::default()
+    };
+    let declared =
+        ports.iter().map(|port| Port { container: Some(*port), ..Port::default() }).collect();
+    let containers = vec![Container { ports: declared, ..Container::default() }];
+    let template = Template {
+        containers,
+        routes: ports.iter().enumerate().map(route).collect(),
+        ..Template::default()
+    };
+    let mut server = Spec { template: Arc::new(template), ..spec(fingerprint) };
+    server.lifecycle.monitor = Some(Seconds::of(5.0));
+    server
+}
+
+fn stopping_first(fingerprint: u64, has_data: bool) -> Spec {
+    let mut server = server(fingerprint, &[80]);
+    (server.update.minimum_healthy_ppm, server.update.maximum_surge_ppm) = (0, 0);
+    let mount = Mount {
+        path: "/data".into(),
+        source: MountSource::Host("/srv".into()),
+        read_only: !has_data,
+        mode: None,
+    };
+    Arc::make_mut(&mut server.template).containers[0].mounts.push(mount);
+    server
+}
+
+fn web(harness: &Harness) -> &Service {
+    &harness.state().services[&path("web")]
+}
+
+/// Runs agents on which new instances open these ports at once.
+fn run(harness: &mut Harness, seconds: u64, open: &[u16]) {
+    for _ in 0..seconds {
+        while let Some((task, state)) = harness.due_reports().pop() {
+            let (service, instance) = harness.state().instance_of(&task).expect("an instance");
+            let probed = service.version_of(instance).spec.template.probed_ports().into_iter();
+            let ports: PortStates = probed
+                .map(|own| (own.port.clone(), open.iter().any(|port| port.to_string() == own.port)))
+                .collect();
+            let known = harness.state().task(harness.cluster(), &task).expect("a task").clone();
+            harness.report_payload(
+                &known,
+                state,
+                None,
+                rmp_serde::to_vec(&ports).expect("encodes").into(),
+            );
+        }
+        harness.pass_ms(1000);
+    }
+}
+
+fn serving(spec: Spec, open: &[u16]) -> Harness {
+    let mut harness = Harness::new(&[AGENT]);
+    let first = harness.deploy("web", spec, Scale::Count(1));
+    run(&mut harness, 25, open);
+    assert_eq!(end(&harness, first), "succeeded");
+    harness
+}
+
+fn end(harness: &Harness, deployment: Uuid) -> String {
+    match &harness.state().deployment(deployment).expect("retained").outcome {
+        None => "running".into(),
+        Some((_, Outcome::Failed { cause, .. })) => cause.to_string(),
+        Some((_, other)) => format!("{other:?}").to_lowercase(),
+    }
+}
+
+fn fail_newest(harness: &mut Harness, reason: Option<Reason>) {
+    let instance = harness
+        .instances("web")
+        .into_iter()
+        .max_by_key(|instance| instance.version)
+        .expect("an instance");
+    let cluster = harness.cluster();
+    let failed =
+        Status::by_master(TaskState::Failed, Reason(0), "status 1", harness.host.world.now);
+    let update = Update {
+        agent: instance.agent,
+        session: cluster.agents[&instance.agent].session().expect("connected"),
+        framework: cluster.frameworks[&harness.state().framework.expect("subscribed")]
+            .wire_id
+            .clone(),
+        task: instance.tasks[0].id.clone(),
+        executor: None,
+        status: Arc::new(Status {
+            source: Source::Executor,
+            reason,
+            update: Some(UpdateId([7; 16])),
+            ..failed
+        }),
+        latest: TaskState::Failed,
+    };
+    harness.call(update);
+}
+
+#[test]
+fn a_closed_port_fails_an_update_only_if_the_history_requires_it() {
+    // The declared and the open ports of both versions, and the port that fails the update or earns a warning.
+    let cases: [([&[u16]; 4], Result<&str, u16>); 8] = [
+        ([&[80], &[80], &[80], &[80]], Ok("")),
+        ([&[80], &[80], &[80], &[]], Err(80)),
+        ([&[80], &[80], &[81], &[]], Err(81)),
+        ([&[80], &[], &[80], &[]], Ok("80")),
+        ([&[80], &[80], &[80, 22], &[80]], Ok("22")),
+        ([&[80, 22], &[80], &[81, 22], &[81]], Ok("22")),
+        ([&[80, 22], &[80, 22], &[80, 22], &[22]], Err(80)),
+        ([&[80, 22], &[80, 22], &[81, 22], &[22]], Err(81)),
+    ];
+    for (case @ [old, old_open, new, new_open], expected) in cases {
+        let mut harness = serving(server(1, old), old_open);
+        let update = harness.deploy("web", server(2, new), Scale::Count(1));
+        run(&mut harness, 2, new_open);
+        harness.restart_scheduler();
+        run(&mut harness, 15, new_open);
+        match expected {
+            Ok(unopened) => {
+                assert_eq!(end(&harness, update), "succeeded", "{case:?}");
+                assert_eq!(web(&harness).unopened_ports().concat(), unopened, "{case:?}");
+            }
+            Err(port) => {
+                assert_eq!(
+                    (&*end(&harness, update), harness.serving("web")),
+                    ("running", 1),
+                    "{case:?}"
+                );
+                harness.pass_ms(110_000);
+                run(&mut harness, 2, &[]);
+                assert!(
+                    end(&harness, update).contains(&format!("port {port} accepts no")),
+                    "{case:?}"
+                );
+                assert_eq!(fingerprints(&harness, "web"), [1], "{case:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_crash_fails_the_update_and_the_old_instance_keeps_its_routes() {
+    let mut harness = serving(server(1, &[80, 81]), &[80, 81]);
+    let (old, update) =
+        (harness.instances("web"), harness.deploy("web", server(2, &[80]), Scale::Count(1)));
+    run(&mut harness, 4, &[80]);
+    fail_newest(&mut harness, None);
+    run(&mut harness, 10, &[80]);
+    assert!(
+        end(&harness, update).ends_with("status 1; the previous version of /web keeps serving")
+    );
+    assert_eq!((harness.instances("web"), crate::ingress::routes(web(&harness)).len()), (old, 2));
+    harness.deploy("web", server(3, &[80]), Scale::Count(1));
+    run(&mut harness, 10, &[80]);
+    assert_eq!(crate::ingress::routes(web(&harness)).len(), 1);
+}
+
+#[test]
+fn a_superseded_version_does_not_stand_in_for_the_stable_one() {
+    let mut harness = serving(server(1, &[80]), &[80]);
+    harness.deploy("web", server(2, &[80]), Scale::Count(1));
+    run(&mut harness, 2, &[80]);
+    harness.deploy("web", Spec { stops_oldest_first: true, ..server(3, &[80]) }, Scale::Count(1));
+    run(&mut harness, 10, &[]);
+    assert_eq!(fingerprints(&harness, "web"), [1, 3]);
+}
+
+#[test]
+fn a_service_that_stopped_first_returns_unless_its_data_may_have_changed() {
+    for (has_data, has_started, expected) in [(false, true, 1), (true, true, 2), (true, false, 1)] {
+        let mut harness = serving(stopping_first(1, has_data), &[80]);
+        let update = harness.deploy("web", stopping_first(2, has_data), Scale::Count(1));
+        harness.pass_ms(2000);
+        let old = harness.instances("web")[0].tasks[0].id.clone();
+        harness.report(&old, TaskState::Killed, None);
+        harness.pass_ms(1000);
+        run(&mut harness, has_started.into(), &[]);
+        fail_newest(&mut harness, (!has_started).then_some(Reason(21)));
+        run(&mut harness, 4, &[80]);
+        assert_eq!(fingerprints(&harness, "web"), [expected]);
+        assert_eq!(
+            end(&harness, update).contains("`mesolith service rollback /web`"),
+            expected == 2
+        );
+    }
+}
+
+#[test]
+fn nothing_is_monitored_or_recorded_below_level_7() {
+    let mut harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[AGENT]);
+    for fingerprint in [1, 2] {
+        let deployment = harness.deploy("web", stopping_first(fingerprint, true), Scale::Count(1));
+        run(&mut harness, 5, &[]);
+        assert_eq!(end(&harness, deployment), "succeeded");
+    }
+    assert!(
+        harness
+            .host
+            .events
+            .iter()
+            .all(|event| !["PortsProbed", "UpdateReachedData"].contains(&event.name()))
+    );
+}
