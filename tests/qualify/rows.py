@@ -46,7 +46,7 @@ def seeds(first: int) -> Row:
     for offset, (size, services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
         flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"
         parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
-    parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "shares")}
+    parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "shares", "spread", "lending")}
     return Row("seeds", parts, is_parallel=True, program="proptests")
 
 
@@ -70,7 +70,14 @@ def rows(seed: int) -> list[Row]:
         BUILD,
         seeds(seed),
         Row("soak", {"soak": "SOAK_MINUTES=60 tests/live/run soak"}),
+        live("rollouts", "rollouts-proof", "swarm-comparison"),
         live("spark", "spark-coarse", "spark-fine", "spark-managed"),
+        live("lending", "lending-long"),
+        live("projects", "compose-projects"),
+        live("releases", "compose-releases", "compose-releases-long"),
+        live("scaling", "autoscaling", "what-if"),
+        live("placement", "placement"),
+        live("protection", "protection-long", "colocation-latency", "colocation-experiment"),
         framework("flink"),
         framework("singularity"),
         Row("upgrade", {"upgrade": UPGRADE}),

@@ -61,7 +61,11 @@ pub(super) fn check(
         state.projects.iter().filter(|(_, history)| history.has_unmatched_data)
     {
         if let Some(cause) = history.latest().and_then(|release| release.stage.cause()) {
-            findings.add(Code::ROLLBACK_INCOMPLETE.of(project.as_str(), &cause));
+            findings.add(
+                Code::ROLLBACK_INCOMPLETE
+                    .of(project.as_str(), &cause)
+                    .owned_by(platform_state::namespaces::prefix_of(project.as_str())),
+            );
         }
     }
     unplaced
