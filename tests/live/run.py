@@ -13,16 +13,19 @@ from parallel import run_all
 from scenarios import (
     access,
     agent_health,
+    autoscaling,
     availability,
     backups,
     backups_expiry,
     backups_faults,
     backups_features,
     backups_proof,
+    bad_releases,
     batch_queue,
     channel,
     client,
     clocks,
+    colocation,
     commands,
     compose,
     compose_adoption,
@@ -31,7 +34,9 @@ from scenarios import (
     compose_containers,
     compose_health,
     compose_mounts,
+    compose_releases,
     compose_pipes,
+    compose_projects,
     compose_proof,
     compose_second_day,
     compose_traefik,
@@ -59,6 +64,7 @@ from scenarios import (
     image_push,
     image_versions,
     ingress,
+    ingress_gaps,
     ingress_grpc,
     ingress_local,
     ingress_sites,
@@ -68,6 +74,7 @@ from scenarios import (
     leave,
     leave_marathon,
     lend,
+    lending,
     libmesos,
     load_balancing,
     logs,
@@ -93,9 +100,11 @@ from scenarios import (
     package_build,
     past,
     patroni,
+    placement,
     preparation,
     problems,
     production,
+    protection,
     quorum,
     reconcile,
     relay,
@@ -139,6 +148,7 @@ from scenarios import (
     vanished_scheduler,
     volume_archives,
     webhooks,
+    what_if,
     why,
     why_members,
     workload_history,
@@ -170,6 +180,7 @@ SCENARIOS = {
     "team-batch": team_batch.run,
     "namespaces": namespaces.run,
     "eviction": eviction.run,
+    "protection": protection.run,
     "routes": routes.run,
     "serving": serving.run,
     "flood": flood.run,
@@ -234,9 +245,14 @@ SCENARIOS = {
     "load-balancing": load_balancing.run,
     "ingress": ingress.run,
     "outside": outside.run,
+    "ingress-gaps": ingress_gaps.run,
     "ingress-local": ingress_local.run,
     "compose": compose.run,
+    "rollouts": bad_releases.run,
     "compose-health": compose_health.run,
+    "compose-releases": compose_releases.run,
+    "compose-preview": compose_projects.run_preview,
+    "compose-projects": compose_projects.run,
     "compose-mounts": compose_mounts.run,
     "jobs": jobs.run,
     "job-runs": job_runs.run,
@@ -271,6 +287,7 @@ SCENARIOS = {
     "tutorial": tutorial.run,
     "fuzz": fuzz.run,
     "lend": lend.run,
+    "lending": lending.run,
     "module-priority": module_priority.run,
     "module-access": module_access.run,
     "module-kinds": module_kinds.run,
@@ -293,11 +310,16 @@ SCENARIOS = {
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
 SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
+SHORT += ["rollouts"]
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
-ON_REQUEST |= {"eviction-long": eviction.run_long}
+ON_REQUEST |= {"eviction-long": eviction.run_long, "protection-long": protection.run_long}
+ON_REQUEST |= {"colocation-latency": colocation.run_latency, "colocation-experiment": colocation.run_experiment}
+ON_REQUEST |= {"lending-long": lending.run_long}
+ON_REQUEST |= {"compose-releases-long": compose_releases.run_long}
+ON_REQUEST |= {"autoscaling": autoscaling.run, "what-if": what_if.run}
 ON_REQUEST |= {"why": why.run}
 ON_REQUEST |= {"tutorials": tutorials.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
@@ -305,12 +327,14 @@ ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.ru
 ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
+ON_REQUEST |= {"rollouts-proof": bad_releases.run_proof, "rollouts-applications": bad_releases.run_applications}
+ON_REQUEST |= {"swarm-comparison": bad_releases.run_swarm}
 ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_traefik.run}
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
-ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}
+ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "grpc": ingress_grpc.run}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

@@ -59,6 +59,9 @@ class Operator:
             subprocess.Popen([self.cluster.mesolith, *words, "-f"], env=self.environment, stdout=output, stderr=subprocess.DEVNULL)
         return path
 
+    def set_secret(self, name: str, value: str) -> None:
+        cli(self.cluster.mesolith, "secret", "set", name, env=self.environment, input=value)
+
     def problems(self) -> str:
         return self.cluster.cli("log-shipping", check=False).stdout
 
@@ -190,12 +193,13 @@ def check_broken_connection(operator: Operator) -> None:
 
 
 def check_otlp(operator: Operator) -> None:
-    """A rejected batch is sent again, and an agent continues after a restart where it has stopped."""
-    received, statuses = [], [503]
+    """A rejected batch is sent again with the current credentials, and an agent continues after a restart where it has stopped."""
+    received, statuses = [], []
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body, status = json.loads(self.rfile.read(int(self.headers["Content-Length"]))), statuses.pop() if statuses else 200
+            status = status if self.headers["Authorization"] == "Bearer current-token" else 401
             for group in body["resourceLogs"] if (status, self.path) == (200, "/v1/logs") else []:
                 name = next(it["value"]["stringValue"] for it in group["resource"]["attributes"] if it["key"] == "service.name")
                 received.extend((name, it["body"]["stringValue"]) for it in group["scopeLogs"][0]["logRecords"])
@@ -204,8 +208,18 @@ def check_otlp(operator: Operator) -> None:
 
     server, gate = http.server.HTTPServer(("127.0.0.1", 0), Handler), operator.directory / "agents-down"
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    operator.run("log-shipping", f"http://127.0.0.1:{server.server_port}")
+    ship = "log-shipping", f"http://127.0.0.1:{server.server_port}", "--headers-secret=ops/logs"
+    assert "does not exist" in operator.run(*ship, status=1).stderr
+    operator.set_secret("ops/logs", "only-a-token")
+    assert "line 1 is not of the form" in operator.run(*ship, status=1).stderr
+    operator.set_secret("ops/logs", "Authorization: Bearer expired-token\n")
+    operator.run(*ship)
     operator.serve("shop/late", f"echo before; until test -e {gate}; do sleep 0.1; done; echo meanwhile; rm {gate}; {IDLE}")
+    wait("the denial", lambda: "401" in operator.problems())
+    operator.run("secret", "remove", "ops/logs")
+    assert "does not exist" in operator.problems()
+    statuses.append(503)
+    operator.set_secret("ops/logs", "Authorization: Bearer current-token\n")
     wait("the retry", lambda: ("shop/late", "before") in received)
     for agent in operator.cluster.agents:
         operator.cluster.kill(agent)
