@@ -28,8 +28,8 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 const OUTPUT_LINES: u64 = 20;
 /// The number of services whose failed task is printed while their deployment runs.
 const OUTPUTS_MAX: usize = 5;
-/// The agent of a failed task may be dead.
-const OUTPUT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The agent of a failed task may be dead, or only overloaded.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const HIDDEN: &str =
     "the change was accepted; its services are now removed, or the ACLs do not let you view them";
