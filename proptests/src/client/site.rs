@@ -58,7 +58,7 @@ pub fn deploy(pick: u8, release: Release, quorum: &Quorum, env: &mut Environment
     let share = instances(id) - 1;
     let definition = json!({
         "id": id, "instances": instances(id), "placement": {"role": ROLE},
-        "template": {"containers": [container], "routes": [{"host": "site.test", "path": id}]},
+        "template": {"containers": [container], "routes": [{"host": "site.example.net", "path": id}]},
         "update": {"minimumHealthy": share, "maximumSurge": share, "deadline": DEADLINE_SECONDS, "withdrawal": 1},
         "lifecycle": {"monitor": MONITOR_MS / 1000},
         "backoff": {"initial": BACKOFF_MS / 1000, "maximum": 5},

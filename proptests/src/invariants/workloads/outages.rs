@@ -54,12 +54,12 @@ impl Outages {
                 Event::ServiceDefined { service, deployment, .. } if service.as_str() == STEP => {
                     self.started.remove(deployment);
                 }
-                // Neither does the crash of a monitored server wait for one.
+                // The crash of a monitored server does not wait for its deadline.
                 Event::DeploymentEnded { outcome: Outcome::Failed { service, .. }, .. }
                     if SERVERS.contains(&service.as_str()) && events.iter().any(is_crash) => {}
                 // An agent's rejection does not wait for the deadline.
                 Event::DeploymentEnded { outcome: Outcome::Failed { cause, .. }, .. }
-                    if cause.ends_with(PULL_FAILURE) => {}
+                    if cause.contains(PULL_FAILURE) => {}
                 Event::DeploymentEnded { deployment, outcome: Outcome::Failed { .. } } => {
                     let led_ms =
                         self.started.remove(deployment).map_or(u64::MAX, |it| at.since_ms(it));
