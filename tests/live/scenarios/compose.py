@@ -51,7 +51,7 @@ services:
     depends_on: {migrate: {condition: service_completed_successfully}}
     healthcheck: {test: [CMD, wget, -qO-, 127.0.0.1], start_period: 1m, start_interval: 200ms}
     restart: "no"
-    deploy: {replicas: 2, update_config: {parallelism: 0, failure_action: rollback}}
+    deploy: {replicas: 2, update_config: {parallelism: 0, monitor: 0s, failure_action: rollback}}
   outsider:
     <<: *common
     profiles: [tools]""" + READER + """

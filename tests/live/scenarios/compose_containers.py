@@ -19,7 +19,7 @@ x-common: &common
   image: stateful
   restart: always
   environment: [RELEASE]
-  x-mesolith: {withdrawal: 0s}
+  x-mesolith: {monitor: 0s, withdrawal: 0s}
   command:
     - sh
     - -c
@@ -36,7 +36,7 @@ services:
     <<: *common
   web:
     <<: *common
-    x-mesolith: {withdrawal: 0s, scratch: /data}
+    x-mesolith: {monitor: 0s, withdrawal: 0s, scratch: /data}
 """
 
 
@@ -115,7 +115,7 @@ def check_updates(project: Project) -> None:
 
 
 def check_removal(project: Project) -> None:
-    project.write({"more.yaml": FILE + "  orphan: {<<: *common, x-mesolith: {withdrawal: 0s, scratch: /data}}\n"})
+    project.write({"more.yaml": FILE + "  orphan: {<<: *common, x-mesolith: {monitor: 0s, withdrawal: 0s, scratch: /data}}\n"})
     project.run("compose", "-f", "more.yaml", "up", "-d", "orphan")
     project.run("compose", "-f", "more.yaml", "exec", "orphan", "touch", "/slow")
     project.run("service", "remove", "shop/orphan", "--detach")

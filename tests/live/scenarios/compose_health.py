@@ -23,7 +23,8 @@ class Project(compose.Project):
         self.hosts, self.directory = hosts, directory
 
     def up(self, services: dict[str, Any], *flags: str, status: int = 0) -> str:
-        complete = {name: {"image": "plain", "init": True, "command": SERVER} | own for name, own in services.items()}
+        complete = {name: {"image": "plain", "init": True, "command": SERVER, "x-mesolith": {"monitor": "0s"}} | own
+                    for name, own in services.items()}
         self.write({"compose.yaml": json.dumps({"services": complete, "volumes": {"data": {}, "log": {}}})})
         result = self.run("compose", "up", "-d", "--remove-orphans", *flags, status=status)
         return result.stdout + result.stderr

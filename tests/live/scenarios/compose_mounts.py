@@ -14,6 +14,7 @@ from managed import Hosts
 from .compose import TOOLS
 
 COMMON = {"image": "plain", "init": True, "command": "sleep 1000", "restart": "always", "stop_grace_period": "0s"}
+COMMON |= {"x-mesolith": {"monitor": "0s"}}
 
 
 class Checkout:
@@ -90,7 +91,9 @@ def check_checkouts(hosts: Hosts) -> None:
         checkout.up()
         checkout.expect(script, "own own own own photo")
     assert first.volumes() == volumes
-    assert "no longer the volume 'data.bind'" in first.up("./fresh:/c")
+    assert "`volume: data.bind` to keep it" in first.up("./fresh:/c", status=1)
+    fresh = {"type": "bind", "source": "./fresh", "target": "/c", "x-mesolith": {"volume": "fresh.bind"}}
+    assert "no longer the volume 'data.bind'" in first.up(fresh)
     first.expect("ls /c")
     first.compose("down")
 
