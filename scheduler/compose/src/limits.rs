@@ -5,7 +5,7 @@
 pub(crate) struct Limits {
     /// The memory of the YAML with its aliases, and separately that of all later growth.
     pub(crate) bytes: usize,
-    /// The memory of the working copies. Loading makes three of each service, and `extends` more.
+    /// The memory of the working copies. Loading makes two of each file, and `extends` more.
     pub(crate) copied_bytes: usize,
     pub(crate) services: usize,
     /// The ports of all services, with each port of a range.

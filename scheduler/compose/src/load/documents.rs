@@ -240,10 +240,15 @@ impl<'a> Loader<'a> {
                 self.prepare(&mut document, &scope.directory, &scope.variables)?;
                 document.remove("version");
                 let mut document = self.with_included(document, scope)?;
-                let written = document.clone();
-                for (name, service) in document.entries_of_mut("services") {
-                    *service =
-                        self.extended(&written, name, &service.place, &scope.variables, 0)?;
+                if document
+                    .entries_of("services")
+                    .any(|(_, service)| service.get("extends").is_some())
+                {
+                    let written = document.clone();
+                    for (name, service) in document.entries_of_mut("services") {
+                        *service =
+                            self.extended(&written, name, &service.place, &scope.variables, 0)?;
+                    }
                 }
                 merge(&mut model, document, PROJECT, &mut self.growth)?;
                 if let Some(Node { value: Value::Map(all), place, .. }) = model.get("services") {

@@ -299,6 +299,9 @@ fn stop_withdrawn(
     let Some(service) = state.services.get(id).cloned() else { return 0 };
     // A forecast does not wait for dependants.
     state.dependants.clear();
+    if service.instances.is_empty() {
+        return 0;
+    }
     let withdrawn = plan(state, View { cluster: &*cluster, ..view }, &service, false).withdraw;
     for instance in withdrawn.iter().filter_map(|(id, _)| service.instances.get(id)) {
         for task in instance.tasks.iter().filter_map(|it| state.task(view.cluster, &it.id)) {

@@ -14,6 +14,9 @@ fn exclusive(spec: &Spec) -> impl Iterator<Item = &ExternalVolume> {
 /// Returns whether another service has an instance on one of `spec`'s exclusive volumes, or gets the volume first. Of
 /// two services without instances, that is the one with the lower id.
 pub(crate) fn is_taken(state: &State, service: &Service, spec: &Spec) -> bool {
+    if exclusive(spec).next().is_none() {
+        return false;
+    }
     let is_own = |other: &ExternalVolume| {
         exclusive(spec).any(|it| (&it.name, &it.driver) == (&other.name, &other.driver))
     };

@@ -259,7 +259,7 @@ fn join_replicas(
     is_user: impl Fn(&Service) -> bool,
 ) -> Result<Option<AgentId>, String> {
     let own = services(state, group).filter(|it| {
-        it.replicas().next().is_some()
+        it.dormant.as_ref().is_some_and(|dormant| !dormant.is_empty() || !it.instances.is_empty())
             && !it.is_removed
             && is_user(it)
             && it.id.parent().as_ref() == Some(group)
