@@ -42,6 +42,8 @@ export function title(name: string): string {
 }
 
 export function sentence(text: string): string {
+  // The name of a file keeps its case.
+  if (/^\S+\.ya?ml:/.test(text)) return text;
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 

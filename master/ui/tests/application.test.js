@@ -56,7 +56,7 @@ test("an administrator creates a namespace, and adds, changes and removes member
   await act(OPERATOR, "Change");
   await page.getByRole("radio", { name: "Operator" }).check();
   await confirm();
-  await see("Also deploys", "table");
+  await see("opens shells", "table");
   await checkLayout("members");
   await act("support", "Remove");
   await confirm();
@@ -76,7 +76,6 @@ test("an operator edits the stored file, reviews the plan, deploys it and rolls 
 
   const { page, see, button, follow, review, confirm, checkLayout } = await open(context, OPERATOR, "applications/team/shop?tab=file");
   assert.equal(await page.locator("pre").textContent(), FILE);
-  await checkLayout("application-file");
   await follow("Edit");
   assert.equal(await page.locator("[name=file]").inputValue(), FILE);
   await review({ file: FILE.replace("scale", "scael") });

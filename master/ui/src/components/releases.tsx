@@ -42,7 +42,7 @@ export function StopAndStart({ group, services }: { group: string; services: Ser
     <>
       {lasting.some((service) => !service.desired) && (
         <Action label="Start" subject={group} run={control("start")}>
-          <p>The stopped services start in their containers, after their dependencies.</p>
+          <p>The stopped services start in their containers, after their dependencies. A service that is scaled to zero stays so.</p>
           {warning}
         </Action>
       )}
@@ -102,11 +102,7 @@ export function ReleaseTable({ group, releases }: Props): VNode {
   const actions = ({ number, state, inPlace, hasSource }: Release): VNode => (
     <div class="end">
       {mayChange && state === "succeeded" && !inPlace && <RollBack group={group} releases={releases} to={number} />}
-      {hasSource && (
-        <a class="button" href={applicationLink(group, { tab: "file", release: number, at: null })}>
-          View file
-        </a>
-      )}
+      {hasSource && <a href={applicationLink(group, { tab: "file", release: number, at: null })}>View file</a>}
     </div>
   );
   const columns: Column<Release>[] = [

@@ -19,7 +19,7 @@ export function editLink(group: string, release: number): string {
 export function StoredVariables({ names }: { names: string[] }): VNode | null {
   return names.length ? (
     <p class="muted">
-      The values of these variables are stored, and never shown: <code>{names.join(", ")}</code>
+      Variables that are stored with the file: <code>{names.join(", ")}</code>
     </p>
   ) : null;
 }

@@ -9,7 +9,7 @@ import { title } from "../format";
 import type { Administrators, Identity, Member, Namespace, Namespaces } from "../responses";
 
 const GROUP = "group:";
-const LEVELS: Record<string, string> = { viewer: "Views workloads and logs", operator: "Also deploys, opens shells and sets secrets" };
+const LEVELS: Record<string, string> = { viewer: "Views workloads and logs", operator: "Deploys, opens shells and sets secrets" };
 const NAME = <Field name="name" label="Principal, or group:NAME for a single sign-on group" required />;
 
 function Name({ name }: { name: string }): VNode {
@@ -76,7 +76,7 @@ function AdministratorList({ names }: { names: string[] }): VNode {
     </div>
   );
   const columns: Column<string>[] = [
-    ["name", "Administrator", (name) => <Name name={name} />],
+    ["name", "Administrator", (name) => <Name name={name} />, "wide"],
     ["actions", "Actions", remove],
   ];
   const add = (
@@ -95,7 +95,7 @@ function AdministratorList({ names }: { names: string[] }): VNode {
 function Lists({ namespaces, administrators }: { namespaces: Namespace[]; administrators?: string[] }): VNode {
   const create = ({ name }: Form): Promise<unknown> => request("PUT", `namespaces/${encodeURIComponent(name.trim())}`, { members: [] });
   return (
-    <div class="stack members">
+    <div class="stack">
       {administrators ? (
         <div class="end">
           <Action label="Create namespace" subject="cluster" run={create}>
