@@ -38,7 +38,7 @@ def run(mesolith: str, rng: random.Random) -> None:
             (directory / name).chmod(0o755)
 
         def compose(*words: str) -> None:
-            cluster.bob.run("compose", *words, cwd=directory)
+            cluster.bob.run("compose", "--namespace=blog", *words, cwd=directory)
 
         def deploy(version: int) -> None:
             (directory / "compose.yaml").write_text(FILE.format(version=version))
