@@ -200,6 +200,9 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
         Scheduled::InstanceWithdrawn { stopping, .. } if stopping.cause == StopCause::Evacuated => {
             Category::Failure
         }
+        Scheduled::AttemptEnded { end, .. } if end.cause() == EndCause::Reclaimed => {
+            Category::Failure
+        }
         // Any other kill was requested, and that request is a note of its own.
         Scheduled::AttemptEnded { end, .. }
             if matches!(end.verdict, Verdict::Failed | Verdict::Retry(_))

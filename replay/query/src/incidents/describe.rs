@@ -203,6 +203,7 @@ impl Draft {
             EndCause::Unhealthy => self.because("unhealthy", "was killed as unhealthy", detail),
             EndCause::OutOfMemory => self.because("out-of-memory", "was OOM-killed", detail),
             EndCause::Lost => self.because("lost", "lost a task", detail),
+            EndCause::Reclaimed => self.because("preempted", "had a task preempted", detail),
             EndCause::Exited => self.set("exited", &uri_passwords(detail)),
             EndCause::TimeLimit | EndCause::Other => self.because("failed", "failed", detail),
         }

@@ -10,7 +10,7 @@ use statemachine::{AgentId, TaskKey, Time};
 use super::plan::attempt_after;
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Attempt, AttemptEnd, Job, JobSpec, Needs, Port, Run, State, Verdict};
+use crate::model::{Attempt, AttemptEnd, EndCause, Job, JobSpec, Needs, Port, Run, State, Verdict};
 use crate::placement::{Demand, Source, fits_when_empty};
 use crate::services::Rejection;
 
@@ -120,11 +120,7 @@ pub(super) fn needs(view: View<'_>, spec: &JobSpec) -> Arc<Needs> {
 fn cause(run: &Run) -> Option<&(u32, AttemptEnd)> {
     // An agent may report the preemption of one rank after the failure that it caused in another.
     let failed = || run.gang_ends.iter().filter(|(_, end)| end.verdict != Verdict::Succeeded);
-    failed()
-        .find(|(_, end)| {
-            end.verdict == Verdict::Displaced && end.state != statemachine::TaskState::Killed
-        })
-        .or_else(|| failed().next())
+    failed().find(|(_, end)| end.cause == Some(EndCause::Reclaimed)).or_else(|| failed().next())
 }
 
 /// Ends all attempts of a gang whose tasks have terminated, with the verdict of the first that did not succeed.

@@ -21,6 +21,8 @@ pub enum EndCause {
     TimeLimit,
     /// Its agent is gone or unreachable, or its host has rebooted.
     Lost,
+    /// Its agent took back the CPUs or the memory that it had borrowed.
+    Reclaimed,
     Other,
 }
 
@@ -29,7 +31,7 @@ impl EndCause {
     pub fn of(status: &Status) -> Self {
         match (status.state, status.reason) {
             (_, Some(MEMORY_LIMIT)) => Self::OutOfMemory,
-            (_, Some(super::eviction::PREEMPTED)) => Self::Other,
+            (state, Some(super::eviction::PREEMPTED)) if is_loss(state) => Self::Reclaimed,
             (state, reason) if is_loss(state) || reason == Some(AGENT_RESTARTED) => Self::Lost,
             (TaskState::Killed, None) if status.healthy == Some(false) => Self::Unhealthy,
             (_, None) if status.source == Source::Executor => Self::Exited,

@@ -38,7 +38,7 @@ pub fn detail(cause: EndCause, message: &str) -> &str {
         EndCause::Exited => without_subject(message),
         EndCause::Unhealthy => message.split_once(": ").map(|(_, check)| check),
         EndCause::OutOfMemory => message.lines().next(),
-        EndCause::TimeLimit | EndCause::Lost | EndCause::Other => None,
+        EndCause::TimeLimit | EndCause::Lost | EndCause::Reclaimed | EndCause::Other => None,
     };
     part.unwrap_or(message)
 }

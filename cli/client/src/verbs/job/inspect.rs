@@ -198,6 +198,7 @@ impl fmt::Display for Report {
                 ("Command", &outline.command),
                 ("Image", &outline.image),
                 ("Resources", &outline.resources),
+                ("Preemptible", if job.spec.preemptible { "yes" } else { "" }),
                 ("Secrets", &outline.secrets),
                 ("Files", &outline.files),
                 ("Version", &job.defined_at),
