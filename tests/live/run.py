@@ -309,6 +309,7 @@ SCENARIOS = {
 # The main paths, the access tests, and the released APIs and data.
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
+SHORT += ["lending"]
 SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
 SHORT += ["rollouts"]
 # These are slow, or need root or software that CI does not install. They run only when named.

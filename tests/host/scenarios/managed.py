@@ -63,6 +63,25 @@ def check_eviction(guest: Guest) -> None:
     assert "Killed process" not in guest.run("dmesg")
 
 
+def check_protection(guest: Guest) -> None:
+    """A service that declares nothing has a normal weight, and its swap counts. A job cannot swap beyond its limit."""
+    guest.run("dd if=/dev/zero of=/swapfile bs=1M count=256 && chmod 600 /swapfile && mkswap /swapfile && swapon /swapfile")
+    script = "busybox dd if=/dev/zero bs=100M count=1 | sleep 999"
+    cache = compose(guest, "cache", services={"app": {"image": "busybox", "command": ["sh", "-c", script], "stop_grace_period": "0s"}})
+    cache += " --namespace team"
+    guest.run(f"mesolith namespace create team; {cache} up -d")
+    group = "/sys/fs/cgroup" + guest.run("cut -d: -f3 /proc/$(pgrep -xf 'sleep 999')/cgroup").strip()
+    assert int(guest.run(f"cat {group}/cpu.weight")) == 100
+    wait("its memory", lambda: int(guest.run(f"cat {group}/memory.current")) >= 100 * MB)
+    guest.run(f"echo 80M >{group}/memory.reclaim")
+    assert int(guest.run(f"cat {group}/memory.swap.current")) >= 60 * MB
+    guest.run("mesolith namespace create team --quota mem:64")
+    wait("its eviction", lambda: "exceeded its quota of mem:64" in guest.run("journalctl --unit mesolith-agent"))
+    assert not guest.succeeds("mesolith job run swapper --image busybox --mem 32 -- 'busybox dd if=/dev/zero of=/dev/null bs=150M count=1'")
+    assert "was OOM-killed" in guest.run("mesolith why swapper")
+    guest.run(f"{cache} down; swapoff /swapfile; rm /swapfile")
+
+
 def check_snapshot(guest: Guest) -> None:
     guest.run("mesolith backup enable /mnt/data/backups; mesolith backup now shop")
     assert "containers=1" in guest.run("journalctl --unit mesolith-agent | grep 'took a snapshot'")
@@ -114,6 +133,6 @@ def run(testbed: Testbed) -> None:
     check_slots(guest, "array", "", "")
     check_slots(guest, "in-image", "busybox ", "--image=busybox")
     guest.run(compose(guest, "shop", services={"db": SERVICE}, volumes={"data": {}}) + " up --wait")
-    for check in (check_eviction, check_snapshot, check_upgrade, check_reboot, check_oom_score):
+    for check in (check_eviction, check_protection, check_snapshot, check_upgrade, check_reboot, check_oom_score):
         check(guest)
     testbed.close()
