@@ -1,6 +1,9 @@
 //! Compares what a simulation predicts with a second run of the same requests on the changed cluster.
 
+use platform_state::network::{self, Host};
+use scheduler_core::Event;
 use scheduler_core::model::{JobSpec, Scale, Spec, Trigger};
+use scheduler_core::template::{ClusterNetwork, Network};
 use scheduler_core::testing::{Harness, job_spec, spec};
 use statemachine::{Settings, TaskState};
 use tempfile::TempDir;
@@ -11,7 +14,29 @@ use crate::{Changes, Journal, Moment, Outlook, Scenario, Waits};
 fn array(role: &str, count: u32) -> JobSpec {
     let mut task: Spec = spec(0);
     std::sync::Arc::make_mut(&mut task.needs).role = role.into();
+    std::sync::Arc::make_mut(&mut task.template).network =
+        Network::Cluster(ClusterNetwork::default().into());
     JobSpec { task: task.into(), count, parallelism: count, ..job_spec() }
+}
+
+/// Completes the hosts, and puts all on the cluster network.
+fn add_hosts(harness: &mut Harness, count: usize) {
+    for _ in 1..count {
+        harness.add_agent("cpus:2;mem:4096", &[]);
+    }
+    for agent in harness.cluster().agents.clone().keys() {
+        let host = Host {
+            subnet: "10.209.0.0/22".parse().expect("a subnet"),
+            address: [10, 0, 0, 1].into(),
+            public_key: None,
+        };
+        let joined =
+            Event::Platform(platform_state::Event::Network(network::Event::SubnetAssigned {
+                agent: *agent,
+                host,
+            }));
+        harness.commit(|scheduler, leader| scheduler.assume(leader, &joined));
+    }
 }
 
 /// Lets each task of a job run for two to five seconds, depending on its index.
@@ -39,7 +64,7 @@ fn record(seed: u32, hosts: usize, seconds: u32) -> (TempDir, Journal) {
         recording.step(|harness| {
             harness.checks_snapshots = false;
             match second {
-                0 => (1..hosts).for_each(|_| _ = harness.add_agent("cpus:2;mem:4096", &[])),
+                0 => add_hosts(harness, hosts),
                 1 => _ = harness.deploy("web", spec(1), Scale::Count(2)),
                 2 => harness.start_job("first", array("lab", 30 + seed)),
                 3 => harness.define_job(

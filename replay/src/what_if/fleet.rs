@@ -9,8 +9,6 @@ use statemachine::quota::Amounts;
 use statemachine::resources::{Name, Ranges, Resource, Value};
 use statemachine::{AgentId, Capabilities, Session};
 
-/// Added agents are numbered from here, above any real agent.
-const ADDED_FROM: u32 = u32::MAX / 2;
 /// The ports that an agent offers by default.
 const PORTS: (u64, u64) = (31_000, 32_000);
 
@@ -20,6 +18,8 @@ pub(super) type Recorded<'a> = BTreeMap<AgentId, &'a Description>;
 #[derive(Debug)]
 pub(super) struct Fleet {
     pub(super) gone: Vec<AgentId>,
+    /// The first number that no real agent has. The scheduler's searches depend on numbers without large gaps.
+    pub(super) first_free: u32,
     pub(super) added: Vec<AgentRegistered>,
 }
 
@@ -28,7 +28,7 @@ impl Fleet {
     pub(super) fn add_copy(&mut self, original: &Description) {
         let name: Arc<str> = format!("added-{}", self.added.len() + 1).into();
         self.added.push(AgentRegistered {
-            id: AgentId(ADDED_FROM + self.added.len() as u32),
+            id: AgentId(self.first_free.saturating_add(self.added.len() as u32)),
             description: Arc::new(Description {
                 hostname: name.clone(),
                 address: name,

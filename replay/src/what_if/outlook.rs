@@ -74,6 +74,7 @@ impl Scenario {
         let (start, record) = record::read(journal, start(journal, from)?, to)?;
         let mut fleet = Fleet {
             gone: validate::agents(&start, &record, &self.changes.without_agents)?,
+            first_free: record.agents,
             added: Vec::new(),
         };
         let recorded = validate::descriptions(&start, &record);

@@ -36,6 +36,8 @@ pub(super) struct Workload {
     pub(super) exclusions: Vec<Period>,
     /// The largest number of runs that each framework launched on one offer.
     pub(super) at_once: BTreeMap<(FrameworkId, Role), usize>,
+    /// The number of agent ids that were assigned by the end.
+    pub(super) agents: u32,
     /// The services and jobs. Their tasks are not among `runs`.
     pub(super) script: Script,
 }
@@ -79,6 +81,9 @@ pub(super) fn read(
     }
     reader.record.exclusions = periods(journal, start.index, reader.record.last)?;
     reader.record.script.finish(reader.record.to);
+    reader.record.agents = reader.state.cluster.agents;
+    // The period can begin before the first election, which names the cluster.
+    start.state.cluster.id.clone_from(&reader.state.cluster.id);
     Ok((start, reader.record))
 }
 
@@ -109,6 +114,7 @@ impl WorkloadReader {
             events,
             exclusions: Vec::new(),
             at_once,
+            agents: 0,
             script: Script::new(scheduler, from),
         };
         let mut reader = Self {

@@ -161,7 +161,7 @@ impl<'a> Simulation<'a> {
     fn prepare(
         &mut self,
         changes: &Changes,
-        Fleet { gone, added }: &Fleet,
+        Fleet { gone, added, .. }: &Fleet,
     ) -> Result<(), Rejection> {
         let offers: Vec<_> = self.state.offers.keys().copied().collect();
         self.apply_event(OffersRescinded { offers });
@@ -173,6 +173,9 @@ impl<'a> Simulation<'a> {
         self.gone.clone_from(gone);
         for agent in gone {
             self.remove_agent(*agent);
+        }
+        if let Some(engine) = &mut self.engine {
+            engine.added = added.iter().map(|registration| registration.id).collect();
         }
         for registration in added {
             self.apply_event(registration.clone());

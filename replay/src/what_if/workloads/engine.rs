@@ -32,6 +32,8 @@ pub(crate) struct Engine<'a> {
     ends: BTreeMap<(Time, TaskKey), Outcome>,
     pub(crate) scheduler: Scheduler,
     pub(crate) ledger: Ledger,
+    /// The agents that the journal lacks.
+    pub(crate) added: Vec<AgentId>,
     /// The tasks of other frameworks that the scheduler has preempted.
     pub(crate) victims: Vec<TaskKey>,
     /// The launches of jobs without a recorded end.
@@ -66,6 +68,7 @@ impl<'a> Engine<'a> {
             ends: BTreeMap::new(),
             ledger: Ledger::new(&state, cluster.cluster.now),
             scheduler: Scheduler::new(state, Options::default()),
+            added: Vec::new(),
             victims: Vec::new(),
             estimates: 0,
             rejections: Vec::new(),
@@ -91,6 +94,7 @@ impl<'a> Engine<'a> {
             );
             self.position += 1;
         }
+        self.join_network(cluster);
         let mut has_acted = false;
         for _ in 0..STEPS_MAX {
             self.scheduler.step(&mut Leader {
@@ -138,6 +142,22 @@ impl<'a> Engine<'a> {
                 self.update(cluster, &key, status);
             }
         }
+    }
+
+    /// Puts the added agents on the cluster network, once a recorded one is. Placement does not read their subnets.
+    fn join_network(&mut self, cluster: &mut Cluster<'_>) -> Option<()> {
+        let (hosts, first) = (&self.scheduler.state().platform.network.hosts, self.added.first()?);
+        let host = hosts.values().next().filter(|_| !hosts.contains_key(first))?.clone();
+        let mut leader = Leader { cluster, wire: &self.wire, outbox: &mut self.outbox };
+        for agent in &self.added {
+            let joined = platform_state::network::Event::SubnetAssigned {
+                agent: *agent,
+                host: host.clone(),
+            };
+            self.scheduler
+                .assume(&mut leader, &Event::Platform(platform_state::Event::Network(joined)));
+        }
+        Some(())
     }
 
     fn follow_events(&mut self, now: Time) {

@@ -139,7 +139,9 @@ impl Script {
             | Event::AgentHealthChanged { .. }
             | Event::RestoreConfirmed {}
             | Event::Platform(
-                platform_state::Event::Namespaces(_) | platform_state::Event::Usage(_),
+                platform_state::Event::Namespaces(_)
+                | platform_state::Event::Network(_)
+                | platform_state::Event::Usage(_),
             ) => Some(Request::Fact(copy())),
             _ => None,
         }
