@@ -95,6 +95,11 @@ impl Mix {
             Tenant { undeclared: Overuse { millicpus: 0, memory_mb: 2048 }, mem: 1000, ..a };
         let disguised = Tenant { undeclared: Overuse { millicpus: 3000, memory_mb: 0 }, ..a };
         vec![
+            (mix(&[database, Tenant { mem: 1000, ..b }]), Some("OverusePlacedInto")),
+            (mix(&[database, Tenant { mem: 1000, ..framework }]), Some("OveruseOffered")),
+            (mix(&[database, Tenant { mem: 1000, ..b }, silent]), None),
+            (mix(&[disguised, b]), Some("OveruseIsFree")),
+            (mix(&[disguised, framework]), None),
             (mix(&[b, gangs]), None),
             (
                 Self {
@@ -133,11 +138,6 @@ impl Mix {
             (Self::generate(540_573_281_213), None),
             // A silent framework has few CPUs, and most of the memory.
             (Self::generate(243), None),
-            (mix(&[database, Tenant { mem: 1000, ..b }]), Some("OverusePlacedInto")),
-            (mix(&[database, Tenant { mem: 1000, ..framework }]), Some("OveruseOffered")),
-            (mix(&[database, Tenant { mem: 1000, ..b }, silent]), None),
-            (mix(&[disguised, b]), Some("OveruseIsFree")),
-            (mix(&[disguised, framework]), None),
         ]
     }
 

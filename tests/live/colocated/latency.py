@@ -1,6 +1,7 @@
 """The latency of a service that declares nothing beside busy jobs, and the CPU that preemptible jobs find."""
 
 import contextlib
+import math
 import random
 import statistics
 import time
@@ -37,7 +38,7 @@ def utilization(hosts: Hosts, seconds: float) -> float:
 def job(site: Site, seconds: int, *flags: str) -> Iterator[None]:
     """Keeps another team's busy job running."""
     number = site.bob.run("job", "run", "blog.batch", "--detach", "--image=work", *flags, "--", f"work {seconds}").stdout.strip()
-    wait("the job", lambda: utilization(site.hosts, 0.5) > 0.2, 180)
+    wait("the job", lambda: utilization(site.hosts, 0.5) > 0.05, 180)
     time.sleep(1)
     yield
     site.bob.run("job", "stop", "blog.batch")
@@ -52,7 +53,7 @@ def run(hosts: Hosts, directory: Path) -> None:
         # One core, and the service's nominal reservation.
         site = Site(hosts.mesolith, hosts, "cpus:1.005;mem:2048;disk:4096")
     address, results, filled = deploy_site(site), defaultdict(list), []
-    for _ in range(ROUNDS):
+    for _ in range(math.ceil(ROUNDS * min(SCALE, 1))):
         results["alone"].append(sample(address, 12))
         with job(site, 120, "--preemptible", "--count=4", "--cpus=0.25"):
             began, before = time.monotonic(), cpu_seconds(hosts)

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import random
+import re
 import shutil
 import subprocess
 import time
@@ -12,7 +13,7 @@ from unittest import SkipTest
 
 from daemons import wait
 from managed import Hosts
-from tenants.site import Site
+from tenants.site import Site, Stream
 
 from scenarios.eviction import IDLE, Project, cgroup, hold, small_site
 
@@ -73,8 +74,8 @@ def fill(site: Site, *flags: str) -> None:
 def run(mesolith: str, _: random.Random) -> None:
     with database_site(mesolith) as (site, _database):
         fill(site)
-        reason = site.bob.run("why", "blog.fill").stdout
-        assert "services use above their reservations" in reason, reason
+        reason = site.bob.run("queue").stdout
+        assert "services use above their reservations" in reason and "unknown" in reason, reason
         # The allowance of command tasks has no weight.
         assert (weights(site, "zebra_db"), weights(site, "blog.fill")) == ([1], [0.5, 0.5])
         for group in groups(site, "memory", "blog.fill"):
@@ -98,6 +99,23 @@ def check_borrowers_first(site: Site, database: Project) -> None:
     wait("one task", lambda: site.bob.workloads("GET", "runs/blog.fill/1")["running"] == 1)
     assert site.bob.workloads("GET", "runs/blog.fill/1")["failed"] == 0
     assert len(steps(site)) <= 10, steps(site)
+
+
+def check_offers(site: Site) -> None:
+    """A framework keeps its offers. It loses them when another service grows, and is offered the rest."""
+    cache = Project(site, "cache", f"until [ -e $MESOS_SANDBOX/grow ]; do sleep 1; done; {hold(130)} {IDLE}")
+    call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": {"name": "silent", "user": "root"}}}
+    stream = Stream(site.root.open("POST", "/api/v1/scheduler", call))
+
+    def offered() -> list[float]:
+        events = map(json.loads, re.findall(r"{.*}", stream.text))
+        offers = [offer for event in events if event["type"] == "OFFERS" for offer in event["offers"]["offers"]]
+        return [part["scalar"]["value"] for offer in offers for part in offer["resources"] if part["name"] == "mem"]
+
+    assert wait("an offer", offered) == [900 - 16 - 320], offered()
+    (cache.sandboxes()[0] / "grow").touch()
+    wait("a smaller offer", lambda: offered()[-1] == 900 - 16 - 448)
+    assert "RESCIND" in stream.text
 
 
 def check_outside_use(site: Site) -> None:
@@ -124,6 +142,8 @@ def check_outside_use(site: Site) -> None:
 def run_long(mesolith: str, _: random.Random) -> None:
     with database_site(mesolith) as (site, database):
         check_disguised_batch(site)
+        check_offers(site)
+    with database_site(mesolith) as (site, database):
         check_borrowers_first(site, database)
     with small_site(mesolith, 1) as site:
         check_outside_use(site)

@@ -142,7 +142,7 @@ fn predict(context: Context<'_>, name: &JobName, spec: &JobSpec, change: &mut Jo
     let is_withheld = is_withheld(state, view, &demand);
     let gang = Demand { is_gang, ..demand.clone() };
     let mut fitting =
-        if is_withheld { 0 } else { simulate(view, &mut demand, &mut BTreeMap::new()) };
+        if is_withheld { 0 } else { simulate(state, view, &mut demand, &mut BTreeMap::new()) };
     if is_gang && fitting < count {
         (demand, fitting) = (gang, 0);
     }

@@ -15,6 +15,7 @@ use crate::model::{
 };
 use crate::placement::{
     Allocation, Demand, Scorer, Site, Source, available, is_eligible, regular_quantities,
+    without_overuse,
 };
 use crate::queue::eventual_copies;
 use crate::services::volume_owner;
@@ -106,7 +107,9 @@ impl Step<'_> {
                     free.get(name) >= Scalar(amounts.fold(0, i64::saturating_add))
                 });
             // On a cluster that jobs fill, the workload needs its volumes to join the queue.
-            let fits_now = demand.fit(view, agent, &available(agent), 0).is_ok();
+            let fits_now = demand
+                .fit(view, agent, &without_overuse(state, demand, agent.id, &available(agent)), 0)
+                .is_ok();
             let neighbors = Reverse(members.iter().filter(|it| **it == agent.id).count());
             let is_safe = scorer.score((state, view), demand, agent).is_safe();
             (

@@ -194,6 +194,7 @@ fn exceeded_with(
 /// Places as many instances of a demand as the unused resources and the role's quota allow, without any effect on the
 /// cluster. `pools` carries the remaining resources from one demand to the next. Returns the number placed.
 pub fn simulate(
+    state: &State,
     view: View<'_>,
     demand: &mut Demand,
     pools: &mut BTreeMap<AgentId, Resources>,
@@ -210,7 +211,9 @@ pub fn simulate(
                 break;
             }
             let pool = pools.entry(agent.id).or_insert_with(|| available(agent));
-            if let Ok((_, rest, pinned)) = demand.fit(view, agent, pool, 0) {
+            if let Ok((_, rest, pinned)) = demand.fit(view, agent, pool, 0)
+                && demand.copies(view, agent, &without_overuse(state, demand, agent.id, pool)) > 0
+            {
                 *pool = rest;
                 demand.place(view, agent.id, pinned);
             }

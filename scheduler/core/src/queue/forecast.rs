@@ -62,7 +62,9 @@ impl<'a> Forecast<'a> {
     fn timeline(&mut self, role: &Role, agent: &Agent) -> &mut Timeline {
         let (state, view) = (self.state, self.view);
         self.timelines.entry(agent.id).or_insert_with(|| {
-            let unused = usable(role, available(agent).iter());
+            let mem = state.platform.usage.memory.get(&agent.id).copied().unwrap_or_default();
+            let unused = usable(role, available(agent).iter())
+                .plus(-1, Amounts { mem, ..Amounts::default() });
             let mut timeline = Timeline { unused, changes: BTreeMap::new() };
             for departure in departures(state, view, agent) {
                 if let Some(at) = departure.at {

@@ -263,7 +263,7 @@ pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast
             let mut pools = BTreeMap::new();
             forecast.launches = demand.len();
             if !is_withheld(&state, before, &demand) {
-                forecast.fitting = simulate(before, &mut demand, &mut pools);
+                forecast.fitting = simulate(&state, before, &mut demand, &mut pools);
             }
             let limit = crate::placement::exceeded_limit(before, &demand, forecast.fitting + 1);
             for (agent, pool) in pools {
