@@ -3,6 +3,7 @@
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::rlimit::{Limit, number};
+use caps::{CapSet, Capability};
 use nix::sys::resource::{Resource, getrlimit};
 use protocol::v1;
 use protocol::v1::r_limit_info::RLimit;
@@ -57,10 +58,23 @@ impl Isolator for ResourceLimits {
             }];
         }
         spec.limits.extend(info.map(resolve).transpose()?.into_iter().flatten());
+        if container.is_confined() {
+            spec.limits.iter_mut().for_each(fit_locked_memory);
+        }
         if !spec.has_root_authority() {
             spec.limits.iter().try_for_each(check_priority)?;
         }
         Ok(())
+    }
+}
+
+/// Lowers a limit of locked memory to the agent's own if the agent cannot raise that, as in a system container.
+fn fit_locked_memory(limit: &mut Limit) {
+    if limit.resource == libc::RLIMIT_MEMLOCK
+        && !caps::has_cap(None, CapSet::Effective, Capability::CAP_SYS_RESOURCE).unwrap_or(true)
+        && let Ok((_, max)) = getrlimit(Resource::RLIMIT_MEMLOCK)
+    {
+        (limit.soft, limit.hard) = (limit.soft.min(max), limit.hard.min(max));
     }
 }
 
