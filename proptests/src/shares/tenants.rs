@@ -104,6 +104,9 @@ impl<'a> Tenants<'a> {
         for task in self.leader.cluster.world.state.tasks.clone().values() {
             if task.state == TaskState::Staging {
                 self.start(task)?;
+            } else if task.kill.is_some() && !task.state.is_terminal() {
+                self.running.remove(&task.key);
+                self.report(task, TaskState::Killed)?;
             } else if self
                 .running
                 .get(&task.key)
