@@ -15,7 +15,7 @@ fn array(role: &str, count: u32) -> JobSpec {
     let mut task: Spec = spec(0);
     std::sync::Arc::make_mut(&mut task.needs).role = role.into();
     std::sync::Arc::make_mut(&mut task.template).network =
-        Network::Cluster(ClusterNetwork::default().into());
+        Network::Cluster(ClusterNetwork::default());
     JobSpec { task: task.into(), count, parallelism: count, ..job_spec() }
 }
 
