@@ -21,7 +21,7 @@ from scenarios.eviction import cgroup
 from tenants.site import Site
 
 from colocated import plot, workload
-from colocated.testbed import SCALE, cpu_seconds, deploy_site, on_host_core, percentile, send
+from colocated.testbed import SCALE, confine, cpu_seconds, deploy_site, on_host_core, percentile, send
 
 RESULTS = CACHE.with_name("colocation")
 
@@ -49,7 +49,7 @@ class Spark:
             "PYSPARK_SUBMIT_ARGS": shlex.join([*options, "pyspark-shell"]),
             "SPARK_LOCAL_IP": GATEWAY,
         }
-        command = ["nice", "-n-10", sys.executable, Path(__file__).with_name("spark_driver.py"), f"mesos://{site.host.address}"]
+        command = ["nice", "-n-16", sys.executable, Path(__file__).with_name("spark_driver.py"), f"mesos://{site.host.address}"]
         with open(site.directory / "spark.log", "wb") as log:
             self.driver = subprocess.Popen(command, env=os.environ | variables, cwd=site.directory, text=True,
                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
@@ -101,6 +101,7 @@ def play(hosts: Hosts, address: str, spark: Callable[[int], None], array: Callab
 
 def run(hosts: Hosts, layout: str) -> None:
     site = start_hosts(hosts, layout)
+    confine(hosts)
     spark, address = Spark(site, hosts.all[-1]), deploy_site(site)
 
     def array(tasks: int) -> None:

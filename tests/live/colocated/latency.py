@@ -11,10 +11,11 @@ from pathlib import Path
 
 from daemons import wait
 from managed import Hosts
+from scenarios.eviction import cgroup
 from shop.sides import Docker
 from tenants.site import Site
 
-from colocated.testbed import HOST_CORE, SCALE, cpu_seconds, deploy, deploy_site, on_host_core, percentile, request, send
+from colocated.testbed import HOST_CORE, SCALE, confine, cpu_seconds, deploy, deploy_site, on_host_core, percentile, prefer, request, send
 
 ROUNDS, REQUESTS_PER_SECOND = 3, 30
 # The first container on Docker's bridge.
@@ -52,6 +53,8 @@ def run(hosts: Hosts, directory: Path) -> None:
     with on_host_core():
         # One core, and the service's nominal reservation.
         site = Site(hosts.mesolith, hosts, "cpus:1.005;mem:2048;disk:4096")
+    confine(hosts)
+    prefer(cgroup(site.host, "cpu").with_name(f"{directory.name}-docker"))
     address, results, filled = deploy_site(site), defaultdict(list), []
     for _ in range(math.ceil(ROUNDS * min(SCALE, 1))):
         results["alone"].append(sample(address, 12))

@@ -16,11 +16,14 @@ from daemons import TIMEOUT, cli, wait
 from docker_run.images import add, build_layer, save
 from managed import Hosts
 from scenarios.eviction import cgroup
+from scenarios.protection import setting
 from tenants.site import Site
 
 CLIENT_CORE, HOST_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 SCALE = float(os.environ.get("COLOCATION_SCALE", "1"))
 PORT = 8080
+# The daemons and the containers both get 35 times their usual weight, so that other programs leave them the core.
+NICENESS, WEIGHT = -16, 35
 
 
 def build_image(hosts: Hosts) -> None:
@@ -36,8 +39,23 @@ def build_image(hosts: Hosts) -> None:
 def on_host_core() -> Iterator[None]:
     """Confines the processes that start in the block."""
     os.sched_setaffinity(0, {HOST_CORE})
+    os.nice(NICENESS)
     yield
+    os.nice(-NICENESS)
     os.sched_setaffinity(0, {CLIENT_CORE})
+
+
+def prefer(group: Path) -> None:
+    file = setting(group, "cpu.shares", "cpu.weight")
+    file.write_text(str(int(file.read_text()) * WEIGHT))
+
+
+def confine(hosts: Hosts) -> None:
+    """Gives the hosts' containers the core of their daemons."""
+    for host in hosts:
+        prefer(cgroup(host, "cpu"))
+        for file in sorted(cgroup(host, "cpuset").glob("**/cpuset.cpus"), key=lambda file: -len(file.parts)):
+            file.write_text(str(HOST_CORE))
 
 
 def deploy(site: Site, name: str, **keys: object) -> None:
