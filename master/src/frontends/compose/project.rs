@@ -1,6 +1,6 @@
 //! Translates a pasted Compose file to what the typed API takes. It reads no file and no variable of the master.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use compose::{Diagnostic, Existing, Input, Names, Place, Project, Source, Target, Workload};
@@ -98,7 +98,7 @@ fn secrets(
     let kept = entries.filter(|&(key, entry)| {
         base.is_some_and(|base| base.bundle.has(Input::Secret { key, entry }))
     });
-    let kept: std::collections::BTreeSet<String> = kept.map(|(key, _)| names.secret(key)).collect();
+    let kept: BTreeSet<String> = kept.map(|(key, _)| names.secret(key)).collect();
     let given = all.iter().filter(|secret| {
         matches!(secret.source, Source::Content(_)) || !kept.contains(&secret.name)
     });
@@ -165,6 +165,22 @@ fn mount_configs(
     })
 }
 
+/// Gives the workloads their files and images, and returns the files to upload.
+fn complete(
+    project: &Project,
+    base: Option<&Base<'_>>,
+    workloads: &mut [Workload],
+) -> Result<BTreeMap<String, Bytes>, Error> {
+    let mut files = BTreeMap::new();
+    for workload in workloads {
+        mount_configs(workload, base, &mut files)?;
+        if !base.is_some_and(|base| base.reuse_image(project, workload)) {
+            reject_build(project, &workload.name)?;
+        }
+    }
+    Ok(files)
+}
+
 fn condition(name: &str, version: Option<Time>) -> String {
     format!("{name}@{}", version.map_or_else(|| "none".into(), history::moment_text))
 }
@@ -188,13 +204,7 @@ impl Translated {
             base.add_mounts(context, &mut target.existing);
         }
         let mut application = project.translate(&target).map_err(|it| invalid(&it))?;
-        let mut files = BTreeMap::new();
-        for workload in &mut application.workloads {
-            mount_configs(workload, base, &mut files)?;
-            if !base.is_some_and(|base| base.reuse_image(&project, workload)) {
-                reject_build(&project, &workload.name)?;
-            }
-        }
+        let files = complete(&project, base, &mut application.workloads)?;
         let secrets = secrets(&project, &names, base, &application.secrets)?;
         let diagnostics = project.warnings.iter().chain(&application.warnings);
         let mut warnings: Vec<String> =
@@ -206,7 +216,7 @@ impl Translated {
                 && names.of_service(it.id.as_str()).is_some()
                 && context.may_view_service(it)
         });
-        let mut kept: std::collections::BTreeSet<_> =
+        let mut kept: BTreeSet<_> =
             project.service_names.iter().map(|it| names.service(it)).collect();
         for job in &jobs {
             kept.remove(&names.service(&job.name));
@@ -230,13 +240,12 @@ impl Translated {
         let new_secrets = secrets.keys().filter(is_new).cloned().collect();
         let declared = project.service_names.iter().map(|name| names.service(name));
         let declared = declared.filter(is_declared).collect();
-        let group = names.group();
         Ok(Self {
             is_release: context.view.has_level_7(),
             snapshot: pasted.snapshot,
             source: Some(json!(project.source).to_string())
                 .filter(|text| text.len() <= platform_state::projects::SOURCE_BYTES_MAX),
-            group,
+            group: names.group(),
             services,
             jobs,
             remove,

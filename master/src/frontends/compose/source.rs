@@ -55,7 +55,7 @@ pub(super) fn project(id: &str) -> Result<Path, Error> {
     id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))
 }
 
-/// Opens the source of a release, or the newest that a project has.
+/// Opens the source of a release, or of the newest that has reached its deployment.
 pub(super) fn open<'a>(
     master: &Master,
     context: Context<'a>,
@@ -63,8 +63,10 @@ pub(super) fn open<'a>(
     number: Option<u64>,
 ) -> Result<(&'a Release, Bundle), Error> {
     let is_meant = |release: &&Release| {
-        number.is_none_or(|number| number == release.number)
-            && context.may_view_project(project.as_str())
+        number.map_or_else(
+            || release.content.specs().next().is_some(),
+            |number| number == release.number,
+        ) && context.may_view_project(project.as_str())
     };
     let (releases, sources) = (
         context.state.releases_of(Some(project)).filter(is_meant),

@@ -174,7 +174,8 @@ impl Up {
         }
         stack.store(leader).await?;
         homes::record(leader, &deployed.names, &request.remove).await?;
-        let (code, release) = if is_release {
+        let (wait, mut release) = (self.timeout.flags(), None);
+        let code = if is_release {
             request.source = encode(&project.source);
             // From here on, the leader needs nothing of this client.
             let started = leader.call(stack.release(&stack.workloads, &request)).await?;
@@ -182,22 +183,10 @@ impl Up {
                 say("no changes");
                 warn_of_missing_instances(&deployed);
             }
-            (
-                releases::follow(leader, &group, &started, self.timeout.flags()).await?,
-                started.release,
-            )
+            release = started.release;
+            releases::follow(leader, &group, &started, wait).await?
         } else {
-            (
-                Box::pin(older_masters::deploy(
-                    leader,
-                    &stack,
-                    &deployed,
-                    &request,
-                    self.timeout.flags(),
-                ))
-                .await?,
-                None,
-            )
+            Box::pin(older_masters::deploy(leader, &stack, &deployed, &request, wait)).await?
         };
         if code != ExitCode::SUCCESS {
             return Ok(code);
@@ -206,9 +195,19 @@ impl Up {
         if let Some(number) = release.filter(|_| self.wait) {
             releases::ensure_in_place(leader, &group, number).await?;
         }
+        self.conclude(leader, deployed, &services).await
+    }
+
+    /// Reports what the release has left undone and where it serves, and then follows the logs.
+    async fn conclude(
+        &self,
+        leader: &Leader,
+        deployed: Deployed,
+        services: &[&Workload],
+    ) -> anyhow::Result<ExitCode> {
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         homes::forget(leader, &deployed.names, &ids).await?;
-        let is_stale = warn_of_skipped_edits(leader, &services).await?;
+        let is_stale = warn_of_skipped_edits(leader, services).await?;
         warn_of_unused_data(leader, &deployed.names.group(), &ids).await?;
         for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
             announce(leader, &it.id).await;
