@@ -272,6 +272,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         subscriptions = [("GET", "/v2/events", None), ("GET", "/events?from=0", None), ("POST", "/api/v1", {"type": "SUBSCRIBE"})]
         streams = {it: [Stream(it.open(*request)) for request in subscriptions] for it in (site.bob, site.vic)}
         agent, values = site.join_agent(), populate(site)
+        file = json.dumps({"services": {PRIVATE: {"image": "plain", "scale": 0}}})
+        site.ann.workloads("POST", "compose", {"name": "site", "namespace": "zebra", "file": file})
         unknown = list(unknown_routes(site))
         assert not unknown, f"add these routes to tests/live/tenants/samples.py: {unknown}"
 

@@ -33,7 +33,14 @@ operator POST   /groups/zebra/rollback
 operator POST   /groups/zebra/control {"services": ["web"], "action": "restart"}
 member   GET    /projects/zebra
 operator POST   /projects/zebra {"images": {"plain": null}}
+operator POST   /projects/zebra {"isolated": true}
+operator DELETE /projects/zebra/preview
 operator POST   /compose {"name": "zebra", "file": "services: {new: {image: plain}}"}
+viewer   GET    /compose/zebra/site
+operator POST   /compose {"name": "site", "namespace": "zebra", "release": 1, "file": "services: {web: {image: plain}}"}
+member   GET    /releases/zebra/site
+operator PUT    /releases/zebra/site {"services": [{"id": "new", "template": $template}], "source": "{}"}
+operator POST   /releases/zebra/site/rollback {"to": 1}
 operator PUT    /marathon/apps [$app]
 operator PUT    /marathon/apps/zebra/app $app
 operator PUT    /marathon/pods/zebra/new $pod
@@ -87,6 +94,10 @@ admin    DELETE /namespaces/zebra
 admin    POST   /namespaces/zebra/members {"name": "bob", "level": "operator"}
 admin    POST   /namespaces/zebra/share {"path": "/srv/zebra"}
 admin    POST   /namespaces/zebra/unshare {"path": "/srv/zebra"}
+admin    POST   /namespaces/zebra/grant-ports {"ports": [25]}
+admin    POST   /namespaces/zebra/revoke-ports {"ports": [25]}
+admin    POST   /namespaces/zebra/isolate
+admin    POST   /namespaces/zebra/open
 admin    GET    /framework-grants
 admin    PUT    /framework-grants/spark {"role": "spark", "users": ["nobody"]}
 admin    DELETE /framework-grants/spark
