@@ -97,7 +97,7 @@ fn sum(runs: &[Run], totals: &Totals, (from, to): (Time, Time)) -> Sums {
             }
         }
     }
-    for (at, total) in totals {
+    for (at, total) in &totals.steps {
         changes.entry(*at).or_default().push(Change::Total(total));
     }
     let mut sums = Sums::default();

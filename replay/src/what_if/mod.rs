@@ -14,6 +14,7 @@ mod show;
 mod simulate;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod validate;
 mod workloads;
 
@@ -32,6 +33,7 @@ use statemachine::{
 
 pub use self::measure::{Measures, RoleShare, Use, Waits};
 pub use self::outlook::{Outlook, Scenario, WorkloadWaits};
+use self::totals::Totals;
 
 /// The changes to simulate, which apply from the start of the period.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -91,9 +93,6 @@ impl From<JournalError> for WhatIfError {
 
 /// Returns the command for one allocation cycle, given the simulated state and time.
 pub type Policy<'a> = &'a mut dyn FnMut(&State, Time) -> Result<Command, String>;
-
-/// The cluster's total resources, each with the time from which it applies.
-type Totals = Vec<(Time, Quantities)>;
 
 /// A task, or a task group, with its demand and its run times.
 #[derive(Clone, Debug)]

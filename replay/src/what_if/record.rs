@@ -103,7 +103,8 @@ impl WorkloadReader {
         let Past { index, state } = start;
         scheduler.framework.take_if(|id| !state.frameworks.contains_key(id));
         let (from, builtin) = (state.cluster.now, scheduler.framework);
-        let totals = vec![(from, state.book.total.clone())];
+        let mut totals = Totals::default();
+        totals.note(from, &state);
         let (runs, events, at_once) = (Vec::new(), Vec::new(), BTreeMap::new());
         let record = Workload {
             from,
@@ -165,9 +166,7 @@ impl WorkloadReader {
             let at_once = self.record.at_once.entry((framework, role)).or_default();
             *at_once = acceptance.launched.max(*at_once);
         }
-        if self.record.totals.last().is_none_or(|(_, total)| *total != self.state.book.total) {
-            self.record.totals.push((at, self.state.book.total.clone()));
-        }
+        self.record.totals.note(at, &self.state);
         self.record.to = at;
     }
 

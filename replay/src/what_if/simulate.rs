@@ -48,7 +48,7 @@ pub(super) fn simulate<'a>(
             simulation.handle(scheduled);
         }
         simulation.serve(policy).map_err(WhatIfError::Policy)?;
-        simulation.note_total();
+        simulation.totals.note(at, &simulation.state);
         if let Some(wake) =
             simulation.engine.as_ref().and_then(|engine| engine.next_wake(&simulation.state, at))
         {
@@ -111,7 +111,7 @@ impl<'a> Simulation<'a> {
             spans: record.runs.iter().map(span).collect(),
             settings: Arc::new(settings),
             runs: record.runs.iter().map(fresh).collect(),
-            totals: Vec::new(),
+            totals: Totals::default(),
             queue: BTreeMap::new(),
             waiting: BTreeMap::new(),
             running: BTreeMap::new(),
@@ -190,7 +190,7 @@ impl<'a> Simulation<'a> {
             weights.iter().map(|it| &it.0).chain(quotas.iter().map(|it| &it.0)).cloned().collect();
         self.decide(&Weigh { weights }.into())?;
         self.decide(&SetQuotas { quotas, force: true, before: Before::Any }.into())?;
-        self.note_total();
+        self.totals.note(self.now, &self.state);
         Ok(())
     }
 
@@ -240,12 +240,6 @@ impl<'a> Simulation<'a> {
         let decision = cycle.map_or_else(|| decide(&mut self.state, &context, command), Ok)?;
         self.observe(&decision.events);
         Ok(decision)
-    }
-
-    fn note_total(&mut self) {
-        if self.totals.last().is_none_or(|(_, total)| *total != self.state.book.total) {
-            self.totals.push((self.now, self.state.book.total.clone()));
-        }
     }
 
     fn handle(&mut self, scheduled: ScheduledEvent) {
