@@ -18,8 +18,9 @@ use super::netlink::Netlink;
 
 /// `TCP_CONNTRACK_ESTABLISHED`.
 const ESTABLISHED: u8 = 3;
-/// `TCP_CONNTRACK_FIN_WAIT` and `TCP_CONNTRACK_CLOSE_WAIT`, in which one side has finished sending.
-const HALF_CLOSED: [u8; 2] = [4, 5];
+/// `TCP_CONNTRACK_FIN_WAIT` and `TCP_CONNTRACK_CLOSE_WAIT`, in which one side has finished sending, and
+/// `TCP_CONNTRACK_LAST_ACK`, which also follows if that side retransmits its FIN.
+const HALF_CLOSED: [u8; 3] = [4, 5, 6];
 /// `IP_CT_TCP_FLAG_CLOSE_INIT`, which marks that side.
 const CLOSE_INIT: u8 = 4;
 
