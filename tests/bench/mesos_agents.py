@@ -60,7 +60,7 @@ def registration(number: int, tasks: int) -> bytes:
     return message + field(6, "1.11.0") + field(8, framework)
 
 
-async def run_agent(leader: int, message: bytes, servers: list[asyncio.Server]) -> None:
+async def run_agent(leader: int, message: bytes, servers: list[asyncio.Server], verb: str = "Reregister") -> None:
     """Registers with the random delays of a Mesos agent, and keeps responding to pings."""
     registered = asyncio.Event()
 
@@ -79,7 +79,7 @@ async def run_agent(leader: int, message: bytes, servers: list[asyncio.Server]) 
             await reader.readexactly(int(headers["Content-Length"]))
             if "PingSlaveMessage" in request:
                 send(headers["Libprocess-From"].split("@")[0], "PongSlaveMessage", b"")
-            if "SlaveReregisteredMessage" in request:
+            if f"Slave{verb}edMessage" in request:
                 registered.set()
 
     servers.append(server := await asyncio.start_server(serve, "127.0.0.1", 0))
@@ -88,7 +88,7 @@ async def run_agent(leader: int, message: bytes, servers: list[asyncio.Server]) 
     _, connection = await asyncio.open_connection("127.0.0.1", leader)
     backoff = BACKOFF_SECONDS
     while not registered.is_set():
-        send("master", "ReregisterSlaveMessage", message)
+        send("master", f"{verb}SlaveMessage", message)
         backoff = min(2 * backoff, BACKOFF_SECONDS_MAX)
         await asyncio.wait([asyncio.create_task(registered.wait())], timeout=random.uniform(0, backoff))
 

@@ -114,7 +114,8 @@ class Chat(threading.Thread):
 class Load:
     """Sends POST requests to each site without retries: slow ones on one connection, and fast ones on new connections."""
 
-    def __init__(self, sites: list[Site]) -> None:
+    def __init__(self, sites: list[Site], pause: float = 0) -> None:
+        self.pause = pause
         self.counts: collections.Counter = collections.Counter()
         self.failures: list[str] = []
         self.is_running = True
@@ -142,7 +143,7 @@ class Load:
                 self.failures.append(f"{site.ip}: {error!r}")
                 connection = None
             self.counts[threading.current_thread()] += 1
-            time.sleep(0 if reuses and connection else 0.05)
+            time.sleep(self.pause if reuses and connection else 0.05)
 
     def check(self, after: str) -> None:
         """Waits for two more requests of every client, and fails if any request has failed."""
