@@ -274,7 +274,7 @@ impl<'a> Review<'a> {
                     self.refuse(
                         field,
                         format!(
-                            "an external volume {rule}; use a plain volume, or a shared directory"
+                            "an external volume {rule}; use a plain volume, tmpfs, or a shared directory"
                         ),
                     );
                 }

@@ -66,6 +66,8 @@ pub struct Project {
     pub model: Node,
     /// The names of all services, including those that are not enabled.
     pub service_names: BTreeSet<String>,
+    /// All declared secrets, including those that no enabled service uses.
+    pub(crate) secrets: Option<Node>,
     /// The environment, with the variables of `.env`.
     pub variables: BTreeMap<String, String>,
     pub warnings: Vec<Diagnostic>,
@@ -148,6 +150,7 @@ impl Project {
             select(&mut model, &options.services);
         }
         normalize::read_files(&mut model, &mut loader, &scope.variables)?;
+        let secrets = model.get("secrets").cloned();
         remove_unused(&mut model);
         complete(&mut model, PROJECT)?;
         let Scope { directory, variables } = scope;
@@ -166,6 +169,7 @@ impl Project {
             directory,
             model,
             service_names,
+            secrets,
             variables,
             warnings,
             is_self_contained,

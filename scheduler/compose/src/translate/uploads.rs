@@ -59,14 +59,19 @@ fn secrets_in<'a>(context: &Context<'a>, mount: &Node) -> Vec<(&'a str, &'a Node
         let rest = Path::new(secret.str_of("file")).strip_prefix(mount.str_of("source")).ok()?;
         (rest != Path::new("")).then_some((key, secret, rest))
     };
-    context.project.model.entries_of("secrets").filter_map(inside).collect()
+    context.project.secrets.iter().flat_map(Node::entries).filter_map(inside).collect()
 }
 
-/// Rejects a directory that has the file of a secret, because its files are not encrypted.
+/// Rejects a directory that has the file of a secret, because its files are not encrypted. An unused secret earns a warning.
 pub(super) fn reject_secrets(context: &mut Context<'_>, mount: &Node) {
     for (key, ..) in secrets_in(context, mount) {
         let choice = "move its file out of the directory, or mount the directory only with `:ro`";
-        context.error(mount, format!("it would upload the secret '{key}' unencrypted; {choice}"));
+        if context.resource("secrets", key).is_some() {
+            context
+                .error(mount, format!("it would upload the secret '{key}' unencrypted; {choice}"));
+        } else {
+            context.warn(mount, format!("it uploads the secret '{key}' unencrypted; {choice}"));
+        }
     }
 }
 
@@ -89,6 +94,24 @@ fn mount_secrets(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node)
         let is_local = !context.project.is_self_contained;
         let resolve =
             |path: &Path| if is_local { path.canonicalize() } else { Ok(path.to_owned()) };
+        // Release 0.4.0 has uploaded an unused secret, and an unchanged file must restart nothing.
+        let deployed =
+            context.deployed(draft.name).filter(|deployed| deployed.mount(&path).is_none());
+        let mut uploaded = deployed
+            .and_then(|deployed| deployed.mount(mount.str_of("target")))
+            .into_iter()
+            .flat_map(Mount::files);
+        if context.resource("secrets", key).is_none()
+            && uploaded.any(|(own, ..)| Path::new(own) == rest)
+        {
+            context.warn(
+                mount,
+                format!(
+                    "it uploads the secret '{key}' unencrypted; add that to the service's `secrets`"
+                ),
+            );
+            continue;
+        }
         let Ok(resolved) = resolve(Path::new(&file)) else { continue };
         if !resolve(directory).is_ok_and(|directory| directory.join(rest) == resolved) {
             context.error(

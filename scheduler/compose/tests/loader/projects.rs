@@ -166,7 +166,9 @@ fn a_missing_directory_is_empty_unless_it_has_deployed_files() {
 fn a_secret_in_an_upload_comes_from_the_store() {
     let text = "services: {a: {image: a, volumes: ['./site:/run/secrets:ro'], secrets: [index.html]}}\n\
                 secrets: {index.html: {file: site/index.html}}";
-    let workload = first(text, &Target::default());
-    assert!(workload.template().secrets().eq(["shop/index.html"]));
-    assert!(workload.uploads[0].secrets[0].ends_with("/site/index.html"));
+    for text in [text, &text.replace(", secrets: [index.html]", "")] {
+        let workload = first(text, &Target::default());
+        assert!(workload.template().secrets().eq(["shop/index.html"]));
+        assert!(workload.uploads[0].secrets[0].ends_with("/site/index.html"));
+    }
 }
