@@ -1,10 +1,13 @@
 """Counts the Compose files that pass `mesolith compose up --dry-run` once their mounted files exist. Needs root.
 
+With --member, it tries each file that passes again as the operator of a namespace, and then with the ports that its refusals name.
+
 It works on a copy of the directory. The master is in a private network namespace and has no agent, so nothing is built or run.
 """
 
 import argparse
 import json
+import re
 import shutil
 import subprocess
 from collections import Counter
@@ -27,10 +30,13 @@ def create_mounted_files(model: dict, root: Path) -> None:
                 path.mkdir()
 
 
-def check(hosts: Hosts, root: Path, file: Path, project: str) -> tuple[str, str]:
-    """Returns the outcome and the errors."""
+def check(hosts: Hosts, root: Path, file: Path, project: str, token: str | None = None) -> tuple[str, str]:
+    """Returns the outcome and the errors, for the administrator or for the member that has `token`."""
     environment = {key: it for key, it in hosts.administrator().items() if key.startswith(("MESOLITH_", "LIBPROCESS_", "XDG_"))}
     environment["HOME"] = str(root / f".home-{project}")
+    if token:
+        del environment["LIBPROCESS_SSL_CERT_FILE"], environment["LIBPROCESS_SSL_KEY_FILE"]
+        environment |= {"MESOLITH_TOKEN": token, "MESOLITH_NAMESPACE": "team"}
 
     def compose(*words: str) -> subprocess.CompletedProcess:
         return hosts.cli("compose", "-p", project, "-f", file, *words, check=False, cwd=file.parent, env=environment)
@@ -43,7 +49,7 @@ def check(hosts: Hosts, root: Path, file: Path, project: str) -> tuple[str, str]
         return "pass", ""
     # Docker, too, requires that these exist.
     for secret in (it for it in model.get("secrets", {}).values() if it.get("external")):
-        hosts.cli("secret", "set", f"{project}/{secret['name']}", input="content", check=False)
+        hosts.cli("secret", "set", f"{'team/' if token else ''}{project}/{secret['name']}", input="content", check=False)
     if (result := compose("up", "--dry-run", "--create-external")).returncode == 0:
         return "pass once their external volumes and secrets exist", ""
     lines = result.stderr.splitlines()
@@ -51,18 +57,37 @@ def check(hosts: Hosts, root: Path, file: Path, project: str) -> tuple[str, str]
     return "need Docker's socket" if "no Docker daemon" in errors else "fail", errors
 
 
+def check_member(hosts: Hosts, root: Path, file: Path, project: str, token: str) -> tuple[str, str]:
+    """Like `check`. It grants the refused ports for a second attempt, and revokes them."""
+    outcome, errors = check(hosts, root, file, project, token)
+    if outcome.startswith("pass"):
+        return "pass", ""
+    if ports := set(re.findall(r"grant-port team (\d+)", errors)):
+        hosts.cli("namespace", "grant-port", "team", *ports)
+        outcome, errors = check(hosts, root, file, project, token)
+        hosts.cli("namespace", "revoke-port", "team", *ports)
+    if outcome.startswith("pass"):
+        return "pass with granted ports", f"needs the ports {' '.join(sorted(ports))}"
+    return "pass only for an administrator", errors
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("mesolith", type=Path)
     parser.add_argument("directory", type=Path)
     parser.add_argument("files", nargs="*", help="relative to the directory; by default each *compose*.yml or .yaml below it")
+    parser.add_argument("--member", action="store_true")
     arguments, outcomes = parser.parse_args(), Counter()
     names = arguments.files or sorted(it.relative_to(arguments.directory) for it in arguments.directory.rglob("*compose*.y*ml"))
     with Hosts(str(arguments.mesolith.resolve()), 1) as hosts:
         hosts.all[0].init("--no-agent")
+        hosts.cli("namespace", "create", "team", "--operator", "ann")
+        token = json.loads(hosts.request("POST", "/api/auth/tokens", {"principal": "ann"})[1])["token"]
         root = shutil.copytree(arguments.directory, hosts.directory.resolve() / "files", symlinks=True)
         for number, name in enumerate(names):
             outcome, errors = check(hosts, root, root / name, f"case{number}")
+            if arguments.member and outcome.startswith("pass"):
+                outcome, errors = check_member(hosts, root, root / name, f"case{number}", token)
             outcomes[outcome] += 1
             if outcome != "pass":
                 print(name, *(errors or outcome).replace(f"{(root / name).parent}/", "").splitlines(), sep="\n  ", flush=True)

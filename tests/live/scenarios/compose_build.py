@@ -110,7 +110,7 @@ def check_first_deployment(project: Project) -> None:
     assert project.changes() == []
     first = project.run("compose", "up", "--wait")
     assert "sent 2 of 2 layers" in first.stderr and "stored your login" in first.stderr, first
-    assert "VOLUME /cache" in first.stderr, first
+    assert "VOLUME /cache" not in first.stderr, first
     # The client has started only after the server, although that takes its time.
     wait("the client's request", lambda: project.run("compose", "exec", "client", "sh", "-c", "cat /tmp/first; true").stdout == "one")
     assert project.run("compose", "exec", "web", "sh", "-c", "echo $GREETING").stdout == "hello\n"
@@ -125,7 +125,7 @@ def check_update(project: Project) -> None:
     project.write({"web/Otherfile": DOCKERFILE.replace("COPY page", "COPY absent")})
     assert "compose.yaml:4: services.web.build" in project.run("compose", "up", "--build", status=1).stderr
     project.write({"web/Otherfile": DOCKERFILE.replace("sleep 2; ", ""), "web/page": "two"})
-    assert "sent 1 of 2 layers" in project.run("compose", "build").stderr
+    assert "sent 1 of 2 layers" in project.run("compose", "build", "-q").stderr
     project.run("compose", "up", "-d")
     wait("the new page", lambda: http("127.0.0.1:8080/page") == (200, "two"))
     project.run("compose", "rollback")
