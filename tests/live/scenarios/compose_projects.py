@@ -104,6 +104,8 @@ def has_records(hosts: Hosts, path: str) -> bool:
 def check_preview(hosts: Hosts, environment: dict[str, str]) -> Checkout:
     production, preview = site(hosts, environment, "prod"), site(hosts, environment, "pr-7")
     production.compose("up", "--wait")
+    volumes = json.loads(production.run("service", "volumes", "team/prod", "--json"))
+    assert {volume["name"]: volume["kind"] for volume in volumes} == {"rows": "named", "files.bind": "directory"}, volumes
     preview.compose("up", "--wait", "--build")
     assert "no changes" in production.compose("up", "-d")
     assert [checkout.shell("web", "echo $BRANCH") for checkout in (production, preview)] == [["prod"], ["pr-7"]]

@@ -171,10 +171,18 @@ fn a_definition_that_has_become_harmless_does_not_restart() {
 }
 
 #[test]
+fn a_volume_keeps_its_kind_without_a_definition() {
+    let mut client = client();
+    // No agent of these tests has joined the cluster network.
+    client.apply(UP, web("network_mode: none, volumes: ['data:/a']"));
+    client.apply(UP, json!({"services": [], "remove": ["/shop/site/web"]}));
+    assert_eq!(client.get("volumes")["volumes"][0]["kind"], "named");
+}
+
+#[test]
 fn an_older_cli_neither_sees_nor_opens_a_private_network() {
     let mut client = client();
     client.apply(UP, web("networks: [back], volumes: ['data:/a']"));
-    assert_eq!(client.get("volumes")["volumes"][0]["kind"], "named");
     let fingerprint = spec(&client).fingerprint;
     client.become_older_cli(PROBLEM_JSON);
     let shown = client.get("services/shop/site/web")["spec"].take();

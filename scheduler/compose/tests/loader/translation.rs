@@ -408,7 +408,7 @@ fn an_error_of_the_master_is_traced_to_its_key() {
     workload.mount_uploads(|_| Err(())).expect("no uploads");
     for (field, expected) in [
         ("template/containers(0)/mounts(0)", "4: services.web.volumes[1]"),
-        ("template/network/cluster/published(0)", "5: services.web.ports"),
+        ("template/network/cluster/published(0)", "5: services.web.ports[0]"),
         ("id", "2: services.web: id"),
     ] {
         assert_eq!(
