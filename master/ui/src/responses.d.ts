@@ -25,6 +25,13 @@ export type Attempt = {
 };
 export type Attempts = { attempts: Array<Attempt>; firstOpen: number; next: number | null; };
 export type Authorization = { nonce: string; state: string; url: string; verifier: string; };
+export type Autoscale = {
+  cpus?: Amount | null;
+  max: number;
+  min: number;
+  requests?: Amount | null;
+  scaleDownAfter?: Seconds | null;
+};
 export type Backoff = { factor: number; initial: Seconds; maximum: Seconds; };
 export type BackupOverview = {
   backups: Array<VolumeBackup>;
@@ -53,8 +60,10 @@ export type ClusterNetwork = {
   allow?: Array<string>;
   internal?: boolean;
   joins?: string | null;
+  private?: boolean;
   published?: Array<PublishedPort>;
   segments?: Array<string>;
+  shared?: Array<string>;
 };
 export type Command = { shell: string; }
   | { exec: { arguments?: Array<string>; argv0?: string | null; program: string; }; }
@@ -65,6 +74,7 @@ export type ComposePlan = {
   group: string;
   ignoredFields?: Array<string>;
   jobs?: Array<JobChange>;
+  release?: number | null;
   secrets: Array<string>;
   services?: Array<PlannedService>;
   steps?: Array<unknown>;
@@ -75,6 +85,7 @@ export type Composed = {
   deploymentId?: string;
   group: string;
   jobs?: Array<JobChange>;
+  release?: number | null;
   secrets: Array<string>;
   version?: string;
   warnings: Array<string>;
@@ -225,9 +236,11 @@ export type GroupVolume = {
   exclusive?: boolean;
   group: string;
   host?: string | null;
+  kind?: VolumeKind | null;
   name: string;
   noCopy?: boolean;
   origin?: string | null;
+  prunes?: boolean;
   seed?: Record<string, File>;
   size: number;
   subpath?: string | null;
@@ -430,6 +443,7 @@ export type JoinToken = { expires_ms: number; id: string; role: Role; token?: st
 export type Key = { active: boolean; id: string; missingOn: Array<string>; values: number; };
 export type Keys = { keys: Array<Key>; };
 export type Lifecycle = {
+  autoscale?: Autoscale | null;
   homes?: Array<string> | null;
   keepsContainers?: boolean;
   monitor?: Seconds | null;
@@ -461,7 +475,7 @@ export type LogPage = {
   time: number;
   unstoredTasks: Array<string>;
 };
-export type LogShipping = { problems: Record<string, string>; url: string | null; };
+export type LogShipping = { headersSecret?: string | null; problems: Record<string, string>; url: string | null; };
 export type LogStream = "stdout" | "stderr" | "access" | "error";
 export type Member = { level: MemberLevel; name: string; };
 export type MemberLevel = "viewer" | "operator" | "unknown";
@@ -481,11 +495,13 @@ export type MountSource = { host: string; }
 export type NamedNetwork = { labels?: Record<string, string>; name: string; };
 export type Namespace = {
   created: string;
+  isolated: boolean;
   jobUsage: JobUsage;
   jobs: number;
   limits: Record<string, number>;
   members: Array<Member>;
   name: string;
+  ports: Array<number>;
   services: number;
   shares: Array<SharedDirectory>;
   unconfined: Array<string>;
@@ -578,7 +594,7 @@ export type Probe = { command: Command; }
   | { tcp: { from?: Vantage; ipv6?: boolean; port: PortReference; }; }
   | { image: { retries?: number | null; }; };
 export type Problem = { code: ErrorCode; deployments: Array<Lock>; details: Array<InvalidField>; message: string; };
-export type ProjectRecords = { homes: Record<string, HostPaths>; images: Record<string, string>; };
+export type ProjectRecords = { homes: Record<string, HostPaths>; images: Record<string, string>; isolated: boolean; };
 export type Proxy = { connections: number; hostname: string; ports: Array<number>; problems: Array<string>; };
 export type PublishedPort = { loopback?: boolean; port: number; protocol?: Transport; target: number; };
 export type Pushed = { hosts: number; missing: Array<string>; };
@@ -647,7 +663,54 @@ export type ReasonCode = "placement"
   | "earlier-run"
   | "stray-task"
   | "unknown";
-export type Resources = { cpus: Amount; disk?: Amount; gpus?: number; mem: Amount; };
+export type Release = {
+  author: string | null;
+  current: boolean;
+  deploymentId: string | null;
+  detail: string | null;
+  endedAt: string | null;
+  hasSource: boolean;
+  inPlace: boolean;
+  jobs: Array<string>;
+  kind: ReleaseKind;
+  number: number;
+  requestedAt: string;
+  restores: number | null;
+  services: Array<ReleasedService>;
+  snapshotAt: string | null;
+  state: ReleaseState;
+  withData: boolean;
+};
+export type ReleaseKind = "up" | "rollback" | "found" | "unknown";
+export type ReleasePlan = {
+  fits: boolean;
+  ignoredFields: Array<string>;
+  jobs: Array<JobChange>;
+  restores: number | null;
+  services: Array<PlannedService>;
+  snapshotAt: string | null;
+  steps: Array<unknown>;
+};
+export type ReleaseState = "waiting"
+  | "saving"
+  | "stopping"
+  | "restoring"
+  | "deploying"
+  | "succeeded"
+  | "failed"
+  | "superseded"
+  | "cancelled"
+  | "unknown";
+export type ReleasedService = {
+  files: number;
+  id: string;
+  image: string | null;
+  names: Array<string>;
+  secrets: Record<string, string>;
+  version: string;
+};
+export type Releases = { releases: Array<Release>; };
+export type Resources = { cpus: Amount; disk?: Amount; gpus?: number; mem: Amount; networkBandwidth?: Amount; };
 export type Restart = "always" | "never" | "onFailure";
 export type Role = "master" | "agent";
 export type Route = {
@@ -656,6 +719,8 @@ export type Route = {
   canaryPercent?: number | null;
   compress?: boolean;
   denyFrom?: Array<string>;
+  errorPage?: string | null;
+  hold?: Seconds | null;
   host: string;
   hsts?: Seconds | null;
   password?: string | null;
@@ -663,6 +728,7 @@ export type Route = {
   port?: string | null;
   protocol?: RouteProtocol;
   redirect?: string | null;
+  redirectExact?: boolean;
   sticky?: Sticky | null;
   stripPrefix?: boolean;
   timeout?: Seconds | null;
@@ -759,6 +825,7 @@ export type Service = {
   kind: ServiceKind;
   lastExit: string | null;
   lastFailure: Failure | null;
+  lastScaling: string | null;
   mayChange: boolean;
   perAgent: boolean;
   priority: number;
@@ -849,6 +916,7 @@ export type Services = { services: Array<ServiceSummary>; };
 export type SharedDirectory = { path: string; readOnly: boolean; };
 export type Skip = { cause: SkipCause; count: number; first: string; };
 export type SkipCause = "overlap" | "missed" | "unknown";
+export type SourceFile = { name: string; text: string; };
 export type SsoSettings = {
   allowHttp?: boolean;
   allowedGroups: Array<string>;
@@ -863,10 +931,19 @@ export type SsoSettings = {
   usernameClaim: string | null;
 };
 export type Started = { deploymentId: string; version: string; };
+export type StartedRelease = { deploymentId?: string | null; isNew: boolean; release: number | null; version?: string | null; };
 export type StartedRun = { run: number; unsatisfiable?: string | null; };
 export type StartedTransfers = { atMs: number; skipped: Array<string>; transfers: Array<VolumeTransfer>; };
 export type Step = { detail: string; ok: boolean; subject: string; };
 export type Sticky = "cookie" | "address";
+export type StoredSource = {
+  files: Array<SourceFile>;
+  name: string;
+  namespace: string | null;
+  redacted: boolean;
+  release: number;
+  variables: Array<string>;
+};
 export type TaskResources = { cpus: number; disk: number; gpus: number; mem: number; };
 export type Template = {
   containers: Array<Container>;
@@ -913,10 +990,13 @@ export type UsageHistory = {
   truncated: boolean;
   until: number;
 };
+export type UsageReservation = { cpus: number; instances: number; memoryBytes: number; };
 export type UsageSample = {
   cpus: number | null;
+  cpusPerInstance: number | null;
   diskBytes: number | null;
   errors: number;
+  measuredSeconds: number;
   memoryBytes: number | null;
   memoryLimitBytes: number;
   memoryPeakBytes: number;
@@ -924,7 +1004,13 @@ export type UsageSample = {
   requests: number;
   time: number;
 };
-export type UsageSeries = { hostname: string; instance: string; samples: Array<UsageSample>; workload: string; };
+export type UsageSeries = {
+  hostname: string;
+  instance: string;
+  reserved: UsageReservation | null;
+  samples: Array<UsageSample>;
+  workload: string;
+};
 export type Vantage = "container" | "client";
 export type Variable = string | { secret: string; };
 export type Version = {
@@ -951,6 +1037,7 @@ export type Volume2 = {
   host: string;
   index: number | null;
   instance: string;
+  kind: VolumeKind | null;
   name: string;
   origin: string | null;
   owner: string | null;
@@ -963,6 +1050,7 @@ export type Volume2 = {
   state: VolumeState;
 };
 export type VolumeBackup = { atMs: number; bytes: number; snapshot: string; volumes: Array<string>; };
+export type VolumeKind = "named" | "external" | "directory" | "file" | "anchor" | "anonymous";
 export type VolumeState = "in-use" | "idle" | "retained" | "unreachable" | "lost" | "destroying" | "unknown";
 export type VolumeTransfer = {
   atMs: number;
@@ -973,7 +1061,7 @@ export type VolumeTransfer = {
   phase: string;
   volumes: Array<string>;
 };
-export type Volumes = { acceptsMetadata: boolean; volumes: Array<Volume2>; };
+export type Volumes = { acceptsMetadata: boolean; hasLevel7: boolean; volumes: Array<Volume2>; };
 export type Webhook = {
   delivered: number;
   dropped: number;
