@@ -183,9 +183,11 @@ fn a_limit_or_an_unused_guarantee_does_not_prevent_eviction() {
         harness.start_job("a", JobSpec { count: 4, parallelism: 4, ..job_spec() });
         harness.deploy("web", urgent(1, 1), Scale::Count(1));
         harness.run(30, |_| ());
+        let borrowers = if has_limit { 0 } else { 2 };
+        assert_eq!(harness.state().borrowers.len(), borrowers, "they use the idle guarantee");
         assert_eq!(
             (harness.serving("web"), harness.job_tasks("a").len(), harness.state().evictions.len()),
-            (1, 1, 1)
+            (1, 1 + borrowers, 1)
         );
     }
 }
