@@ -102,7 +102,9 @@ proptest! {
         slot_position: Option<u32>,
     ) {
         let result = |(failures, cause)| HealthResult { failures, cause, ..HealthResult::default() };
-        let checks = results.map(|all| Report { health: all.into_iter().map(result).collect(), readiness: vec![None], ..Report::default() });
+        let checks = results.map(|all| Report {
+            health: all.into_iter().map(result).collect(), readiness: vec![None], ..Report::default()
+        });
         let report = TaskReport { checks, image_digest, slot_position, ..TaskReport::default() };
         for form in [Form::Typed, Form::Legacy] {
             let status = TaskStatus { labels: report.to_labels(form), ..TaskStatus::default() };

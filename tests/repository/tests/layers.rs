@@ -12,30 +12,30 @@ const LAYERS: &[(&str, &str)] = &[
         "agent/containers",
         "download launcher storage fetcher images replicas volume_archive container checks isolators containerizer",
     ),
-    ("agent/core", "outlet state history decide"),
+    ("agent/core", "idle_cpus outlet state history decide"),
     (
         "agent/shim",
         "allocator huge_pages cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited counters meter recording values switchboard slot exec_in_container fork_server supervisor entry",
     ),
-    ("common/samples", "api frame table segments store"),
+    ("common/samples", "api recommendation frame table segments store"),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
         "scheduler/core",
         "mutation pattern template model event codec host reconciliation placement volumes preemption \
-         services jobs queue drain ingress engine",
+         services jobs releases queue drain ingress engine",
     ),
     ("scheduler/chronos", "schema template definition describe views statistics api"),
     ("scheduler/marathon", "schema definition views api events"),
     (
         "scheduler/admission",
-        "json error schema http permissions context network definition restate rules launchable harmless confinement \
+        "json error schema http permissions context network definition autoscale restate rules launchable harmless confinement \
          reader intent membership access secrets images data",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers released record_jobs dispatch change"),
     ("platform/backup", "program pipe restic orders api"),
-    ("scheduler/compose", "limits node yaml syntax model load translate"),
+    ("scheduler/compose", "limits node yaml redact syntax model load translate"),
     ("platform/channel", "proto reports message convert dialect rpc feed"),
     ("platform/identity", "token session api oidc contexts"),
     (

@@ -7,7 +7,7 @@ use platform_state::backups::{
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
-use scheduler_core::volumes::transfers::unreported_data;
+use scheduler_core::services::unreported_data;
 use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 

@@ -198,7 +198,10 @@ fn collect(
             };
             let is_stalled =
                 matches!(note.event, Recorded::Scheduler(it, _) if stalled_task(it).is_some());
-            let has_moved = matches!(note.event, Recorded::Scheduler(Event::InstanceWithdrawn { instance, .. }, _) if moved.contains(instance));
+            let has_moved = matches!(
+                note.event,
+                Recorded::Scheduler(Event::InstanceWithdrawn { instance, .. }, _) if moved.contains(instance)
+            );
             if is_selected && !note.is_routine && !is_stalled && !has_moved {
                 let draft = Draft::of(search, &entry, &note)?;
                 if scope.agents.is_empty()

@@ -137,7 +137,8 @@ fn verdict(
         .collect();
     let Some(newest) = missing.last() else { return Command::RecordVerification { at, expired } };
     let cause = format!(
-        "the repository lacks {} listed snapshot(s), such as {newest:.8}; put them back, or run `mesolith backup enable` with a new repository",
+        "the repository lacks {} listed snapshot(s), such as {newest:.8}; \
+         put them back, or run `mesolith backup enable` with a new repository",
         missing.len()
     );
     failure(at, vec![REPOSITORY.into()], &cause)

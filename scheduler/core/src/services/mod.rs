@@ -59,7 +59,7 @@ pub(crate) use ports::{PortWait, port_wait};
 pub use preparation::prepared_on;
 pub(crate) use preparation::{prepared_task, replaced_by, successor};
 pub(crate) use prerequisites::{awaited, awaits_first_start, is_gated};
-pub use replicas::keeps_containers;
+pub use replicas::{keeps_containers, unreported_data};
 pub use routes::{host_owner, may_serve};
 pub(crate) use sidecars::network_owner;
 pub use stateful::{DataHold, resize_obstacle};

@@ -11,7 +11,7 @@ use super::stop::withdrawal;
 use super::survey::{Member, Standing, Timer, survey};
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Instance, Replica, Scale, Service, State, StopCause, Uuid, Version};
+use crate::model::{Instance, Path, Replica, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, available};
 use crate::volumes::anonymous::home;
 use crate::volumes::users::is_held;
@@ -69,6 +69,27 @@ pub(super) fn predecessors(
         _ => false,
     };
     members.iter().filter(is_awaited).count()
+}
+
+/// Lists the services under `path` that wait for a silent agent even after a restore. Their anonymous volumes were empty at
+/// the agent's last report, so they have no backup.
+pub fn unreported_data<'a>(
+    state: &'a State,
+    path: &'a str,
+) -> impl Iterator<Item = (&'a Path, DataHold)> {
+    let is_selected = move |id: &Path| {
+        id.as_str().strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    state
+        .services
+        .values()
+        .filter(move |service| !service.is_removed && is_selected(&service.id))
+        .filter_map(|service| {
+            let (instance, replica) = service.replicas().find(|(instance, replica)| {
+                !replica.has_data && instance.passes_data_to(&service.current)
+            })?;
+            Some((&service.id, DataHold::Replica { number: replica.number, agent: instance.agent }))
+        })
 }
 
 /// Returns the numbers that no further instance of `version` may get.

@@ -193,8 +193,7 @@ fn a_replica_waits_for_a_host_that_cannot_report_its_first_write() {
         disconnect(&mut harness, agent, Cause::Silent);
         assert_eq!(settle(&mut harness), [(agent, replica)]);
         assert!(reason(&harness, ID).is_some_and(|it| it.contains("up -V")));
-        let unreported =
-            |path| crate::volumes::transfers::unreported_data(harness.state(), path).count();
+        let unreported = |path| crate::services::unreported_data(harness.state(), path).count();
         assert_eq!(["", "/shop", "/shop/web", "/sho"].map(unreported), [1, 1, 1, 0]);
         if is_renewed {
             restart(&mut harness, ONE, Some(Treatment::Renew));

@@ -16,8 +16,7 @@ use super::targets::{choose_target, silent_agents};
 use super::units::{Part, Unit, owners};
 use super::users::reservations;
 use crate::host::View;
-use crate::model::{Instance, Path, Service, State, Workload};
-use crate::services::DataHold;
+use crate::model::{Instance, Service, State, Workload};
 
 pub(crate) fn is_connected(cluster: &statemachine::State, agent: AgentId) -> bool {
     cluster.agents.get(&agent).is_some_and(|it| it.connection.is_connected())
@@ -123,27 +122,6 @@ pub fn plan_return(
         transfers.extend((!pairs.is_empty()).then(|| restore_of(backup, pairs, Phase::Waiting)));
     }
     transfers
-}
-
-/// Lists the services under `path` that wait for a silent agent even after a restore. Their anonymous volumes were empty at
-/// the agent's last report, so they have no backup.
-pub fn unreported_data<'a>(
-    state: &'a State,
-    path: &'a str,
-) -> impl Iterator<Item = (&'a Path, DataHold)> {
-    let is_selected = move |id: &Path| {
-        id.as_str().strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    state
-        .services
-        .values()
-        .filter(move |service| !service.is_removed && is_selected(&service.id))
-        .filter_map(|service| {
-            let (instance, replica) = service.replicas().find(|(instance, replica)| {
-                !replica.has_data && instance.passes_data_to(&service.current)
-            })?;
-            Some((&service.id, DataHold::Replica { number: replica.number, agent: instance.agent }))
-        })
 }
 
 /// Iterates over the instances with tasks that mount a volume of the selected reservations.
