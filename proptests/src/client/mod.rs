@@ -17,6 +17,7 @@ mod quorum_operator;
 pub mod remedies;
 mod scheduler;
 pub mod site;
+pub mod site_file;
 mod user;
 
 pub use agent::Agent;

@@ -1,26 +1,18 @@
 //! A simulated user who releases good, crashing and hanging versions of servers without health checks.
 
 use scheduler_api::Api;
-use scheduler_core::model::{Service, Version};
-use scheduler_core::template::Command;
+use scheduler_core::model::Service;
 use serde_json::json;
 
 use super::Program;
-use super::definition::{BACKOFF_MS, ROLE};
 use super::deployer::service;
+use super::site_file::{SERVERS, WRITER, definition, instances, program};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::invariants::Oracle;
 use crate::plan::Release;
 use crate::sim_event::UserRequest;
 
-/// The servers. The first has two instances and starts first, and the others have one and stop first.
-pub const SERVERS: [&str; 3] = ["/site/front", "/site/single", WRITER];
-/// The server that has data.
-pub const WRITER: &str = "/site/writer";
-/// How long their new instances are monitored.
-pub const MONITOR_MS: u64 = 3_000;
-const DEADLINE_SECONDS: u64 = 12;
 /// The time after which the user repeats a request that has had no effect.
 const RESEND_MS: u64 = 5_000;
 
@@ -30,42 +22,12 @@ pub struct Site {
     repaired_at: u64,
 }
 
-fn instances(id: &str) -> u8 {
-    if id == SERVERS[0] { 2 } else { 1 }
-}
-
-/// Returns the command of a version.
-pub fn program(version: &Version) -> Option<Program> {
-    let Command::Shell(text) = &version.spec.template.containers.first()?.command else {
-        return None;
-    };
-    Program::parse(text)
-}
-
 /// Deploys a new version of a server. An unhealthy one never opens its port.
 pub fn deploy(pick: u8, release: Release, quorum: &Quorum, env: &mut Environment) {
     let id = SERVERS[usize::from(pick) % SERVERS.len()];
-    let program = Program { workload: id.to_owned(), written_at: env.now, release, request: None };
-    let mounts = if id == WRITER {
-        json!([{"path": "data", "source": {"host": "/srv/site"}}])
-    } else {
-        json!([])
-    };
-    let container = json!({
-        "command": {"shell": program.to_string()}, "resources": {"cpus": 0.05, "mem": 16}, "mounts": mounts,
-        "ports": [{"name": if env.now.is_multiple_of(2) { "http" } else { "www" }}],
-    });
-    let share = instances(id) - 1;
-    let definition = json!({
-        "id": id, "instances": instances(id), "placement": {"role": ROLE},
-        "template": {"containers": [container], "routes": [{"host": "site.example.net", "path": id}]},
-        "update": {"minimumHealthy": share, "maximumSurge": share, "deadline": DEADLINE_SECONDS, "withdrawal": 1},
-        "lifecycle": {"monitor": MONITOR_MS / 1000},
-        "backoff": {"initial": BACKOFF_MS / 1000, "maximum": 5},
-    });
     env.oracle.workloads.scaled(id, instances(id));
     typed(id, "PUT", "/services".into(), env)
-        .body(json!({"services": [definition]}))
+        .body(json!({"services": [definition(id, release, env.now)]}))
         .send(quorum, env);
 }
 

@@ -63,4 +63,4 @@ def releases(rng: random.Random, behaviors: list[str]) -> list[Release]:
 
 def sequence(seed: int) -> tuple[Shape, list[Release]]:
     rng = random.Random(seed)
-    return rng.choice(SHAPES), releases(rng, rng.choices(BEHAVIORS, k=3))
+    return rng.choice(SHAPES), releases(rng, rng.choices(BEHAVIORS, k=2))

@@ -151,7 +151,7 @@ class Project:
             harmless |= {"hanging"} if self.program.listens_early else {"hanging", "broken"}
         may_fail = any(release.behavior not in harmless for release in overlapping)
         assert may_fail or not visitor.failures, f"requests failed during release {last.number}: {visitor.failures[:5]}"
-        self.counts["requests that may fail" if may_fail else "requests that must not fail"] += visitor.releases.total() + len(visitor.failures)
+        self.counts[f"requests that {'may' if may_fail else 'must not'} fail"] += visitor.releases.total() + len(visitor.failures)
         self.counts["failed requests"] += len(visitor.failures)
 
     def play(self, releases: list[Release]) -> None:

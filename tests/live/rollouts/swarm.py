@@ -70,7 +70,8 @@ class Swarm:
             service = TINY.service(SHAPE, release)
             # Swarm's virtual addresses and published ports need IPVS, and do not affect its updates.
             service["deploy"] |= case.settings() | {"endpoint_mode": "dnsrr"}
-            self.run("stack", "deploy", "--resolve-image=never", "-c", "-", name, text=json.dumps({"version": "3.8", "services": {"web": service}}))
+            text = json.dumps({"version": "3.8", "services": {"web": service}})
+            self.run("stack", "deploy", "--resolve-image=never", "-c", "-", name, text=text)
             if release.number == 1:
                 poll("Swarm's tasks", lambda: [task["Status"]["State"] for task in self.tasks(name)] == ["running"] * SHAPE.replicas)
         poll("Swarm's update", lambda: state() in OUTCOMES)

@@ -18,7 +18,7 @@ use super::settings::NullOutlet;
 use crate::client::compose_file::STEP;
 use crate::client::container::{Awaited, SERVICE};
 use crate::client::job_owner::SHORT_ARRAY;
-use crate::client::site::MONITOR_MS;
+use crate::client::site_file::MONITOR_MS;
 use crate::client::{Container, ContainerEvent, ProcessState, Program};
 use crate::environment::Environment;
 use crate::invariants::launches;

@@ -9,7 +9,7 @@ use statemachine::Time;
 use crate::client::PULL_FAILURE;
 use crate::client::compose_file::STEP;
 use crate::client::definition::DEADLINE_MS;
-use crate::client::site::SERVERS;
+use crate::client::site_file::SERVERS;
 use crate::invariants::{Violation, require};
 
 /// The journal does not record exactly when its leader was lost.

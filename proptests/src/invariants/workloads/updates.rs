@@ -8,7 +8,7 @@ use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
 
 use crate::client::Program;
-use crate::client::site::{MONITOR_MS, SERVERS, WRITER, program};
+use crate::client::site_file::{MONITOR_MS, SERVERS, WRITER, program};
 use crate::invariants::{Violation, require};
 
 /// What the site's servers have done on their hosts.
