@@ -3,7 +3,7 @@
 use platform_state::network::{self, Host};
 use scheduler_core::Event;
 use scheduler_core::model::{JobSpec, Scale, Spec, Trigger};
-use scheduler_core::template::{ClusterNetwork, Network};
+use scheduler_core::template::{ClusterNetwork, Container, Network, Template};
 use scheduler_core::testing::{Harness, job_spec, spec};
 use statemachine::{Settings, TaskState};
 use tempfile::TempDir;
@@ -14,8 +14,9 @@ use crate::{Changes, Journal, Moment, Outlook, Scenario, Waits};
 fn array(role: &str, count: u32) -> JobSpec {
     let mut task: Spec = spec(0);
     std::sync::Arc::make_mut(&mut task.needs).role = role.into();
-    std::sync::Arc::make_mut(&mut task.template).network =
-        Network::Cluster(ClusterNetwork::default());
+    let network = Network::Cluster(ClusterNetwork::default());
+    task.template =
+        Template { containers: vec![Container::default()], network, ..Template::default() }.into();
     JobSpec { task: task.into(), count, parallelism: count, ..job_spec() }
 }
 
