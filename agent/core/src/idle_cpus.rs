@@ -93,7 +93,7 @@ impl IdleCpus {
                 .and_then(|(earlier, _)| sample.cpu_ms?.checked_sub(earlier.cpu_ms?))
             {
                 Some(cpu_ms) => {
-                    (reserved, used) = (reserved + sample.cpus, used + cpu_ms * CPU / elapsed_ms)
+                    (reserved, used) = (reserved + sample.cpus, used + cpu_ms * CPU / elapsed_ms);
                 }
                 None => unmeasured += sample.cpus,
             }

@@ -117,7 +117,7 @@ fn remove(value: &mut Value, path: &str) {
     match (value, path.split_once('.')) {
         (Value::Array(items), _) => items.iter_mut().for_each(|item| remove(item, path)),
         (Value::Object(fields), Some((key, rest))) => {
-            fields.get_mut(key).into_iter().for_each(|field| remove(field, rest))
+            fields.get_mut(key).into_iter().for_each(|field| remove(field, rest));
         }
         (Value::Object(fields), None) => drop(fields.remove(path)),
         _ => {}

@@ -65,7 +65,7 @@ fn write<'a>(node: &'a Node, path: &mut Vec<&'a str>, out: &mut String) {
         Value::Null => {}
         Value::List(items) => items.iter().for_each(|item| child("", "-", item)),
         Value::Map(entries) => entries.iter().for_each(|(key, value)| {
-            child(key, &format!("{}:", if is_name(key) { key } else { HIDDEN }), value)
+            child(key, &format!("{}:", if is_name(key) { key } else { HIDDEN }), value);
         }),
         Value::Plain(text) | Value::Text(text) => {
             let _ = write!(out, " {}", if is_shown(path) { text } else { HIDDEN });

@@ -41,7 +41,7 @@ impl Oversubscription {
         let is_idle = |name: &str| name == IDLE && !modules.all.contains(name);
         match &flags.resource_estimator {
             EstimatorKind::Module(name) if is_idle(name) => {
-                self.estimator = Box::new(Arc::clone(&idle))
+                self.estimator = Box::new(Arc::clone(&idle));
             }
             EstimatorKind::Module(name) => {
                 self.estimator = Box::new(select(

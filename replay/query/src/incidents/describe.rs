@@ -259,7 +259,7 @@ impl Draft {
                 }
             }
             (Scheduled::ServiceAutoscaled { step, .. }, _) => {
-                self.set("scaled", &format!("scaled itself {step}"))
+                self.set("scaled", &format!("scaled itself {step}"));
             }
             (Scheduled::JobDefined { .. }, _) => self.set("updated", "was defined"),
             (Scheduled::ServiceDeleted { .. } | Scheduled::JobDeleted { .. }, _) => {

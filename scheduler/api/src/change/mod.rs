@@ -107,21 +107,7 @@ pub fn prepare(
         if request.flag("forceUnsatisfiable", false)? {
             oversize::unlock(context, &mut command);
         }
-        let mut events = Vec::new();
-        for (part, request) in parts::of(&command, &request) {
-            events.extend(check(context, &request, &part)?);
-        }
-        if let Command::Services(services::Command::StartRelease(proposal)) = &command {
-            let author = context.permissions.principal().map(Into::into);
-            scheduler_core::releases::decide(
-                context.state,
-                context.view,
-                0,
-                proposal,
-                author.as_ref(),
-                None,
-            )?;
-        }
+        let events = check_parts(context, &request, &command)?;
         Ok((
             command,
             Success::new(status, body),
@@ -166,6 +152,30 @@ pub fn prepare(
         ports: Box::new(ports),
         bytes,
     }))
+}
+
+/// Checks each part of a command, and a release as a whole.
+fn check_parts(
+    context: Context<'_>,
+    request: &Request,
+    command: &Command,
+) -> Result<Vec<Event>, Error> {
+    let mut events = Vec::new();
+    for (part, request) in parts::of(command, request) {
+        events.extend(check(context, &request, &part)?);
+    }
+    if let Command::Services(services::Command::StartRelease(proposal)) = command {
+        let author = context.permissions.principal().map(Into::into);
+        scheduler_core::releases::decide(
+            context.state,
+            context.view,
+            0,
+            proposal,
+            author.as_ref(),
+            None,
+        )?;
+    }
+    Ok(events)
 }
 
 /// Admits a command, and checks the conditions of its request and what it does to data.

@@ -8,16 +8,17 @@ use scheduler_core::model::{Path, Version};
 use scheduler_core::releases::{Obstacle, obstacle};
 
 pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -> types::Release {
-    let (state, content) = (context.state, &release.content);
+    let (state, deployed) = (context.state, &release.content);
     let (kind, restores, with_data) = match release.kind {
         Kind::Up => (ReleaseKind::Up, None, false),
         Kind::Rollback { to, data_of } => (ReleaseKind::Rollback, Some(to), data_of.is_some()),
         Kind::Found => (ReleaseKind::Found, None, false),
     };
-    let has_definition =
-        |id: &Path| state.service(id).is_some_and(|service| content.includes(id, &service.current));
+    let has_definition = |id: &Path| {
+        state.service(id).is_some_and(|service| deployed.includes(id, &service.current))
+    };
     let visible =
-        content.services.iter().filter(|(id, version)| context.may_view_at(id, &version.spec));
+        deployed.services.iter().filter(|(id, version)| context.may_view_at(id, &version.spec));
     types::Release {
         number: release.number,
         kind,
@@ -27,7 +28,7 @@ pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -
             .get(project)
             .is_some_and(|history| history.current == Some(release.number)),
         in_place: if release.named.is_empty() {
-            content.services.keys().all(has_definition)
+            deployed.services.keys().all(has_definition)
         } else {
             release.named.iter().all(has_definition)
         },
@@ -41,7 +42,7 @@ pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -
         snapshot_at: release.snapshot.as_ref().map(|snapshot| timestamp(snapshot.at)),
         has_source: state.platform.projects.sources.get(project.as_str(), release.number).is_some(),
         services: visible.map(|(id, version)| service(id, version)).collect(),
-        jobs: content.jobs.keys().map(ToString::to_string).collect(),
+        jobs: deployed.jobs.keys().map(ToString::to_string).collect(),
     }
 }
 

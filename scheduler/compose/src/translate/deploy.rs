@@ -121,7 +121,7 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for it in placement.items_of("preferences") {
         match field(it.str_of("spread")) {
             Some(field) if context.target.existing.lacks_level_7 => {
-                draft.constrain(it, field, "GROUP_BY", "")
+                draft.constrain(it, field, "GROUP_BY", "");
             }
             Some(field) => {
                 draft.origins.insert("placement/preferences".into(), it.place.clone());

@@ -193,7 +193,7 @@ fn is_upload(context: &Context<'_>, draft: &Draft<'_>, mount: &Node, name: &str)
             false
         }
         "" if all.iter().all(|(_, it)| it.is_set("read_only")) => true,
-        "" if needs_several_agents(&all) => has_files(),
+        "" if needs_several_agents(all) => has_files(),
         "" => {
             context.target.existing.has_older_masters
                 && (source.is_file() || matches!(deployed, Some(MountSource::Directory(_))))

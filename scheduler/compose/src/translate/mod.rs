@@ -180,7 +180,7 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     });
     if let Definition::Service(service) = &workload.definition {
         scheduler_admission::autoscale::check(service, &mut |field, cause| {
-            context.errors.push(workload.report(field, cause))
+            context.errors.push(workload.report(field, cause));
         });
     }
     workload

@@ -95,15 +95,17 @@ impl<'a> LoanSearch<'a> {
         places.sort_by_cached_key(|(agent, tasks)| {
             (tasks.first().is_some_and(is_revocable), score(agent))
         });
-        let scores: Vec<_> = places
+        let ranking: Vec<_> = places
             .iter()
             .take(demand.together() + RIVALS_MAX)
             .map(|(agent, _)| (agent.id, score(agent)))
             .collect();
         let mut loans = self.choose(places)?;
         for loan in &mut loans {
-            let mut ranked =
-                scores.iter().skip_while(|(agent, _)| *agent != loan.agent).map(|(_, score)| score);
+            let mut ranked = ranking
+                .iter()
+                .skip_while(|(agent, _)| *agent != loan.agent)
+                .map(|(_, score)| score);
             loan.grounds = match (demand.binding_ground(loan.agent), ranked.next()) {
                 (None, Some(own)) if !demand.is_gang => {
                     own.grounds(ranked.filter(|rival| *rival >= own))

@@ -373,7 +373,10 @@ impl Step<'_> {
             self.host.author().filter(|_| stores_authors).and_then(|it| event.authored_by(it));
         let event = authored.as_ref().unwrap_or(event);
         self.scheduler.agenda.note_event(&self.scheduler.state, event);
-        self.scheduler.agenda.projects.extend(releases::concerned(&self.scheduler.state, event));
+        self.scheduler
+            .agenda
+            .projects
+            .extend(crate::releases::concerned(&self.scheduler.state, event));
         self.scheduler.failures.note(&self.scheduler.state, now, event);
         let notice = crate::jobs::notice(&self.scheduler.state, now, event);
         apply(&mut self.scheduler.state, now, event);

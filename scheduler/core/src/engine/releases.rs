@@ -4,32 +4,9 @@ use statemachine::Principal;
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Path, Reply, State, project_of_job};
+use crate::model::{Path, Reply};
 use crate::releases::{self, Move};
 use crate::services::{Proposal, Rejection};
-
-/// Lists the projects whose releases an event can advance, or leave without workloads.
-pub(super) fn concerned(state: &State, event: &Event) -> Vec<Path> {
-    let project = match event {
-        Event::ReleaseRequested { project, .. } | Event::ReleaseAdvanced { project, .. } => {
-            return vec![project.clone()];
-        }
-        _ if state.projects.is_empty() => None,
-        Event::DeploymentEnded { .. }
-        | Event::RestoreDetected { .. }
-        | Event::Platform(platform_state::Event::Backups(_)) => {
-            let active =
-                state.projects.iter().filter(|(_, history)| history.active().next().is_some());
-            return active.map(|(project, _)| project.clone()).collect();
-        }
-        Event::JobDeleted { job } => project_of_job(job),
-        Event::VolumesRetained { retained } if state.projects.contains_key(&retained.service) => {
-            Some(retained.service.clone())
-        }
-        _ => event.service().and_then(Path::parent),
-    };
-    project.into_iter().filter(|project| state.projects.contains_key(project)).collect()
-}
 
 impl Step<'_> {
     /// Records a release, and takes it as far as it can go in the entry of its request.

@@ -106,10 +106,10 @@ impl State {
                 );
             }
             Event::ReleaseSourceStored { project, release, source } => {
-                self.store_source(project, *release, source)?
+                self.store_source(project, *release, source)?;
             }
             Event::ReleaseAdvanced { project, release, stage, snapshot } => {
-                self.advance_release(project, *release, at, stage, snapshot.as_ref())?
+                self.advance_release(project, *release, at, stage, snapshot.as_ref())?;
             }
             Event::ReleasesDeleted { project } => self.delete_releases(project)?,
             Event::UpdateFailureChanged { service, failure } => {
@@ -130,10 +130,10 @@ impl State {
                 super::ports::probe(self.service_mut(service)?, *instance, ports, at)?;
             }
             Event::PortsWaived { service, instance } => {
-                super::ports::waive(self.service_mut(service)?, *instance)?
+                super::ports::waive(self.service_mut(service)?, *instance)?;
             }
             Event::UpdateReachedData { service } => {
-                self.service_mut(service)?.has_newer_data = true
+                self.service_mut(service)?.has_newer_data = true;
             }
             Event::InstanceReady { service, instance } => {
                 self.instance_mut(service, *instance)?.ready_at = Some(at);

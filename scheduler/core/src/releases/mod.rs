@@ -5,8 +5,10 @@ mod progress;
 mod request;
 mod rollback;
 mod snapshot;
+mod triggers;
 
 pub(crate) use progress::{Move, next};
 pub use progress::{Obstacle, obstacle, running_step};
 pub use request::decide;
 pub use rollback::{Choice, roll_back};
+pub(crate) use triggers::concerned;

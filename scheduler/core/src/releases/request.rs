@@ -40,7 +40,9 @@ pub fn decide(
     snapshot::check(state, view, project, request).map_err(Rejection::Conflict)?;
 
     let (mut events, mut after) = (found(state, project), state.clone());
-    events.iter().for_each(|event| apply(&mut after, view.now, event));
+    for event in &events {
+        apply(&mut after, view.now, event);
+    }
     let history = after.projects.get(project).cloned().unwrap_or_default();
     let stored = |release| {
         source.clone().map(|source| Event::ReleaseSourceStored {
@@ -65,27 +67,8 @@ pub fn decide(
             reply: Reply::Release { number, is_new: false, deployment },
         });
     }
-    let (number, mut active) = (next_number(&after, project), 0);
-    for earlier in history.active() {
-        let is_stopping = matches!(earlier.stage, Stage::Stopping(_));
-        if earlier.stage.is_pending() && (request.interrupts || *kind != Kind::Up)
-            || is_stopping && request.interrupts
-        {
-            events.push(Event::release_advanced(
-                project,
-                earlier.number,
-                Stage::Superseded(number),
-            ));
-        } else {
-            active += 1;
-        }
-    }
-    if active >= ACTIVE_MAX {
-        let cause = format!(
-            "{active} releases of {project} have not ended; see `mesolith compose releases`, or pass --interrupt"
-        );
-        return Err(Rejection::Conflict(cause));
-    }
+    let number = next_number(&after, project);
+    events.extend(queue_behind(&history, proposal, number)?);
     let known = state.project_services(project).map(|service| service.id.clone()).collect();
     let request = Arc::new(Request { known, restored_at, ..request.clone() });
     events.push(Event::ReleaseRequested {
@@ -162,4 +145,35 @@ pub(super) fn found(state: &State, project: &Path) -> Vec<Event> {
         },
         Event::release_advanced(project, release, Stage::Succeeded),
     ]
+}
+
+/// Supersedes the releases that a new one replaces, and limits the number of those that it waits for.
+fn queue_behind(
+    history: &History,
+    proposal: &Proposal,
+    number: u64,
+) -> Result<Vec<Event>, Rejection> {
+    let Proposal { project, kind, request, .. } = proposal;
+    let (mut events, mut active) = (Vec::new(), 0);
+    for earlier in history.active() {
+        let is_stopping = matches!(earlier.stage, Stage::Stopping(_));
+        if earlier.stage.is_pending() && (request.interrupts || *kind != Kind::Up)
+            || is_stopping && request.interrupts
+        {
+            events.push(Event::release_advanced(
+                project,
+                earlier.number,
+                Stage::Superseded(number),
+            ));
+        } else {
+            active += 1;
+        }
+    }
+    if active >= ACTIVE_MAX {
+        let cause = format!(
+            "{active} releases of {project} have not ended; see `mesolith compose releases`, or pass --interrupt"
+        );
+        return Err(Rejection::Conflict(cause));
+    }
+    Ok(events)
 }

@@ -29,7 +29,9 @@ pub fn roll_back(
     mut choice: Choice,
 ) -> Result<Option<Proposal>, String> {
     let mut after = state.clone();
-    found(state, project).iter().for_each(|event| apply(&mut after, now, event));
+    for event in &found(state, project) {
+        apply(&mut after, now, event);
+    }
     let history = after.projects.get(project).cloned().unwrap_or_default();
     let has_own =
         history.current.is_some() && history.all().any(|release| release.kind != Kind::Found);
@@ -102,7 +104,6 @@ fn target(history: &History, choice: Choice) -> Result<&Release, String> {
         .current()
         .ok_or("no release has succeeded; use `mesolith compose up` or `restore`")?;
     let number = match (choice.to, current.fallback) {
-        (Some(number), _) => number,
         (None, _)
             if choice.with_data
                 && (current.kind != Kind::Up || current.snapshot.is_some())
@@ -113,7 +114,7 @@ fn target(history: &History, choice: Choice) -> Result<&Release, String> {
                 current.number, current.original
             ));
         }
-        (None, Some(number)) => number,
+        (Some(number), _) | (None, Some(number)) => number,
         (None, None) => {
             return Err("it has no earlier release; `mesolith compose down` removes it".into());
         }

@@ -60,7 +60,9 @@ pub(super) fn store(
         let collected = (!files.is_empty()).then(|| {
             platform_state::Event::from(Event::ContentsCollected { values: Vec::new(), files })
         });
-        collected.iter().for_each(|event| after.apply(now, event));
+        for event in &collected {
+            after.apply(now, event);
+        }
         after
             .decide(now, &upload.clone().into())
             .map(|stored| collected.into_iter().chain(stored).collect::<Vec<_>>())

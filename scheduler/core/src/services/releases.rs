@@ -55,8 +55,8 @@ pub(super) fn interference(state: &State, change: &Change) -> Result<Vec<Event>,
             .filter(|release| release.stage.is_pending() || release.stage.replaces_data())
         {
             if let Some(id) = release.named.iter().find(|id| halted.contains(id)) {
-                let stage = Stage::Cancelled(format!("{id} was stopped or removed").into());
-                events.push(Event::release_advanced(&project, release.number, stage));
+                let cancelled = Stage::Cancelled(format!("{id} was stopped or removed").into());
+                events.push(Event::release_advanced(&project, release.number, cancelled));
             }
         }
     }

@@ -45,10 +45,11 @@ pub(super) fn claim_hosts<'a>(
     now: Time,
     changed: impl Iterator<Item = &'a Path>,
 ) -> Result<Vec<Event>, Rejection> {
-    let routed = changed.filter_map(|id| after.service(id).cloned());
-    let routed: Vec<_> = routed.filter(|it| !it.current.spec.template.routes.is_empty()).collect();
+    let exposed = changed.filter_map(|id| after.service(id).cloned());
+    let exposed: Vec<_> =
+        exposed.filter(|it| !it.current.spec.template.routes.is_empty()).collect();
     let mut events = Vec::new();
-    if routed.is_empty() {
+    if exposed.is_empty() {
         return Ok(events);
     }
     let services = after.services.clone();
@@ -60,7 +61,7 @@ pub(super) fn claim_hosts<'a>(
             routes.entry(&route.host).or_default().insert(route.prefix(), route);
         }
     }
-    for service in &routed {
+    for service in &exposed {
         let id = &service.id;
         let invalid = |cause| Rejection::Invalid { id: id.clone(), field: "routes", cause };
         for route in &service.current.spec.template.routes {

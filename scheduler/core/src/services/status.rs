@@ -172,28 +172,31 @@ impl Status {
             let cause = &self.failed_update.as_ref()?.cause;
             return Some((Wait::FailedUpdate, format!("the latest update {outcome}: {cause}")));
         };
-        let text = match hold {
-            Hold::Dependencies => "its dependencies are not deployed yet".into(),
-            Hold::Backoff(until) => {
-                format!(
-                    "backing off for {:.1} s after a failure",
-                    until.since_ms(view.now) as f64 / 1000.0
-                )
-            }
-            Hold::Data(hold) => hold.describe(view),
-            Hold::Preparation(Some(agent)) => format!(
-                "waiting for agent {} to validate the new version and pull its images",
-                hostname(view, agent)
-            ),
-            Hold::Preparation(None) => {
-                "no agent satisfies the constraints and the size of the new version".into()
-            }
-            Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
-            Hold::Ceiling(ceiling) => {
-                format!("the update allows at most {ceiling} instances at a time")
-            }
-        };
-        Some((Wait::Hold(hold), text))
+        Some((Wait::Hold(hold), describe(hold, view)))
+    }
+}
+
+fn describe(hold: Hold, view: View<'_>) -> String {
+    match hold {
+        Hold::Dependencies => "its dependencies are not deployed yet".into(),
+        Hold::Backoff(until) => {
+            format!(
+                "backing off for {:.1} s after a failure",
+                until.since_ms(view.now) as f64 / 1000.0
+            )
+        }
+        Hold::Data(hold) => hold.describe(view),
+        Hold::Preparation(Some(agent)) => format!(
+            "waiting for agent {} to validate the new version and pull its images",
+            hostname(view, agent)
+        ),
+        Hold::Preparation(None) => {
+            "no agent satisfies the constraints and the size of the new version".into()
+        }
+        Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
+        Hold::Ceiling(ceiling) => {
+            format!("the update allows at most {ceiling} instances at a time")
+        }
     }
 }
 

@@ -237,7 +237,9 @@ fn an_unclear_snapshot_is_refused_with_the_choice() {
         shop.roll_back(WITH_DATA)
             .is_err_and(|cause| cause.contains("--snapshot-of 2 or --snapshot-of 3"))
     );
-    shop.roll_back(Choice::default()).expect("accepted");
+    let number = shop.roll_back(Choice::default()).expect("accepted");
+    shop.harness.run(10, |_| ());
+    assert_eq!(*shop.stage(number), Stage::Succeeded);
     assert!(shop.roll_back(WITH_DATA).is_err_and(|cause| cause.contains("--to")));
     let verification = backups::Command::RecordVerification {
         at: shop.harness.host.world.now,

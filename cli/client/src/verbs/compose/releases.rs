@@ -100,6 +100,7 @@ pub(super) async fn follow(
     };
     let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let (mut shown, mut followed, mut requested_at) = (String::new(), None, None);
+    let mut has_failed = false;
     loop {
         let release = read(leader, group, number).await.with_context(|| {
             format!("release {number} continues; see `mesolith compose releases`")
@@ -108,9 +109,11 @@ pub(super) async fn follow(
         let release = release.filter(|own| {
             *requested_at.get_or_insert_with(|| own.requested_at.clone()) == own.requested_at
         });
-        let release = release.with_context(|| {
+        let mut release = release.with_context(|| {
             format!("release {number} is no longer on record; its project may have been removed")
         })?;
+        // The deployment's own failure was printed with its log.
+        release.detail.take_if(|_| has_failed && release.state == ReleaseState::Failed);
         let line = describe(&release);
         if release.ended_at.is_none() && std::mem::replace(&mut shown, line.clone()) != line {
             say(&line);
@@ -123,6 +126,7 @@ pub(super) async fn follow(
             // A release of only jobs has nothing to show here.
             if !deployment().await.is_ok_and(|progress| progress.deployment.actions.is_empty()) {
                 let code = wait.follow_all(leader, std::slice::from_ref(&id)).await?;
+                has_failed = code != ExitCode::SUCCESS;
                 if deployment()
                     .await
                     .is_ok_and(|progress| progress.deployment.state == DeploymentState::Running)
