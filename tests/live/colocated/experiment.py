@@ -49,7 +49,7 @@ class Spark:
             "PYSPARK_SUBMIT_ARGS": shlex.join([*options, "pyspark-shell"]),
             "SPARK_LOCAL_IP": GATEWAY,
         }
-        command = ["nice", "-n-16", sys.executable, Path(__file__).with_name("spark_driver.py"), f"mesos://{site.host.address}"]
+        command = [sys.executable, Path(__file__).with_name("spark_driver.py"), f"mesos://{site.host.address}"]
         with open(site.directory / "spark.log", "wb") as log:
             self.driver = subprocess.Popen(command, env=os.environ | variables, cwd=site.directory, text=True,
                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)

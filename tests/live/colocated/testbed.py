@@ -22,7 +22,7 @@ from tenants.site import Site
 CLIENT_CORE, HOST_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 SCALE = float(os.environ.get("COLOCATION_SCALE", "1"))
 PORT = 8080
-# The daemons and the containers both get 35 times their usual weight, so that other programs leave them the core.
+# The clients, daemons and containers all get 35 times their usual weight, so that other programs leave them the cores.
 NICENESS, WEIGHT = -16, 35
 
 
@@ -39,9 +39,7 @@ def build_image(hosts: Hosts) -> None:
 def on_host_core() -> Iterator[None]:
     """Confines the processes that start in the block."""
     os.sched_setaffinity(0, {HOST_CORE})
-    os.nice(NICENESS)
     yield
-    os.nice(-NICENESS)
     os.sched_setaffinity(0, {CLIENT_CORE})
 
 
