@@ -110,7 +110,7 @@ def check_first_deployment(project: Project) -> None:
     assert project.changes() == []
     first = project.run("compose", "up", "--wait")
     assert "sent 2 of 2 layers" in first.stderr and "stored your login" in first.stderr, first
-    assert "VOLUME /cache" not in first.stderr, first
+    assert "the image's VOLUME" not in first.stderr, first
     # The client has started only after the server, although that takes its time.
     wait("the client's request", lambda: project.run("compose", "exec", "client", "sh", "-c", "cat /tmp/first; true").stdout == "one")
     assert project.run("compose", "exec", "web", "sh", "-c", "echo $GREETING").stdout == "hello\n"
