@@ -44,7 +44,9 @@ HANDLERS: dict[str, Handler] = {
     "Hook/AgentTaskStatus": lambda it: labelled(it.status.labels, "status"),
     "Hook/MasterAgentLost": lambda _: None,
     "Hook/MasterLaunchTask": lambda it: (
-        {"resources": {"resources": [*it.task.resources, scalar("licenses", 1)]}} if it.task.name == "first" else None
+        {"resources": {"resources": [*it.task.resources, scalar("licenses", 1)]}}
+        if it.task.name == "first" or "licensed" in it.task.name
+        else None
     ),
     "HttpAuthenticator/Authenticate": lambda it: {"principal": it.headers.get("token", "")},
     "Isolator/Cleanup": lambda _: None,

@@ -2,10 +2,13 @@
 
 import base64
 import contextlib
+import http.client
 import json
+import os
 import random
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -90,6 +93,7 @@ def run(mesolith: str, rng: random.Random) -> None:
             wait("the cleanup", lambda: {"container_id": container} in bed.calls("Cleanup"))
             wait("the end of the output", lambda: any(it.get("end") for it in bed.calls("Write") if it["container_id"] == container))
             wait("the hook", lambda: any(it["executor"]["executor_id"]["value"] == "first" for it in bed.calls("AgentRemoveExecutor")))
+        check_builtin_launches(bed)
         agent.send_signal(signal.SIGUSR1)
         (lost,) = wait("the lost agent", lambda: bed.calls("MasterAgentLost"))
         assert lost["agent"]["attributes"][0]["name"] == "rack", lost
@@ -136,6 +140,36 @@ def check_launch(bed: Testbed, client: Client) -> None:
     assert executor["tasks"][0]["labels"][-1]["key"] == "agent", executor
     assert get(bed.agent, "/monitor/statistics", token="ops")[0]["statistics"]["net_rx_errors"] == 42
     assert is_running(bed.calls("Isolate")[0]["pid"])
+
+
+def check_builtin_launches(bed: Testbed) -> None:
+    """Hooks decorate services and jobs. One that hangs is skipped until it responds again, and the other still applies."""
+
+    def launch(kind: str, name: str) -> dict:
+        template = {"containers": [{"command": {"shell": "exec sleep 600"}, "resources": {"cpus": 0.1, "mem": 32}}]}
+        definition = {"id" if kind == "services" else "name": name, "template": template}
+        for method, path, body in [("PUT", kind, {kind: [definition]})] + [("POST", f"jobs/{name}/start", {})] * (kind == "jobs"):
+            with contextlib.closing(http.client.HTTPConnection(bed.master, timeout=TIMEOUT)) as connection:
+                connection.request(method, f"/api/workloads/{path}", json.dumps(body), {"token": "ops", "Content-Type": "application/json"})
+                assert (response := connection.getresponse()).status < 300, response.read()
+
+        def running() -> list[dict]:
+            return [
+                task for task in get(bed.master, "/tasks", token="ops")["tasks"] if name in task["id"] and task["state"] == "TASK_RUNNING"
+            ]
+
+        (task,) = wait(name, running)
+        assert {"key": "cost_center", "value": "research"} in task["labels"], task
+        return task["resources"]
+
+    assert launch("services", "licensed-service")["licenses"] == launch("jobs", "licensed-job")["licenses"] == 1
+    module = module_pid(os.getpid(), "master")
+    with bed.fault("MasterLaunchTask", "hang"):
+        assert "licenses" not in launch("services", "licensed-late") | launch("jobs", "licensed-skipped")
+    restarts = metrics(bed.master)["modules/master/restarts"]
+    kill(module)
+    wait("the restart", lambda: metrics(bed.master)["modules/master/restarts"] > restarts)
+    assert any("licenses" in launch("services", f"licensed-again-{attempt:02}") or time.sleep(0.5) for attempt in range(20))
 
 
 def check_oversubscription(client: Watcher) -> None:

@@ -48,6 +48,7 @@ def check_instance(site: Site) -> str:
     name = task["short_name"]
     [row] = wait("a complete sample", lambda: [it for it in top(site.vic, name) if it["diskBytes"] and it["errors"] == REQUESTS])
     assert (row["workload"], row["hostname"], row["requests"], row["oomKills"]) == ("/zebra/web", "host1", REQUESTS, 0), row
+    assert row["reserved"] == {"instances": 1, "cpus": 0.1, "memoryBytes": 32 * MB}, row
     assert 8 * MB <= row["memoryPeakBytes"] < row["memoryLimitBytes"] and 5 * MB <= row["diskBytes"] < 6 * MB, row
     assert site.vic.run("top", "--since=1h").stdout.splitlines()[1].split()[:3] == [name, "/zebra/web", "host1"]
     return name

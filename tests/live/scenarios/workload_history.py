@@ -114,6 +114,8 @@ def check_claim(user: User) -> None:
     why_not = ["--framework", "mesolith execute small", "--at", index]
     assert claim in user.run("replay", "why-not", *why_not).stdout
     assert claim in cli(mesolith, "replay", "why-not", master["work_dir"], *why_not).stdout
-    assert claim in cli(mesolith, "replay", "what-if", master["work_dir"], "--from", "1").stderr
+    replayed = json.loads(cli(mesolith, "replay", "what-if", master["work_dir"], "--from", "1", "--json").stdout)
+    (api,) = (workload["would_have"] for workload in replayed["workloads"] if workload["name"] == "/api")
+    assert (api["launched"], api["waiting"]) == (1, 0) and api["median_ms"] < 100, "the simulated scheduler preempts too"
     story = user.run("replay", "why", task).stdout
     assert "Preempted by service /api" in story and "its framework requested" not in story, story
