@@ -80,6 +80,19 @@ fn each_rollback_goes_one_release_back_and_scaling_is_none() {
 }
 
 #[test]
+fn a_rollback_restores_the_job_that_an_older_cli_has_defined() {
+    let mut client = shop();
+    client
+        .apply("PUT groups/shop/site?origin=compose", json!({"services": release(1)["services"]}));
+    client.apply("PUT jobs", json!({"jobs": release(1)["jobs"]}));
+    for (line, body) in [(UP, release(2)), (ROLL_BACK, json!({}))] {
+        client.apply(line, body);
+        client.harness.run(20, |_| ());
+    }
+    assert_eq!(images(&mut client), ["web:1"; 2]);
+}
+
+#[test]
 fn restarting_or_scaling_a_stopped_service_starts_it() {
     let mut client = shop();
     client.apply(UP, release(1));

@@ -27,7 +27,7 @@ impl State {
         self.services_in(project).filter(move |service| service.id.segments().count() == depth)
     }
 
-    /// Iterates over the scheduled jobs of a project's Compose file.
+    /// Iterates over the scheduled jobs of a project's Compose file. Older CLIs state no origin for them, so their shape decides.
     pub fn project_jobs<'a>(
         &'a self,
         project: &Path,
@@ -39,7 +39,8 @@ impl State {
             !job.is_removed
                 && !job.name[length..].contains('.')
                 && job.spec.timetable.is_some()
-                && job.spec.task.is_compose()
+                && job.spec.definition.is_empty()
+                && job.spec.task.template.fits_compose()
         })
     }
 

@@ -214,6 +214,7 @@ fn restoration(state: &State, project: &Path, history: &History, target: &Releas
         jobs: jobs.collect(),
         removed_jobs: state
             .project_jobs(project)
+            .filter(|job| job.spec.task.is_compose())
             .map(|job| job.name.clone())
             .filter(|name| !content.jobs.contains_key(name))
             .collect(),
