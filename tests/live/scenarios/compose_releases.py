@@ -59,7 +59,8 @@ class Project:
             (shop.directory / name).write_text(text)
 
     def call(self, method: str, path: str, body: Any = None, token: str | None = None, status: int = 200) -> Any:
-        found, text = self.shop.hosts.request(method, f"/api/workloads/{path}", body, token=token or self.shop.environment["MESOLITH_TOKEN"])
+        token = token or self.shop.environment["MESOLITH_TOKEN"]
+        found, text = self.shop.hosts.request(method, f"/api/workloads/{path}", body, token=token)
         assert found == status, (found, text)
         return json.loads(text)
 
