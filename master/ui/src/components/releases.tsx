@@ -65,7 +65,8 @@ export function ReleaseNotice({ release }: { release?: Release }): VNode | null 
       <b>
         Release {number} {state === "failed" ? "has failed" : `is ${state === "saving" ? "taking a snapshot" : state}`}.
       </b>{" "}
-      {detail && sentence(detail.replace(/\.?$/, "."))} {deploymentId && <a href={link(["deployments", deploymentId])}>Show its deployment</a>}
+      {detail && sentence(detail.replace(/\.?$/, "."))}{" "}
+      {deploymentId && <a href={link(["deployments", deploymentId])}>Show its deployment</a>}
     </p>
   );
 }
