@@ -17,7 +17,7 @@ use super::control::{GracePeriod, control};
 use super::inspect::details;
 use super::leftovers::{namesake, owner};
 use super::project::{Deployed, ProjectFlags};
-use super::purge::{own_folder, purge, remove_images};
+use super::purge::{check_name, own_folder, purge, remove_images};
 use super::seeds::volumes_of;
 use super::stack::delete_job;
 use super::up::Timeout;
@@ -289,11 +289,7 @@ async fn purged_folder(
     flags: &ProjectFlags,
     names: &Names,
 ) -> anyhow::Result<String> {
-    // An unset variable in a pipeline must not select the project of the files.
-    ensure!(
-        flags.given_name().is_some(),
-        "--purge destroys all data of a project; name it with -p"
-    );
+    check_name(flags.given_name(), names)?;
     ensure!(
         leader.call(routes::VOLUMES).await?.has_level_7,
         "--purge requires that all masters are upgraded"

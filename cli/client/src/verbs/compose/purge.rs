@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use compose::Names;
 use routes::types::{ErrorCode, VolumeState, WipeVolumes};
 
@@ -11,6 +12,18 @@ use crate::client::{Leader, ServiceError};
 use crate::say::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Checks the value of `-p`. An unset variable, as in `$PR` or `shop-$PR`, must not select the production project.
+pub(super) fn check_name(given: Option<&str>, names: &Names) -> anyhow::Result<()> {
+    let given = given.context("--purge destroys all data of a project; name it with -p")?;
+    let trimmed = given.trim_matches(|character: char| !character.is_ascii_alphanumeric());
+    anyhow::ensure!(
+        trimmed == given,
+        "the name '{given}' looks incomplete, and would purge {}; if you mean that project, pass -p '{trimmed}'",
+        names.group()
+    );
+    Ok(())
+}
 
 /// Returns the folder that has only the project's secrets and images. A project that is a whole namespace has none.
 pub(super) async fn own_folder(leader: &Leader, names: &Names) -> anyhow::Result<Option<String>> {
@@ -110,4 +123,16 @@ pub(super) async fn purge(
     );
     say(&format!("deleted the project {group}"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Names, check_name};
+
+    #[test]
+    fn a_name_with_an_unset_variable_is_rejected() {
+        let accepts = |name: &str| check_name(Some(name), &Names::new(Some("team"), name)).is_ok();
+        assert!(["shop", "shop-7", "my_shop"].into_iter().all(accepts));
+        assert!(!["shop-", "shop_", "-shop", "shop/"].into_iter().any(accepts));
+    }
 }
