@@ -2,7 +2,7 @@
 
 use statemachine::{Reason, Status, TaskId, TaskState};
 
-use crate::model::{Exits, Instance, Scale, Service, Spec, State};
+use crate::model::{Exits, Instance, Scale, Service, Spec, State, Version};
 use crate::template::Restart;
 
 /// `REASON_CONTAINER_LIMITATION_MEMORY`.
@@ -55,6 +55,14 @@ pub(crate) fn is_rolling_back(state: &State, service: &Service) -> bool {
     deployment.is_some_and(|it| it.rollback_of.is_some())
 }
 
+/// Returns whether a version with ports updates one that has accepted connections, and whose instances may have stopped first.
+fn updates_server(service: &Service, version: &Version) -> bool {
+    let ports =
+        service.updated_by(version).and_then(|stable| service.ports.get(&stable.spec.fingerprint));
+    ports.is_some_and(|states| states.values().any(|is_open| *is_open))
+        && version.spec.template.entrances().next().is_some()
+}
+
 /// Counts the end of a task that the scheduler had not stopped, and returns whether it is a success. Returns `None` if
 /// the instance is replaced as in any service.
 pub(crate) fn count_exit(
@@ -77,7 +85,11 @@ pub(crate) fn count_exit(
     }
     // A server that exits at once must not replace a working one, whatever its status.
     let replaces_server = is_deploying
-        && service.instances.values().any(|it| it.is_ready() && service.is_outdated(it, version));
+        && (updates_server(service, version)
+            || service
+                .instances
+                .values()
+                .any(|it| it.is_ready() && service.is_outdated(it, version)));
     let is_success = status.state == TaskState::Finished && (lifecycle.step || !replaces_server);
     let (fingerprint, task) = (version.spec.fingerprint, task.clone());
     let mut exits = Exits { fingerprint, succeeded: 0, failed: 0, retries: 0, task };

@@ -6,7 +6,7 @@ use super::replicas::LAUNCH_FAILED;
 use super::survey::is_replaced_in_place;
 use crate::host::View;
 use crate::model::{EndCause, Instance, Recovery, Scale, Service, Spec, State, Version};
-use crate::template::{MountSource, Restart};
+use crate::template::{Milestone, MountSource, Restart};
 
 /// Swarm's default for `monitor`.
 pub const MONITOR_MS: u64 = 5000;
@@ -51,18 +51,39 @@ pub(crate) fn is_fatal(
         TaskState::Finished => instance.ready_at.is_none_or(|at| view.now < at.after_ms(window_ms)),
         _ => false,
     };
+    let is_overdue = target.spec.update.deadline_ms.is_none()
+        && view.now >= view.timeout(rollout.progress_at, START_LIMIT_MS);
     if service.is_removed || service.is_outdated(instance, target) || crate::planted("CrashIgnored")
     {
         return false;
     } else if service.stable.is_some() {
-        return service.updated_by(target).is_some() && (is_crash || has_failed_to_launch(end));
+        let is_final = is_overdue || !may_await_dependency(state, service, instance);
+        return service.updated_by(target).is_some()
+            && (is_crash && is_final || has_failed_to_launch(end));
     }
     // Under Docker, many services restart until their database is up.
     let is_alone =
         || service.id.parent().is_some_and(|group| state.services_in(&group).nth(1).is_none());
-    let is_overdue = target.spec.update.deadline_ms.is_none()
-        && view.now >= view.timeout(rollout.progress_at, START_LIMIT_MS);
     is_crash && (is_overdue || target.spec.lifecycle.restart == Restart::Always && is_alone())
+}
+
+/// Returns whether an instance may have exited only because its deployment has also stopped a dependency, such as a
+/// database, and has waited only for the start of that dependency's process.
+fn may_await_dependency(state: &State, service: &Service, instance: &Instance) -> bool {
+    let spec = &service.version_of(instance).spec;
+    let has_served = instance.ready_at.is_some() && spec.template.entrances().next().is_some();
+    let deployment = service.rollout.and_then(|rollout| state.deployments.get(&rollout.deployment));
+    let is_interrupted = |other: &Service| {
+        (is_replaced_in_place(other, &other.current)
+            || other.current.spec.update.maximum_surge_ppm == 0)
+            && deployment.is_some_and(|own| own.actions().any(|action| action.service == other.id))
+    };
+    !has_served
+        && spec.lifecycle.restart != Restart::Never
+        && service.prerequisites().any(|(id, milestone)| {
+            milestone == Milestone::Started
+                && state.service(&id).is_some_and(|other| is_interrupted(other))
+        })
 }
 
 fn has_failed_to_launch(status: &Status) -> bool {

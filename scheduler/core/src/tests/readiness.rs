@@ -8,8 +8,11 @@ use statemachine::{Reason, Source, Status, TaskState, UpdateId};
 
 use super::{AGENT, fingerprints};
 use crate::model::{Outcome, PortStates, Scale, Service, Spec, Uuid};
-use crate::template::{Container, Mount, MountSource, Port, Route, Seconds, Template};
-use crate::testing::{Harness, path, spec};
+use crate::services::{Change, Command, Reply};
+use crate::template::{
+    Container, Milestone, Mount, MountSource, Port, Prerequisite, Restart, Route, Seconds, Template,
+};
+use crate::testing::{Harness, definition, path, spec};
 
 /// Builds a monitored service that routes `N.test` to its Nth port.
 fn server(fingerprint: u64, ports: &[u16]) -> Spec {
@@ -199,6 +202,43 @@ fn a_service_that_stopped_first_returns_unless_its_data_may_have_changed() {
             end(&harness, update).contains("`mesolith service rollback /web`"),
             expected == 2
         );
+    }
+}
+
+#[test]
+fn a_server_that_stopped_first_fails_its_update_by_exiting_with_0() {
+    for restart in [Restart::Never, Restart::OnFailure] {
+        let (mut harness, mut new) =
+            (serving(stopping_first(1, false), &[80]), stopping_first(2, false));
+        new.lifecycle.restart = restart;
+        let update = harness.deploy("web", new, Scale::Count(1));
+        run(&mut harness, 5, &[]);
+        let task = harness.instances("web")[0].tasks[0].id.clone();
+        harness.report(&task, TaskState::Finished, None);
+        run(&mut harness, 4, &[80]);
+        assert!(end(&harness, update).ends_with("returns to its previous version"), "{restart:?}");
+        assert_eq!(fingerprints(&harness, "web"), [1]);
+    }
+}
+
+#[test]
+fn an_instance_may_exit_while_its_deployment_restarts_a_dependency() {
+    for (database, succeeds) in [(1, false), (2, true)] {
+        let (mut harness, mut new) = (serving(server(1, &[80]), &[80]), server(2, &[81]));
+        harness.deploy("db", stopping_first(1, true), Scale::Count(1));
+        run(&mut harness, 5, &[80]);
+        new.lifecycle.waits_for =
+            vec![Prerequisite { service: "db".into(), until: Milestone::Started }];
+        let services = vec![
+            definition("db", stopping_first(database, true), Scale::Count(1)),
+            definition("web", new, Scale::Count(1)),
+        ];
+        let reply = harness.request(&Command::Change(Change { services, ..Change::default() }));
+        let Ok(Reply::Deployment { id, .. }) = reply else { panic!("{reply:?}") };
+        run(&mut harness, 15, &[80]);
+        fail_newest(&mut harness, None);
+        run(&mut harness, 30, &[80, 81]);
+        assert_eq!(end(&harness, id) == "succeeded", succeeds, "{}", end(&harness, id));
     }
 }
 
