@@ -75,6 +75,13 @@ impl<const SECOND_MS: u64> Controller for Autoscaler<SECOND_MS> {
     }
 }
 
+/// Returns whether a running replica has written to an anonymous volume. Stopping it would detach that data for good, and
+/// admission cannot reject the service, because it does not know the volumes of an image.
+pub(crate) fn holds_data(service: &Service) -> bool {
+    let mut running = service.instances.values().filter(|instance| instance.stopping.is_none());
+    running.any(|instance| instance.replica.is_some_and(|replica| replica.has_data))
+}
+
 /// A service that may take a step.
 struct Subject<'a> {
     service: &'a Service,
@@ -95,7 +102,7 @@ impl Subject<'_> {
             (allowed, limit) = self.grow(round, sustained.instances);
             step = (allowed > count).then(|| sustained.step(count, allowed));
         } else if let Some(peak) = peak.filter(|peak| settings.bound(peak.instances) < count) {
-            step = Some(peak.step(count, settings.bound(peak.instances)));
+            step = (!holds_data(service)).then(|| peak.step(count, settings.bound(peak.instances)));
         } else if sufficient.is_none_or(|needed| needed > count || self.fills_range(needed)) {
             limit.clone_from(&service.scaling.limit);
         }

@@ -1,7 +1,7 @@
 //! Runs the controller against loads that the tests distribute over the instances.
 
 use proptest::prelude::*;
-use scheduler_core::model::{Metric, Scale, ScaleStep, Spec};
+use scheduler_core::model::{Metric, Replica, Scale, ScaleStep, Spec};
 use scheduler_core::template::{Amount, Seconds};
 use scheduler_core::testing::{Harness, path, spec};
 use scheduler_core::{Event, Host};
@@ -121,6 +121,28 @@ fn missing_measurements_and_failovers_stop_no_instance() {
     assert_eq!(site.serve(5, 0, 0), 4);
     site.rig.fail_over();
     assert_eq!([site.serve(6, 0, 0), site.serve(3, 0, 0)], [4, 1]);
+}
+
+#[test]
+fn data_in_an_anonymous_volume_prevents_scaling_down() {
+    let mut site = Site::new(20, 8);
+    assert_eq!(site.serve(6, 2000, 0), 4);
+    let instance = site.rig.harness.instances("web").remove(0);
+    let replica = Replica {
+        id: instance.id,
+        number: 4,
+        created_at: instance.launched_at,
+        container: 7,
+        fingerprint: 1,
+        restarted_at: site.service().current.restarted_at,
+        renewed_at: None,
+        has_data: true,
+        has_volumes: true,
+    };
+    let event = Event::ReplicaChanged { service: path("web"), instance: instance.id, replica };
+    site.rig.harness.commit(|scheduler, host| scheduler.assume(host, &event));
+    assert_eq!(site.serve(12, 0, 0), 4);
+    assert!(site.problems().contains("cannot scale down from 4"), "{}", site.problems());
 }
 
 #[test]

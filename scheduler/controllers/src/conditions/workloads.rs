@@ -11,6 +11,7 @@ use scheduler_core::{State, View};
 use statemachine::Time;
 
 use super::findings::Findings;
+use crate::autoscale::holds_data;
 
 /// How long the instances that autoscaling adds may take to become ready.
 const GROWTH_MS: u64 = 300_000;
@@ -137,8 +138,17 @@ fn reason(state: &State, view: View<'_>, service: &Service, status: &Status) -> 
 }
 
 fn of_scaling(service: &Service) -> Option<Problem> {
-    let (limit, (_, count)) = (service.scaling.limit.as_ref()?, settings_of(service)?);
-    let cause = format!("its load has taken it to {count} instances, and {limit} allows no more");
+    let (settings, count) = settings_of(service)?;
+    let cause = match &service.scaling.limit {
+        Some(limit) => {
+            format!("its load has taken it to {count} instances, and {limit} allows no more")
+        }
+        None if count > settings.min && holds_data(service) => format!(
+            "it cannot scale down from {count} instances, because they have data in anonymous volumes; if that is \
+             disposable, set x-mesolith.scratch and run `compose up -V SERVICE`"
+        ),
+        None => return None,
+    };
     Some(Code::SCALING_LIMITED.of(service.id.as_str(), &cause))
 }
 

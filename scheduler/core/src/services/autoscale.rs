@@ -4,6 +4,7 @@ use statemachine::Time;
 
 use super::command::{Autoscaling, Rejection};
 use super::stop::find;
+use super::versions::launched_version;
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{Needs, Scale, ScaleLimit, Service, Spec, State};
@@ -18,8 +19,13 @@ pub fn settings_of(service: &Service) -> Option<(Autoscale, u32)> {
 }
 
 /// Returns whether no deployment is changing the instances of a service, or has left it before its current version.
+/// After a failed update, the version that runs instead must scale itself too.
 pub fn is_settled(service: &Service) -> bool {
-    service.rollout.is_none() && service.target == Some(service.current.at)
+    service.rollout.is_none()
+        && service.target == Some(service.current.at)
+        && launched_version(service).is_some_and(|version| {
+            version.spec.lifecycle.autoscale.is_some() && version.scale != Scale::Count(0)
+        })
 }
 
 /// Returns the scale that a definition gets. With autoscaling, `requested` only starts, suspends or resumes the service.

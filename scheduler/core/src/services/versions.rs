@@ -34,6 +34,10 @@ fn fallback(service: &Service, target: &Version) -> Option<Arc<Version>> {
         (it.spec.needs.is_stateful(), it.spec.is_exclusive, it.scale == Scale::PerAgent)
     };
     match service.recovery() {
+        // The steps of autoscaling since the failure are recorded in the failed version.
+        Some(Recovery::Revert) if target.defined_count.is_some() => {
+            return Some(Arc::new(Version { scale: target.scale, ..Version::clone(stable) }));
+        }
         Some(Recovery::Revert) => return Some(stable.clone()),
         Some(Recovery::Keep) => return None,
         None => {}

@@ -7,10 +7,11 @@ use statemachine::task::Update;
 use statemachine::{Reason, Source, Status, TaskState, UpdateId};
 
 use super::{AGENT, fingerprints};
-use crate::model::{Outcome, PortStates, Scale, Service, Spec, Uuid};
-use crate::services::{Change, Command, Reply};
+use crate::model::{Metric, Outcome, PortStates, Scale, ScaleStep, Service, Spec, Uuid};
+use crate::services::{Autoscaling, Change, Command, Reply};
 use crate::template::{
-    Container, Milestone, Mount, MountSource, Port, Prerequisite, Restart, Route, Seconds, Template,
+    Amount, Autoscale, Container, Milestone, Mount, MountSource, Port, Prerequisite, Restart,
+    Route, Seconds, Template,
 };
 use crate::testing::{Harness, definition, path, spec};
 
@@ -257,4 +258,35 @@ fn nothing_is_monitored_or_recorded_below_level_7() {
             .iter()
             .all(|event| !["PortsProbed", "UpdateReachedData"].contains(&event.name()))
     );
+}
+
+#[test]
+fn the_previous_version_keeps_scaling_itself_after_a_failed_update() {
+    let target = Amount::of(1.0);
+    let settings = Autoscale { min: 1, max: 3, cpus: Some(target), ..Autoscale::default() };
+    for (previous, expected) in [(Some(settings), 3), (None, 1)] {
+        let (mut old, mut new) = (server(1, &[80]), server(2, &[80]));
+        (old.lifecycle.autoscale, new.lifecycle.autoscale) = (previous, Some(settings));
+        let mut harness = serving(old, &[80]);
+        harness.deploy("web", new, Scale::Count(1));
+        run(&mut harness, 2, &[80]);
+        fail_newest(&mut harness, None);
+        run(&mut harness, 15, &[80]);
+        let step = Some(ScaleStep {
+            from: 1,
+            to: 3,
+            metric: Metric::Cpus,
+            measured: Amount::of(3.0),
+            target,
+        });
+        let decision = Autoscaling {
+            service: path("web"),
+            version: web(&harness).current.at,
+            step,
+            limit: None,
+        };
+        assert_eq!(harness.request(&Command::Autoscale(decision)).is_ok(), previous.is_some());
+        run(&mut harness, 15, &[80]);
+        assert_eq!(fingerprints(&harness, "web"), vec![1; expected]);
+    }
 }
