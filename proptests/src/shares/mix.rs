@@ -95,8 +95,11 @@ impl Mix {
             Tenant { undeclared: Overuse { millicpus: 0, memory_mb: 2048 }, mem: 1000, ..a };
         let disguised = Tenant { undeclared: Overuse { millicpus: 3000, memory_mb: 0 }, ..a };
         vec![
-            (mix(&[database, Tenant { mem: 1000, ..b }]), Some("OverusePlacedInto")),
-            (mix(&[database, Tenant { mem: 1000, ..framework }]), Some("OveruseOffered")),
+            (mix(&[database, Tenant { weight: 2, mem: 1000, ..b }]), Some("OverusePlacedInto")),
+            (
+                mix(&[database, Tenant { weight: 2, mem: 1000, ..framework }]),
+                Some("OveruseOffered"),
+            ),
             (mix(&[database, Tenant { mem: 1000, ..b }, silent]), None),
             (mix(&[disguised, b]), Some("OveruseIsFree")),
             (mix(&[disguised, framework]), None),
