@@ -23,7 +23,7 @@ use super::calls::{self, Effect};
 use super::relay::{Payload, Relay};
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body};
-use crate::frontends::http::{audit, caller, route};
+use crate::frontends::http::{audit, caller, leader, route};
 use crate::frontends::transport::Upload;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::Snapshot;
@@ -69,8 +69,11 @@ pub(super) async fn handle(
         let mut applied = master.journal.watch_applied();
         let _ = tokio::time::timeout(CATCH_UP, applied.wait_for(|_| is_complete())).await;
     }
-    let unknown = || ApiError::Unknown(format!("Task '{}' does not exist", ids.1));
-    let target = Target::find(master, parts, ids).ok_or_else(unknown)?;
+    let Some(target) = Target::find(master, parts, ids) else {
+        // A follower may be far behind, and a client would take its 404 for a missing file.
+        leader::leading(master, &parts.uri)?;
+        return Err(ApiError::Unknown(format!("Task '{}' does not exist", ids.1)));
+    };
     match (&parts.method, verb, payload) {
         (&Method::GET, [], _) => target.probe().await,
         (&Method::POST, ["agent"], Payload::Complete(body)) => target.call(&body).await,
