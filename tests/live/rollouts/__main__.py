@@ -41,6 +41,7 @@ def passes(sequence: Sequence) -> bool:
         print(project.directory, project.shape, *releases, traceback.format_exc(limit=-2), sep="\n  ", flush=True)
         project.start("down", "down", "--volumes").wait()
         return False
+    print(f"  {project.name} passes: {dict(project.counts)}", flush=True)
     return True
 
 

@@ -24,11 +24,11 @@ FAILOVERS_MAX = 10
 FIRST_PORT = 10_000
 
 
-def poll(what: str, condition: Callable[[], object], seconds: float = SETTLE_SECONDS) -> None:
+def poll(what: str, condition: Callable[[], object], seconds: float = SETTLE_SECONDS, pause: float = 0.5) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.5)
+        time.sleep(pause)
 
 
 class Team:
@@ -108,8 +108,9 @@ class Project:
         def is_steady() -> bool:
             service = self.team.service(self.name)
             instances = service.get("instances", [])
+            has_failed_version = service.get("state") == "failed" and any(it["version"] == service["version"] for it in instances)
             return ([it["state"] for it in instances] == ["serving"] * self.shape.replicas and not service["deployment"]
-                    and len({it["version"] for it in instances}) == 1 and self.responses() == {self.serving})
+                    and not has_failed_version and self.responses() == {self.serving})
 
         poll(f"release {self.serving} to serve alone", is_steady)
 
@@ -140,9 +141,11 @@ class Project:
         try:
             processes = [self.up(release) for release in overlapping]
             *earlier, (last, status) = zip(overlapping, [process.wait(TIMEOUT_SECONDS) for process in processes], strict=True)
-            for release in (release for release, status in earlier if status == 0):
-                assert release.is_good, f"release {release.number} has the status 0"
-                self.serving = release.number
+            for release, own_status in earlier:
+                # `up --wait` also fails if its release succeeds, and is replaced before the command ends.
+                if own_status == 0 or f"release {release.number} succeeded" in self.output(release.number):
+                    assert release.is_good, f"release {release.number} has succeeded"
+                    self.serving = release.number
             self.conclude(last, status)
         finally:
             visitor.finish()

@@ -19,6 +19,8 @@ from rollouts.programs import TINY
 
 SHAPE = Shape(2)
 CONCURRENT_CASES = 4
+# Swarm's overlay networks and published ports need IPVS, and do not affect its updates.
+NETWORKS = {"default": {"external": True, "name": "bridge"}}
 OUTCOMES = {"completed": "succeeded", "paused": "failed", "rollback_completed": "rolled back"}
 # How an update has ended, and the releases that the service then runs.
 Result = tuple[str, set[int]]
@@ -68,13 +70,12 @@ class Swarm:
 
         for release in case.releases():
             service = TINY.service(SHAPE, release)
-            # Swarm's virtual addresses and published ports need IPVS, and do not affect its updates.
-            service["deploy"] |= case.settings() | {"endpoint_mode": "dnsrr"}
-            text = json.dumps({"version": "3.8", "services": {"web": service}})
+            service["deploy"] |= case.settings()
+            text = json.dumps({"version": "3.8", "services": {"web": service}, "networks": NETWORKS})
             self.run("stack", "deploy", "--resolve-image=never", "-c", "-", name, text=text)
             if release.number == 1:
-                poll("Swarm's tasks", lambda: [task["Status"]["State"] for task in self.tasks(name)] == ["running"] * SHAPE.replicas)
-        poll("Swarm's update", lambda: state() in OUTCOMES)
+                poll("Swarm's tasks", lambda: sum(task["Status"]["State"] == "running" for task in self.tasks(name)) == 2, pause=3)
+        poll("Swarm's update", lambda: state() in OUTCOMES, pause=3)
         result = OUTCOMES[state()], {int(number) for number in re.findall(r"RELEASE=release-(\d+)", str(self.tasks(name)))}
         self.run("service", "rm", f"{name}_web")
         return result

@@ -88,7 +88,7 @@ def measure(shop: Cluster, reference: Side) -> None:
     journal = shop.journal()
     for name, side in sides.items():
         results[f"{name}: up without changes"] = [timed(lambda side=side: side.compose("up", "-d")) for _ in range(ROUNDS)]
-    assert shop.journal() == journal, "`up` without changes wrote to the journal"
+    written = shop.journal()[len(journal):]
     for side in sides.values():
         side.compose("down")
     for _ in range(ROUNDS):
@@ -99,6 +99,7 @@ def measure(shop: Cluster, reference: Side) -> None:
             side.compose("down")
     for name, it in results.items():
         print(f"{name}: {statistics.median(it):.3f} s ({min(it):.3f} to {max(it):.3f})")
+    assert not written, f"`up` without changes wrote to the journal: {written}"
 
 
 def main(mesolith: str, directory: Path, mode: str) -> None:

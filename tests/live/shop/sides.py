@@ -106,5 +106,7 @@ class Cluster(Side):
         shown = {name: json.loads(self.hosts.cli("service", "show", f"shop/{name}", "--json")) for name in self.placement()}
         return {name: {it["id"] for it in service["instances"]} for name, service in shown.items()}
 
-    def journal(self) -> str:
-        return self.hosts.cli("replay", "log", "--json", self.hosts.leader().work_dir / "master")
+    def journal(self) -> list[str]:
+        """Returns the events, except for the measurements that agents send by themselves."""
+        lines = self.hosts.cli("replay", "log", "--json", self.hosts.leader().work_dir / "master").splitlines()
+        return [line for line in lines if json.loads(line)["event"] not in ("AgentOversubscribed", "OveruseMeasured")]
