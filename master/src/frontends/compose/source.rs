@@ -43,8 +43,18 @@ pub(in crate::frontends) async fn attachment(
     } else if request.flag("dryRun", false)? {
         return Ok(None);
     }
-    let sealed =
-        keys::seal(master, term, &Sources::context(project.as_str()), source.as_bytes()).await;
+    // Sealing it again would give other bytes, so an unchanged project would write to the journal.
+    let (machines, context) = (master.committed.machines(), Sources::context(project.as_str()));
+    let current = machines.scheduler.projects.get(&project).and_then(|history| history.current);
+    let stored = current.and_then(|number| {
+        machines.scheduler.platform.projects.sources.get(project.as_str(), number)
+    });
+    if let Some(stored) = stored
+        && master.keyring.open(&context, stored).is_ok_and(|text| text[..] == *source.as_bytes())
+    {
+        return Ok(Some(Attachment::Source(stored.clone())));
+    }
+    let sealed = keys::seal(master, term, &context, source.as_bytes()).await;
     let sealed = sealed.inspect_err(
         |error| tracing::warn!(%project, %error, "cannot store the source of a release"),
     );

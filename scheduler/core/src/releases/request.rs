@@ -45,11 +45,11 @@ pub fn decide(
     }
     let history = after.projects.get(project).cloned().unwrap_or_default();
     let stored = |release| {
-        source.clone().map(|source| Event::ReleaseSourceStored {
-            project: project.clone(),
-            release,
-            source,
-        })
+        let known = state.platform.projects.sources.get(project.as_str(), release);
+        source
+            .clone()
+            .filter(|source| Some(source) != known)
+            .map(|source| Event::ReleaseSourceStored { project: project.clone(), release, source })
     };
     if let Some(number) =
         history.current.filter(|_| !changes_jobs && keeps_definitions(state, &history, proposal))
