@@ -122,6 +122,22 @@ impl Rm {
 }
 
 impl Down {
+    /// Checks the name of a project whose data is to be destroyed. Returns the folder that `--purge` deletes.
+    async fn check_target(
+        &self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+        names: &Names,
+    ) -> anyhow::Result<Option<String>> {
+        if self.purge {
+            return purged_folder(leader, flags, names).await.map(Some);
+        }
+        if self.volumes && flags.given_name().is_some() {
+            check_name(flags.given_name(), names)?;
+        }
+        Ok(None)
+    }
+
     pub(super) async fn run(
         self,
         leader: &Leader,
@@ -129,8 +145,7 @@ impl Down {
     ) -> anyhow::Result<ExitCode> {
         let deployed = flags.deployed(leader).await?.select(&self.services)?;
         let (names, mounted) = (&deployed.names, self.mounted(leader, &deployed).await?);
-        let purged =
-            if self.purge { Some(purged_folder(leader, flags, names).await?) } else { None };
+        let purged = self.check_target(leader, flags, names).await?;
         let is_meant = |id: &str| match &self.services[..] {
             [] => self.remove_orphans || self.purge || !deployed.is_orphan(id),
             selected => selected.iter().any(|it| names.service(it) == id || names.job(it) == id),
@@ -178,7 +193,7 @@ impl Down {
             await_removal(leader, &leaving, self.timeout.duration()).await?;
             match purged {
                 Some(folder) => {
-                    Box::pin(purge(leader, names, &folder, self.timeout.duration())).await?
+                    Box::pin(purge(leader, names, &folder, self.timeout.duration())).await?;
                 }
                 None => self.settle_volumes(leader, flags, &names.group(), mounted).await?,
             }

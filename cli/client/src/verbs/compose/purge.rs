@@ -19,7 +19,7 @@ pub(super) fn check_name(given: Option<&str>, names: &Names) -> anyhow::Result<(
     let trimmed = given.trim_matches(|character: char| !character.is_ascii_alphanumeric());
     anyhow::ensure!(
         trimmed == given,
-        "the name '{given}' looks incomplete, and would purge {}; if you mean that project, pass -p '{trimmed}'",
+        "the name '{given}' looks incomplete, and would wipe {}; if you mean that project, pass -p '{trimmed}'",
         names.group()
     );
     Ok(())
