@@ -148,14 +148,9 @@ async fn serve(
         PendingChange { api, request, body: Bytes::new(), key: None, permissions }
     } else {
         let key = change::workload_key(parts, &body);
-        let attachment = match compose::source::attachment(
-            (master, term),
-            &permissions,
-            &resolved,
-            body.clone(),
-        )
-        .await
-        {
+        let sealing =
+            compose::source::attachment((master, term), &permissions, &resolved, body.clone());
+        let attachment = match sealing.await {
             Ok(source) => source,
             Err(error) => return Ok(respond(error.into())),
         };

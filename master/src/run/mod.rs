@@ -340,8 +340,7 @@ fn start(
     services.open(master.clone());
     let auditing = crate::service::audit::spawn(master.clone(), services.audit.open());
     let background = (spawn_background(&master), auditing);
-    let leading = lead(shell);
-    let sending = effects::send(master, outgoing);
+    let (leading, sending) = (lead(shell), effects::send(master, outgoing));
     async {
         tokio::select! {
             _ = async { tokio::join!(leading, sending) } => {}

@@ -46,10 +46,10 @@ fn typed(method: &str, path: String, env: &mut Environment) -> UserRequest {
 pub(super) fn tick(is_leaving: bool, quorum: &Quorum, env: &mut Environment) {
     match service(&env.oracle, ID) {
         Some(known) if is_leaving && !known.is_removed => {
-            typed("DELETE", format!("/services{ID}"), env).send(quorum, env)
+            typed("DELETE", format!("/services{ID}"), env).send(quorum, env);
         }
         None if env.oracle.workloads.restores > 0 && env.oracle.workloads.count(ID).0 > 0 => {
-            deploy(2, quorum, env)
+            deploy(2, quorum, env);
         }
         _ => {}
     }

@@ -27,7 +27,7 @@ impl Simulation<'_> {
             Event::AgentOversubscribed(event)
                 if !builtin.is_empty() && self.state.agents.contains_key(&event.id) =>
             {
-                self.apply_event(event.clone())
+                self.apply_event(event.clone());
             }
             Event::FrameworkSubscribed(event) => {
                 let suppressed = self.idle(event.id, &event.description.roles);
@@ -74,9 +74,7 @@ impl Simulation<'_> {
             Event::AgentDeactivated(_)
             | Event::AgentDisconnected(_)
             | Event::AgentReactivated(_)
-            | Event::AgentRegistered(_) => {
-                self.apply_event(event.clone());
-            }
+            | Event::AgentRegistered(_) => self.apply_event(event.clone()),
             Event::AgentUnreachable(it) => {
                 self.suspend_tasks(it.id);
                 self.apply_event(event.clone());

@@ -107,7 +107,7 @@ impl Ledger {
             ),
             Event::RunEnded { job, run, .. } => drop(self.runs.remove(&(job.clone(), *run))),
             Event::AttemptLaunched { job, run, attempt, .. } => {
-                self.start_index(job, *run, attempt.index, at)?
+                self.start_index(job, *run, attempt.index, at)?;
             }
             Event::AttemptEnded { job, run, index, .. } => self.end_index(job, *run, *index, at)?,
             Event::TaskSlotAdvanced { job, run, advance } => {

@@ -60,7 +60,7 @@ pub(super) fn store(
         let collected = (!files.is_empty()).then(|| {
             platform_state::Event::from(Event::ContentsCollected { values: Vec::new(), files })
         });
-        for event in &collected {
+        if let Some(event) = &collected {
             after.apply(now, event);
         }
         after

@@ -116,7 +116,7 @@ pub struct Harness {
     pub scheduler: Scheduler,
     /// Whether each entry also checks a snapshot, which is slow for a large state.
     pub checks_snapshots: bool,
-    replica: State,
+    replica: Box<State>,
 }
 
 impl Harness {
@@ -150,7 +150,7 @@ impl Harness {
             host,
             scheduler: Scheduler::default(),
             checks_snapshots: true,
-            replica: State::default(),
+            replica: Box::default(),
         };
         for resources in agents {
             harness.add_agent(resources, &[]);
@@ -223,7 +223,7 @@ impl Harness {
         let bytes = std::mem::take(&mut self.host.writer).finish(Batch::join(now, &[]));
         self.replica
             .apply_records(now, &Entry::decode(&bytes).expect("the entry decodes").scheduler);
-        assert_eq!(&self.replica, self.state(), "a replica differs");
+        assert_eq!(&*self.replica, self.state(), "a replica differs");
         if self.checks_snapshots {
             assert_eq!(
                 State::decode(&self.replica.encode()).as_ref(),
@@ -290,7 +290,7 @@ impl Harness {
 
     /// Elects a new leader, which knows only the replicated state. The agents stay as they were.
     pub fn restart_scheduler(&mut self) {
-        self.scheduler = Scheduler::new(self.replica.clone(), Options::default());
+        self.scheduler = Scheduler::new(State::clone(&self.replica), Options::default());
         self.commit(|_, _| ());
     }
 
@@ -306,8 +306,8 @@ impl Harness {
         is_announced: bool,
     ) -> Restore {
         let restore = self.host.world.restore(&backup.0);
-        self.replica = backup.1.clone();
-        self.scheduler = Scheduler::new(self.replica.clone(), Options::default());
+        *self.replica = backup.1.clone();
+        self.scheduler = Scheduler::new(State::clone(&self.replica), Options::default());
         if is_announced {
             self.scheduler.note_restore();
         }

@@ -31,7 +31,7 @@ fn cluster(agents: usize) -> Harness {
 
 fn array(role: &str, count: u32, cpus: i64) -> JobSpec {
     let task = with_needs(spec(0), |needs| {
-        (needs.role, needs.tasks[0].cpus) = (role.into(), Scalar(cpus * 1000))
+        (needs.role, needs.tasks[0].cpus) = (role.into(), Scalar(cpus * 1000));
     });
     JobSpec { task: Arc::new(task), count, parallelism: count, ..job_spec() }
 }

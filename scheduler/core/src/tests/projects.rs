@@ -291,11 +291,11 @@ fn generated_sequences_never_pair_code_with_the_data_of_another_release() {
                     shop.up(Request { takes_snapshot: pick > 64, ..definitions(version) });
                 }
                 1 | 2 if shop.history().active().count() < 4 => {
-                    shop.release(version, TaskState::Finished)
+                    shop.release(version, TaskState::Finished);
                 }
                 3 => shop.back_up(),
                 4 | 5 => {
-                    shop.end_step(if pick > 80 { TaskState::Finished } else { TaskState::Failed })
+                    shop.end_step(if pick > 80 { TaskState::Finished } else { TaskState::Failed });
                 }
                 6 => shop.harness.restart_scheduler(),
                 7 if shop.history().is_settled() => assert!(shop.scale(1 + u32::from(pick % 3))),

@@ -120,7 +120,8 @@ fn fail_newest(harness: &mut Harness, reason: Option<Reason>) {
 #[test]
 fn a_closed_port_fails_an_update_only_if_the_history_requires_it() {
     // The declared and the open ports of both versions, and the port that fails the update or earns a warning.
-    let cases: [([&[u16]; 4], Result<&str, u16>); 8] = [
+    type Case = ([&'static [u16]; 4], Result<&'static str, u16>);
+    let cases: [Case; 8] = [
         ([&[80], &[80], &[80], &[80]], Ok("")),
         ([&[80], &[80], &[80], &[]], Err(80)),
         ([&[80], &[80], &[81], &[]], Err(81)),

@@ -144,7 +144,7 @@ fn a_preference_never_blocks_and_replaces_its_constraint_without_a_restart() {
         harness.deploy("web", preferring.clone(), Scale::Count(6));
         assert_eq!(layout(&harness), [1, 5]);
         let grouping = with_needs(spec(1), |needs| {
-            needs.constraints.push(Constraint { field, operator: Operator::GroupBy(0) })
+            needs.constraints.push(Constraint { field, operator: Operator::GroupBy(0) });
         });
         assert!(
             grouping.needs.runs_like(&preferring.needs)

@@ -99,7 +99,7 @@ impl Compose {
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Up(verb) => {
-                    verb.run(leader, project).await.context("cannot deploy the project")
+                    Box::pin(verb.run(leader, project)).await.context("cannot deploy the project")
                 }
                 Verb::Down(verb) => {
                     verb.run(leader, project).await.context("cannot remove the project")
