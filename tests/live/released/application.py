@@ -148,7 +148,8 @@ class Application:
 
     def check_unchanged_up(self) -> None:
         # The first `up` after the upgrade records that the containers are kept, and runs no step.
-        assert "/migrate" not in self.replace(set(), "up", "-d").stderr
+        errors = self.replace(set(), "up", "-d").stderr
+        assert "/migrate" not in errors, errors
         result = self.replace(set(), "up", "-d")
         assert "no changes" in result.stderr, result
 

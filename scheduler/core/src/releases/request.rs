@@ -105,7 +105,9 @@ fn keeps_definitions(
             state.service(&new.id).is_some_and(|old| {
                 !new.restart
                     && old.stable == Some(old.current.at)
-                    && is_alike(&old.current.spec, &new.spec)
+                    && (is_alike(&old.current.spec, &new.spec)
+                        || new.spec.lifecycle.step
+                            && old.current.spec.only_lacks_level_7(&new.spec))
             })
         })
 }

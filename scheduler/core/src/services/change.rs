@@ -238,10 +238,11 @@ impl<'a> Builder<'a> {
         let is_upgrade = existing.map(|it| &it.current.spec).is_some_and(|old| {
             let starts_keeping = spec.lifecycle.keeps_containers && !old.lifecycle.keeps_containers;
             if spec.lifecycle.step {
-                return starts_keeping && old.started() == **spec;
+                return starts_keeping && old.started() == **spec || old.only_lacks_level_7(spec);
             }
             old.fingerprint == spec.fingerprint
                 && (starts_keeping
+                    || old.only_lacks_level_7(spec)
                     || old.lifecycle.monitor.is_none() && spec.lifecycle.monitor.is_some()
                     || old.template.has_docker_checks() != spec.template.has_docker_checks())
         });
