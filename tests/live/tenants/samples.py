@@ -423,7 +423,8 @@ def master() -> list[list[str]]:
     def call(name: str, message: str) -> str:
         return f'{{"type": "{name}", "{name.lower()}": {{{message}}}}}'
 
-    ui = rows(UI, "/ui/api") + [it for it in rows(TYPED, "/ui/api/workloads") if it[1] == "GET"]
+    # The UI reads stored Compose files from the typed API itself.
+    ui = rows(UI, "/ui/api") + [it for it in rows(TYPED, "/ui/api/workloads") if it[1] == "GET" and "/compose/" not in it[2]]
     scheduler = '{{"type": "{}", "framework_id": {{"value": "$framework"}}, "subscribe": {{"framework_info": {{"user": "", "name": ""}}}}}}'
     return [
         *rows(TYPED, "/api/workloads"),

@@ -289,7 +289,9 @@ impl Prepared {
             && self.receipt.as_ref().is_none_or(|(key, _)| state.receipts.get(key).is_none());
         let outcome = is_current.then(|| {
             let reply = self.execute(transaction)?;
-            if let Some((key, response)) = self.receipt.take() {
+            let is_unchanged =
+                matches!(reply, Reply::Release { is_new: false, deployment: None, .. });
+            if let Some((key, response)) = self.receipt.take().filter(|_| !is_unchanged) {
                 transaction.remember(Receipt { key, reply, response });
             }
             // Only that response reads the state, and a copy makes the next changes of the original dearer.
