@@ -225,14 +225,19 @@ fn a_server_that_stopped_first_fails_its_update_by_exiting_with_0() {
 
 #[test]
 fn an_instance_may_exit_while_its_deployment_restarts_a_dependency() {
+    let unrouted = |fingerprint| {
+        let mut database = stopping_first(fingerprint, true);
+        Arc::make_mut(&mut database.template).routes.clear();
+        database
+    };
     for (database, succeeds) in [(1, false), (2, true)] {
         let (mut harness, mut new) = (serving(server(1, &[80]), &[80]), server(2, &[81]));
-        harness.deploy("db", stopping_first(1, true), Scale::Count(1));
+        harness.deploy("db", unrouted(1), Scale::Count(1));
         run(&mut harness, 5, &[80]);
         new.lifecycle.waits_for =
             vec![Prerequisite { service: "db".into(), until: Milestone::Started }];
         let services = vec![
-            definition("db", stopping_first(database, true), Scale::Count(1)),
+            definition("db", unrouted(database), Scale::Count(1)),
             definition("web", new, Scale::Count(1)),
         ];
         let reply = harness.request(&Command::Change(Change { services, ..Change::default() }));
