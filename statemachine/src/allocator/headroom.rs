@@ -122,7 +122,8 @@ impl<'a> Headroom<'a> {
 
     fn credit_borrowers(&mut self, state: &State, exclusions: &Exclusions) {
         let has_guarantees = || self.cells.iter().any(|cell| cell.guaranteed.is_some());
-        let Some((framework, ids)) = exclusions.borrowers.as_ref().filter(|_| has_guarantees()) else {
+        let Some((framework, ids)) = exclusions.borrowers.as_ref().filter(|_| has_guarantees())
+        else {
             return;
         };
         for id in ids {
