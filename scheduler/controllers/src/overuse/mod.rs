@@ -56,7 +56,11 @@ impl Scale {
             * ((amount / self.step).next_power_of_two() / (2 * STEPS_PER_DOUBLING)).max(1);
         let wanted = amount.next_multiple_of(step).min(AMOUNT_MAX);
         let rises = wanted > recorded;
-        let delay_ms = if rises { self.rise_delay_ms } else { FALL_DELAY_MS };
+        let delay_ms = if rises || crate::planted("OveruseFallsAtOnce") {
+            self.rise_delay_ms
+        } else {
+            FALL_DELAY_MS
+        };
         let is_due = wanted != recorded
             && round
                 .has_lasted(format!("{} {agent} {role} {recorded} {rises}", self.name), delay_ms);

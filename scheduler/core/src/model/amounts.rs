@@ -48,7 +48,7 @@ impl Amounts {
     }
 
     /// Returns the amount of one resource.
-    pub(crate) fn get(self, name: &Name) -> Scalar {
+    pub fn get(self, name: &Name) -> Scalar {
         self.named().find(|(it, _)| it == name).map_or(Scalar(0), |(_, amount)| amount)
     }
 
@@ -65,7 +65,8 @@ impl Amounts {
     }
 
     /// Adds `other` this many times. A negative number subtracts it.
-    pub(crate) fn plus(self, times: i64, other: Self) -> Self {
+    #[must_use]
+    pub fn plus(self, times: i64, other: Self) -> Self {
         self.merge(other, |own, other| own.saturating_add(other.saturating_mul(times)))
     }
 

@@ -120,7 +120,8 @@ impl Amounts {
             (Name::Disk, self.disk),
             (Name::Gpus, self.gpus),
         ];
-        let bandwidth = (self.bandwidth.0 > 0).then(|| (BANDWIDTH.clone(), self.bandwidth));
+        let bandwidth = (self.bandwidth.0 > 0 && !crate::planted("BandwidthIgnored"))
+            .then(|| (BANDWIDTH.clone(), self.bandwidth));
         all.into_iter().filter(|(_, amount)| amount.0 > 0).chain(bandwidth)
     }
 }

@@ -115,6 +115,7 @@ pub(crate) fn binding_holds<'a>(
     let is_binding = move |(holder, hold): &(&Workload, &CapacityHold)| {
         let is_earlier = hold.is_restart || own.is_none_or(|own| (hold.since, *holder) < own);
         demand.workload.as_ref() != Some(*holder)
+            && !(demand.is_preemptible && crate::planted("BorrowerIgnoresHolds"))
             && (demand.is_preemptible
                 || binds(state, hold, (&demand.needs.role, demand.urgency()), is_earlier))
             && end.zip(hold.start).is_none_or(|(end, start)| end > start)

@@ -48,7 +48,7 @@ pub(super) fn borrowers<'a>(state: &'a State, view: View<'a>) -> impl Iterator<I
 /// Lists the outermost guarantees within which another framework accepts offers.
 fn claimants<'a>(state: &State, view: View<'a>) -> Vec<Claimant<'a>> {
     let mut found: BTreeMap<&Role, Claimant<'a>> = BTreeMap::new();
-    if view.cluster.quotas.is_empty() {
+    if view.cluster.quotas.is_empty() || crate::planted("UsedGuaranteeLent") {
         return Vec::new();
     }
     let foreign = view
