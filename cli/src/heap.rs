@@ -22,7 +22,6 @@ pub(crate) fn trim() {
     thread_local!(static TRIMMED_AT: Cell<Option<Instant>> = const { Cell::new(None) });
     if TRIMMED_AT.get().is_none_or(|time| time.elapsed() >= TRIM_INTERVAL) {
         TRIMMED_AT.set(Some(Instant::now()));
-        thread_heap::expire_caches();
         mimalloc::collect(true);
     }
 }

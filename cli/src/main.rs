@@ -13,13 +13,13 @@ use std::process::ExitCode;
 
 use agent::ExceptInShims;
 use cli_client::{client, exit, logging, plain, say};
+use mimalloc::MiMalloc;
 use protocol::build_info::{self, Commit};
-use thread_heap::Heap;
 
 /// Masters allocate in one thread and free in another. mimalloc cuts the CPU time per task by a quarter compared with
 /// the system allocator.
 #[global_allocator]
-static ALLOCATOR: ExceptInShims<Heap> = ExceptInShims(Heap);
+static ALLOCATOR: ExceptInShims<MiMalloc> = ExceptInShims(MiMalloc);
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().collect();
@@ -30,9 +30,6 @@ fn main() -> ExitCode {
     // Parsing the flags alone would fill five huge pages.
     if words.get(1).is_some_and(|verb| verb == "master" || verb == "agent") {
         heap::disable_huge_pages();
-    }
-    if words.get(1).is_some_and(|verb| verb == "master") {
-        thread_heap::enable_caches();
     }
     if words.get(1).is_some_and(|verb| verb == network::host::helper::VERB) {
         return ExitCode::from(agent::network_helper_main(&words.split_off(2)) as u8);

@@ -7,15 +7,15 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
 use proptests::placement::{openb, spread};
 use proptests::shares::{Mix, Share, measure};
 use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations, volumes};
-use thread_heap::Heap;
 
 /// The same allocator as in `mesolith`.
 #[global_allocator]
-static ALLOCATOR: Heap = Heap;
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Simulate clusters under seeded crashes and partitions, and check invariants after every event.
 #[derive(Debug, Parser)]
@@ -100,7 +100,6 @@ fn hours(text: &str) -> Result<f64, String> {
 }
 
 fn main() -> ExitCode {
-    thread_heap::enable_caches();
     let options = Options::parse();
     let outcome = match &options.plan {
         _ if options.volumes && options.bugs => Ok(hunt_in_transfers(&options)),

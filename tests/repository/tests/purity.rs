@@ -120,15 +120,7 @@ fn the_client_needs_no_daemon_journal_or_linux() {
     check("cli-client", &crates_except(&["statemachine", "protocol"]));
     check(
         "cli-client",
-        &[
-            "caps",
-            "cgroups-rs",
-            "seccompiler",
-            "syscalls",
-            "modules",
-            "thread-heap",
-            "instant-acme",
-        ],
+        &["caps", "cgroups-rs", "seccompiler", "syscalls", "modules", "mimalloc", "instant-acme"],
     );
     let mut found = dependencies("cli-client");
     found.retain(|name| name.starts_with("agent-") || name.starts_with("netlink-"));
