@@ -9,6 +9,7 @@ import time
 import traceback
 from unittest import SkipTest
 
+import suites
 from parallel import run_all
 from scenarios import (
     access,
@@ -60,6 +61,7 @@ from scenarios import (
     flood,
     fuzz,
     groups,
+    guides,
     hosts,
     image_push,
     image_versions,
@@ -312,17 +314,17 @@ SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives"
 SHORT += ["lending"]
 SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
 SHORT += ["rollouts"]
-# These are slow, or need root or software that CI does not install. They run only when named.
+# These are slow, or need root or software that CI does not install. They run only when named, as in the qualification.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"eviction-long": eviction.run_long, "protection-long": protection.run_long}
 ON_REQUEST |= {"colocation-latency": colocation.run_latency, "colocation-experiment": colocation.run_experiment}
-ON_REQUEST |= {"lending-long": lending.run_long}
+ON_REQUEST |= {"lending-long": lending.run_long, "idle-containers": protection.run_density}
 ON_REQUEST |= {"compose-releases-long": compose_releases.run_long}
 ON_REQUEST |= {"autoscaling": autoscaling.run, "what-if": what_if.run}
 ON_REQUEST |= {"why": why.run}
-ON_REQUEST |= {"tutorials": tutorials.run}
+ON_REQUEST |= {"tutorials": tutorials.run, "guides": guides.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
@@ -359,7 +361,12 @@ def main():
     parser.add_argument("--agents", type=int, default=faults.agents, choices=range(1, 21), help="agents in the faults scenario")
     parser.add_argument("--short", action="store_true", help="run only the main scenarios")
     parser.add_argument("--jobs", type=int, default=1, help="the number of scenarios at a time; without root, 1")
+    parser.add_argument("--check", action="store_true", help="only check that CI or the qualification runs every scenario")
     arguments = parser.parse_intermixed_args()
+    if (arguments.check or not arguments.scenario) and (problems := suites.problems(SCENARIOS, ON_REQUEST)):
+        sys.exit("\n".join(problems))
+    if arguments.check:
+        return
     fuzz.seconds = arguments.fuzz_seconds
     faults.count, faults.masters, faults.agents = arguments.faults, arguments.masters, arguments.agents
     for each in STOP_SIGNALS:

@@ -26,18 +26,24 @@ cp "$CARGO_TARGET_DIR"/release/{mesolith,proptests,libmesos.so} "$BUILT"
 cp "$(tests/fuzz/run --build)" "$BUILT"
 """
 BUILD = Row("build", {"build": BUILD_SCRIPT})
-# The earlier releases are built without optimization, which takes a third of the time.
 UPGRADE = """
-for release in MESOLITH_0_3=4a2ffc08 MESOLITH_0_4=e660da7a; do
-  variable=${release%=*} commit=${release#*=}
-  source=$TOOLS/$commit
-  [ -z "$(printenv "$variable")" ] || continue
-  [ -d "$source" ] || git clone -q --no-checkout . "$source"
-  (cd "$source" && git checkout -q "$commit" && CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked -p cli --target-dir target)
-  export "$variable=$source/target/debug/mesolith"
-done
+. tests/qualify/tools
+release MESOLITH_0_3 4a2ffc08
+release MESOLITH_0_4 e660da7a
 tests/live/run upgrade-managed channel-mixed node-upgrade logs-upgrade
 """
+# What a live scenario needs first, with the functions of tests/qualify/tools.
+SETUP = {
+    "backups-proof": "conda_package seaweedfs",
+    "compose-benchmark": "docker_compose",
+    "compose-proof": "docker_compose",
+    "grpc": "python_packages grpcio",
+    "ingress-sites": '"$(tests/live/setup)" -m pip install -q django gunicorn uvicorn websockets requests python-socketio websocket-client',
+    "rollouts-applications": "conda_package gitea; python_packages django gunicorn; "
+    'export GITEA="$TOOLS/gitea/bin/gitea" DJANGO_PATH="$TOOLS/django"',
+    "upgrade": "release MESOLITH_PREVIOUS d80d0e8",
+    "upgrade-workloads": "release MESOLITH_0_2 637a5f4d",
+}
 
 
 def seeds(first: int) -> Row:
@@ -50,8 +56,12 @@ def seeds(first: int) -> Row:
     return Row("seeds", parts, is_parallel=True, program="proptests")
 
 
+def script(scenario: str) -> str:
+    return f". tests/qualify/tools\n{SETUP.get(scenario, '')}\ntests/live/run {scenario}"
+
+
 def live(name: str, *scenarios: str) -> Row:
-    return Row(name, {it: f"tests/live/run {it}" for it in scenarios})
+    return Row(name, {it: script(it) for it in scenarios})
 
 
 def framework(name: str) -> Row:
@@ -70,17 +80,27 @@ def rows(seed: int) -> list[Row]:
         BUILD,
         seeds(seed),
         Row("soak", {"soak": "SOAK_MINUTES=60 tests/live/run soak"}),
-        live("rollouts", "rollouts-proof", "swarm-comparison"),
-        live("spark", "spark-coarse", "spark-fine", "spark-managed"),
+        live("rollouts", "rollouts-proof", "rollouts-applications", "swarm-comparison"),
+        live("spark", "spark-coarse", "spark-fine", "spark-managed", "spark-isolated", "spark-preempted"),
         live("lending", "lending-long"),
         live("projects", "compose-projects"),
         live("releases", "compose-releases", "compose-releases-long"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
-        live("protection", "protection-long", "colocation-latency", "colocation-experiment"),
+        live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
+        live("manual", "tutorials", "guides"),
+        live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
+        live("data", "backups-proof", "backups-faults", "backups-features", "patroni"),
+        live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
+        live("batch", "mpi", "snakemake", "shares-long"),
+        live("operations", "nodes-recovery", "nodes-hour", "why"),
+        live("benchmarks", "compose-benchmark", "nodes-benchmark", "usage-benchmark"),
+        # The caller installs their software, as docs/internals/testing.md describes.
+        live("provided", "takeover", "takeover-switch", "takeover-v0", "takeover-marathon", "native-v0", "compose-traefik", "h2spec"),
         framework("flink"),
         framework("singularity"),
         Row("upgrade", {"upgrade": UPGRADE}),
+        Row("early-releases", {"from-0.1": script("upgrade"), "from-0.2": script("upgrade-workloads")}),
         Row("systemd", {"package": "tests/host/run --short limits shutdown", "managed": "tests/host/run managed"}),
         fuzzing(),
     ]
