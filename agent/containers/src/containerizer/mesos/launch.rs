@@ -65,7 +65,7 @@ impl MesosContainerizer {
                 spec.streams = Some(Streams { terminal, is_session: true, has_no_input: false });
             }
             super::slot::set_value(&container, &mut spec)?;
-spec.is_slot = parts.allows_slot(&container, &spec);
+            spec.is_slot = parts.allows_slot(&container, &spec);
             let process = parts.launcher.launch(&container.id, spec, owner, cancelled).await?;
             parts.isolate(&container.id, process)?;
             Ok(process)
