@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::{Cgroups, Subsystem, files, leaf};
+use super::{Cgroups, Subsystem, files, idle, leaf};
 
 /// Moves the agent out of the cgroups in `chain`, which lead from the root to its containers.
 /// Enabling a controller in a populated cgroup would make every descendant unusable.
@@ -31,10 +31,10 @@ pub(super) fn prepare(chain: &[&Path], has_controller: bool) -> Result<(), Strin
 }
 
 impl Cgroups {
-    /// Sets `memory.low` of the agent's cgroup and of `--cgroups-root` to the sum of their children.
+    /// Sets `memory.low` of the idle parent, of the agent's cgroup and of `--cgroups-root` to the sum of their children.
     /// The kernel caps a container's protection at that of its ancestors.
     pub fn propagate_memory_protection(&self) {
-        for directory in self.top(Subsystem::Memory).ancestors().take(2) {
+        for directory in self.top(Subsystem::Memory).join(idle::PARENT).ancestors().take(3) {
             let children = fs::read_dir(directory).into_iter().flatten().flatten();
             let protected = children.filter_map(|child| files::number(&child.path(), "memory.low"));
             let sum = protected.fold(0, u64::saturating_add);

@@ -6,13 +6,14 @@
 //! | nested container | `<mount>/<subsystem>/<root>/<agent>/<id>/<own>` | `<mount>/<root>/<agent>/<id>/<own>` |
 //!
 //! `<agent>` is the device and inode of the work directory. It keeps agents on one host from removing each other's
-//! cgroups.
+//! cgroups. Preemptible containers have a further parent, `<agent>/.idle`.
 //!
 //! No state is stored: the kernel is queried instead, so an agent finds all its cgroups after a crash.
 
 mod capacity;
 mod delegation;
 pub mod files;
+mod idle;
 pub(crate) mod leaf;
 mod sweep;
 pub(crate) mod systemd;
@@ -28,6 +29,7 @@ use std::path::{Path, PathBuf};
 use agent_model::container_id;
 use agent_sys::directory_id;
 
+pub use self::idle::IDLE_FILE;
 pub use self::systemd::leave as leave_service;
 pub use self::tree::Tree;
 
@@ -196,7 +198,10 @@ impl Cgroups {
         if self.is_unified
             && let Some(controller) = subsystem.v2_controller()
         {
-            for directory in chain {
+            let idle = self.idle_parent();
+            for directory in
+                chain.into_iter().chain([idle.as_path()].into_iter().filter(|idle| idle.exists()))
+            {
                 enable_controller(directory, controller).map_err(|error| {
                     let directory = directory.display();
                     format!("cannot enable controller {controller} in {directory}: {error}")
@@ -217,8 +222,8 @@ impl Cgroups {
 
     /// Returns the path of the container's cgroup, which need not exist.
     pub fn directory(&self, subsystem: Subsystem, container_id: &str) -> PathBuf {
-        let top = self.top(subsystem);
-        container_id::path(container_id).fold(top, |directory, part| directory.join(part))
+        let parent = self.parent_of(subsystem, container_id);
+        container_id::path(container_id).fold(parent, |directory, part| directory.join(part))
     }
 
     /// Returns the cgroup whose limits apply to the container: its own, or its parent's if only that has limits.
@@ -293,15 +298,18 @@ impl Cgroups {
 
     /// Removes a terminated container's cgroups from all hierarchies.
     pub fn remove(&self, container_id: &str) -> io::Result<()> {
-        Subsystem::ALL
+        let removed = Subsystem::ALL
             .iter()
-            .try_for_each(|subsystem| sweep::remove(&self.directory(*subsystem, container_id)))
+            .try_for_each(|subsystem| sweep::remove(&self.directory(*subsystem, container_id)));
+        self.restore_idle_parent();
+        removed
     }
 
     /// Removes the agent's cgroups if they are empty, so that only containers outlive the agent.
     pub fn leave(&self) {
         for top in Subsystem::ALL.map(|subsystem| self.top(subsystem)) {
             // Fails harmlessly if the cgroup is in use or missing.
+            let _ = fs::remove_dir(top.join(idle::PARENT));
             let _ = fs::remove_dir(&top);
             let _ = top.parent().map(fs::remove_dir);
         }

@@ -12,7 +12,7 @@ use agent_sys::directory_id;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{Cgroups, Subsystem, files, leaf, lock_of};
+use super::{Cgroups, Subsystem, files, idle, leaf, lock_of};
 
 /// How long the kernel may take to release a cgroup after its last process has exited.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,6 +60,7 @@ impl Cgroups {
             let top = self.top(subsystem);
             self.remove_others(&retained, &top, &top)?;
         }
+        self.restore_idle_parent();
         Ok(())
     }
 
@@ -71,6 +72,10 @@ impl Cgroups {
     ) -> io::Result<()> {
         for directory in files::directories(parent_cgroup)? {
             if directory == leaf::path(parent_cgroup) {
+                continue;
+            }
+            if directory == self.idle_parent() {
+                self.remove_others(retained, &directory, &directory)?;
                 continue;
             }
             if directory.strip_prefix(top).is_ok_and(|name| retained.contains(name)) {
@@ -99,7 +104,9 @@ impl Cgroups {
                 continue;
             }
             let cgroups = Subsystem::ALL.map(|it| self.hierarchy(it).join(root).join(name));
-            let containers = cgroups.iter().map(|cgroup| files::directories(cgroup));
+            let containers = cgroups.iter().flat_map(|cgroup| {
+                [files::directories(cgroup), files::directories(&cgroup.join(idle::PARENT))]
+            });
             let containers: Vec<_> = containers.collect::<io::Result<Vec<_>>>()?.concat();
             let living = living();
             if containers.iter().any(|it| living.iter().any(|id| is_within(id, it))) {

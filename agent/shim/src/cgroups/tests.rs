@@ -125,3 +125,29 @@ fn ancestors_protect_the_memory_of_all_their_containers() {
         [Some(30), Some(35)]
     );
 }
+
+#[test]
+fn preemptible_containers_share_a_parent_that_is_idle_unless_one_is_being_killed() {
+    for is_unified in [false, true] {
+        let (_mount, cgroups, _) = fake(is_unified);
+        cgroups.open(Subsystem::Cpu).expect("usable");
+        let (top, parent) = (cgroups.top(Subsystem::Cpu), cgroups.idle_parent());
+        fs::create_dir(&parent).expect("created");
+        for directory in [&top, &parent] {
+            fs::write(directory.join(IDLE_FILE), "0").expect("written");
+        }
+        let flags = || [".", "a", "b"].map(|name| files::number(&parent.join(name), IDLE_FILE));
+        cgroups.make_idle("a").expect("created");
+        assert_eq!(flags(), [Some(1), Some(1), None]);
+        assert_eq!(cgroups.directory(Subsystem::Cpu, "a.c"), parent.join("a/c"));
+        assert_eq!(cgroups.directory(Subsystem::Cpu, "other"), top.join("other"));
+        assert_eq!(cgroups.directory(Subsystem::Memory, "a").starts_with(&parent), is_unified);
+        cgroups.end_idle_priority("a").expect("written");
+        cgroups.make_idle("b").expect("created");
+        cgroups.remove_unknown(&["a".into(), "b".into()].into()).expect("all are known");
+        assert_eq!(flags(), [Some(0), Some(0), Some(1)]);
+        fs::remove_file(parent.join("a").join(IDLE_FILE)).expect("deleted");
+        cgroups.remove("a").expect("removed");
+        assert_eq!(flags(), [Some(1), None, Some(1)]);
+    }
+}

@@ -10,7 +10,7 @@ use agent_config::isolation::IsolationFlags;
 use agent_model::allocation::{Allocation, scalar};
 use agent_model::launch::IsolateError;
 use agent_shim::cgroups::files::{self, Numbers};
-use agent_shim::cgroups::{Cgroups, Subsystem};
+use agent_shim::cgroups::{Cgroups, IDLE_FILE, Subsystem};
 use agent_shim::container::spec::Spec;
 use cgroups_rs::cpu::CpuController;
 use protocol::v1;
@@ -36,8 +36,6 @@ const PERIOD_US: f64 = 100_000.0;
 const QUOTA_US_MIN: f64 = 1_000.0;
 /// The kernel's maximum CFS quota. A larger limit is treated as unlimited.
 const QUOTA_US_MAX: f64 = ((1_u64 << 44) - 1) as f64;
-/// The file that gives a cgroup the `SCHED_IDLE` policy, from Linux 5.15 on. Its weight then cannot be set.
-const IDLE: &str = "cpu.idle";
 const MICROSECONDS: f64 = 1e6;
 const NANOSECONDS: f64 = 1e9;
 
@@ -81,14 +79,14 @@ impl Cpu {
             share.unreserved > 0
                 && controller.shares().is_ok_and(|now| now == weight(&[], is_unified))
         };
-        if !files::number(directory, IDLE).map_or_else(has_minimum, |idle| idle == 1) {
+        if !files::number(directory, IDLE_FILE).map_or_else(has_minimum, |idle| idle == 1) {
             controller.set_shares(shares).map_err(&failed)?;
         }
         let limit = share.limits.cpus.or(self.limits_requests.then(|| share.cpus()));
         let mut quota = quota_us(limit);
         if !is_unified
             && quota > 0
-            && let Some(max) = directory.parent().and_then(quota_of)
+            && let Some(max) = directory.ancestors().skip(1).take(2).find_map(quota_of)
         {
             quota = quota.min(max);
         }
@@ -108,13 +106,23 @@ impl Isolator for Cpu {
         "cgroups/cpu"
     }
 
+    /// Runs before any isolator creates a cgroup, since on v2 all of them use the same.
+    fn register(&self, container: &Container) {
+        if container.message.is_preemptible
+            && container.parent_sandbox().is_none()
+            && let Err(error) = self.cgroups.make_idle(&container.id)
+        {
+            tracing::warn!(container_id = container.id, %error, "cannot create a cgroup below the idle parent");
+        }
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         prepare(&self.cgroups, Subsystem::Cpuacct, container, spec)?;
         let Some(directory) = prepare(&self.cgroups, Subsystem::Cpu, container, spec)? else {
             return Ok(());
         };
         self.apply(&directory, &container.share)?;
-        if container.message.is_preemptible && fs::write(directory.join(IDLE), "1").is_err() {
+        if container.message.is_preemptible && fs::write(directory.join(IDLE_FILE), "1").is_err() {
             let is_unified = self.cgroups.is_unified();
             let controller = CpuController::new(directory.clone(), is_unified);
             controller.set_shares(weight(&[], is_unified)).map_err(not_set(&directory))?;
@@ -130,9 +138,8 @@ impl Isolator for Cpu {
 
     /// An idle task on a busy host could neither handle its signal nor release its memory.
     fn before_kill(&self, container_id: &str) {
-        let directory = self.cgroups.directory(Subsystem::Cpu, container_id);
-        if files::number(&directory, IDLE) == Some(1) {
-            let _ = fs::write(directory.join(IDLE), "0");
+        if let Err(error) = self.cgroups.end_idle_priority(container_id) {
+            tracing::debug!(container_id, %error, "cannot end the idle CPU priority");
         }
     }
 
