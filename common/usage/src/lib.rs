@@ -1,9 +1,10 @@
 //! Bounds what namespaces really use. Agents report their [`Usage`], and the leader divides each quota into a [`Budget`].
-//! Both choose who gives way with [`heaviest`]. Amounts are in megabytes.
+//! The victims are the [`heaviest`] users, or for memory those that [`shortage`] selects. Amounts are in megabytes.
 #![forbid(unsafe_code)]
 
 pub mod load;
 pub mod names;
+pub mod shortage;
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +35,9 @@ pub struct Usage {
     pub excesses: Vec<u64>,
     /// The layers from registries that its tasks use. They are not part of `used`, and count once in the cluster.
     pub layers: Layers,
+    /// The part of `used` that belongs to jobs which can be requeued. Only memory has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requeueable: Option<u64>,
 }
 
 /// The budgets of the namespaces that have a quota.
@@ -70,7 +74,7 @@ impl Usage {
             let rest = excesses.drain(EXCESSES_MAX - 1..).fold(0, u64::saturating_add);
             excesses.push(rest);
         }
-        Self { used, excesses, layers: Layers::new() }
+        Self { used, excesses, ..Self::default() }
     }
 
     /// Iterates over the excesses. No part of the last sum outweighs a user before it.
@@ -104,7 +108,14 @@ impl Budget {
             );
         }
         users.sort_by_key(|user| Reverse(user.0));
-        for (_, excess, agent, used) in users {
+        // Jobs yield first, on any agent, but only for use above reservations: a lowered quota requeues none.
+        deficit = deficit.min(users.iter().map(|user| user.1).fold(0, u64::saturating_add));
+        let jobs = agents
+            .iter()
+            .filter_map(|(agent, usage)| Some((usage.requeueable?, agent, usage.used)));
+        for (excess, agent, used) in
+            jobs.chain(users.into_iter().map(|(_, excess, agent, used)| (excess, agent, used)))
+        {
             let part = excess.min(deficit);
             if part > 0 {
                 let limit: &mut u64 = lowered.entry(agent.clone()).or_insert(used);
@@ -121,10 +132,15 @@ impl Budget {
         (total > self.fixed && total > self.quota).then_some(total)
     }
 
+    /// Returns how much of `used` the leader requires an agent to free. The cause may be on another agent.
+    pub fn assigned_deficit(&self, agent: &str, used: u64) -> u64 {
+        self.lowered.get(agent).map_or(0, |limit| used.saturating_sub(*limit))
+    }
+
     /// Returns how much of `used` an agent has to free. One that exceeds the whole quota needs no leader to know that.
     pub fn deficit(&self, agent: &str, used: u64) -> u64 {
         let whole = self.quota.saturating_sub(self.fixed);
-        used.saturating_sub(self.lowered.get(agent).map_or(whole, |limit| whole.min(*limit)))
+        used.saturating_sub(whole).max(self.assigned_deficit(agent, used))
     }
 }
 
@@ -146,19 +162,6 @@ pub fn heaviest<T>(users: impl IntoIterator<Item = (u64, T)>, mut deficit: u64) 
         deficit = deficit.saturating_sub(excess);
         chosen.push(user);
     }
-    chosen
-}
-
-/// Returns the users whose eviction ends a host's shortage: `borrowers` by all that they use, and then `others` by their
-/// excesses. Returns none if all of them together would not end it.
-pub fn victims<T>(borrowers: Vec<(u64, T)>, others: Vec<(u64, T)>, deficit: u64) -> Vec<T> {
-    let sum = |users: &[(u64, T)]| users.iter().map(|user| user.0).fold(0, u64::saturating_add);
-    let rest = deficit.saturating_sub(sum(&borrowers));
-    if rest > sum(&others) {
-        return Vec::new();
-    }
-    let mut chosen = heaviest(borrowers, deficit);
-    chosen.extend(heaviest(others, rest));
     chosen
 }
 

@@ -103,22 +103,17 @@ proptest! {
     }
 }
 
-proptest::proptest! {
-    #[test]
-    fn an_eviction_takes_borrowers_first_and_ends_the_shortage_or_kills_nothing(
-        users in proptest::collection::vec((1_u64..100, proptest::bool::ANY), 0..8),
-        deficit in 1_u64..400,
-    ) {
-        let (borrowers, others): (Vec<_>, Vec<_>) = users.iter().map(|user| (user.0, *user)).partition(|(_, user)| user.1);
-        let (count, chosen) = (borrowers.len(), crate::victims(borrowers, others, deficit));
-        let sum = |some: &[(u64, bool)]| some.iter().map(|user| user.0).sum::<u64>();
-        assert_eq!(chosen.is_empty(), sum(&users) < deficit);
-        if let Some((last, earlier)) = chosen.split_last() {
-            assert!(sum(earlier) < deficit && deficit <= sum(&chosen));
-            assert!(last.1 || chosen.iter().filter(|user| user.1).count() == count);
-        }
+#[test]
+fn jobs_on_another_agent_yield_before_a_service() {
+    let (service, jobs) =
+        (usage(&[110]), Usage { used: 200, requeueable: Some(200), ..Usage::default() });
+    for (quota, expected) in [(310, 0), (280, 30), (150, 100)] {
+        let budget = Budget::divide(quota, 0, &[("0".into(), &service), ("1".into(), &jobs)]);
+        assert_eq!((budget.deficit("0", 110), budget.assigned_deficit("1", 200)), (0, expected));
     }
+}
 
+proptest::proptest! {
     #[test]
     fn more_services_gain_no_weight_and_declaring_less_never_pays(reserved in proptest::collection::vec(0_u64..1500, 1..300)) {
         let weight = |own: u64| crate::load::weight(own, 1000, reserved.len() as f64);

@@ -13,8 +13,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Growth of all containers by this much is measured before the interval ends, but not more often than `INTERVAL_MIN`.
 const GROWTH_BYTES: u64 = 32 << 20;
 pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// How long an evicted task's memory is still reported, so that there is enough when it restarts.
-const EVICTED_RETENTION: Duration = Duration::from_secs(60);
+/// How long memory is still reported after an eviction, so that a service can restart or grow into it.
+const HOLD: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct ExcessMeter {
@@ -23,8 +23,8 @@ pub(super) struct ExcessMeter {
     lowest_bytes: u64,
     /// By container.
     periods: BTreeMap<String, CpuPeriod>,
-    /// The time and the excess megabytes of the latest eviction of each service.
-    evicted: BTreeMap<String, (Instant, u64)>,
+    /// The time and the excess megabytes of the latest hold for each service.
+    held: BTreeMap<String, (Instant, u64)>,
 }
 
 #[derive(Clone, Copy)]
@@ -45,10 +45,10 @@ impl ExcessMeter {
         self.measured_at.is_none_or(|time| time.elapsed() >= interval)
     }
 
-    pub(super) fn note_eviction(&mut self, workload: &Workload, used_mb: u64) {
+    /// Keeps reporting at least this excess for a workload that is a service, and makes a measurement due.
+    pub(super) fn hold(&mut self, workload: &Workload, excess_mb: u64) {
         if let Some(name) = workload_of(&workload.name).filter(|_| workload.is_protected()) {
-            self.evicted
-                .insert(name, (Instant::now(), used_mb.saturating_sub(workload.reserved("mem"))));
+            self.held.insert(name, (Instant::now(), excess_mb));
         }
         self.measured_at = None;
     }
@@ -79,8 +79,8 @@ impl ExcessMeter {
             sum.millicpus += period.millicpus.saturating_sub(workload.reserved_millicpus());
             sum.memory_mb += used_mb.saturating_sub(workload.reserved("mem"));
         }
-        self.evicted.retain(|_, (time, _)| time.elapsed() < EVICTED_RETENTION);
-        for (name, (_, excess_mb)) in &self.evicted {
+        self.held.retain(|_, (time, _)| time.elapsed() < HOLD);
+        for (name, (_, excess_mb)) in &self.held {
             let sum = excesses.entry(name.clone()).or_default();
             sum.memory_mb = sum.memory_mb.max(*excess_mb);
         }

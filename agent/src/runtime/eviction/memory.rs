@@ -1,5 +1,6 @@
 //! Evicts for memory and PIDs, before the kernel kills or rejects a process of its own choice.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,9 +9,11 @@ use agent_config::Flags;
 use agent_model::exit::LimitedResource;
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_sys::kernel_files;
-use task_usage::{Budgets, Report, Usage, victims};
+use task_usage::shortage::{Consumer, Kind, host_victims, reclaimable, victims};
+use task_usage::{Budgets, Report, Usage, heaviest, prefix_of_task};
 
 use super::excesses::{self, ExcessMeter};
+use super::seniority::Seniority;
 use super::workloads::{Workload, Workloads};
 
 const HOST_RESERVE_BYTES: u64 = 1 << 30;
@@ -18,8 +21,6 @@ const HOST_RESERVE_DIVISOR: u64 = 8;
 /// Eviction begins when less than this part of a limit is free, or less than the maximum of a large one.
 const MARGIN_DIVISOR: u64 = 10;
 const MARGIN_MB_MAX: u64 = 256;
-/// What a command task gets on top of its reservation.
-const BORROWER_SLACK_MB: u64 = 32;
 /// The fastest consumption that the pauses allow for, per millisecond.
 const MB_RATE: u64 = 2;
 const PID_RATE: u64 = 5;
@@ -35,6 +36,7 @@ pub(super) struct MemoryMonitor {
     pending_limit: Option<u64>,
     quotas_checked_at: Instant,
     excesses: ExcessMeter,
+    seniority: Seniority,
 }
 
 /// What is free under the tightest of some limits.
@@ -81,6 +83,7 @@ impl MemoryMonitor {
             pending_limit,
             quotas_checked_at: Instant::now(),
             excesses: ExcessMeter::default(),
+            seniority: Seniority::default(),
         }
     }
 
@@ -95,7 +98,7 @@ impl MemoryMonitor {
         let mut pause_ms = (memory.spare() / MB_RATE).min(pids.spare() / PID_RATE);
         let mut shortage = "";
         if are_quotas_due || memory.deficit() > 0 || pids.deficit() > 0 {
-            let all = self.workloads.list(&budgets);
+            let all = self.list(&budgets);
             let mut evicted = self.relieve_memory(&all);
             if evicted.is_empty() && memory.deficit() > 0 && self.memory().deficit() > 0 {
                 shortage = OUTSIDE_SHORTAGE;
@@ -121,9 +124,26 @@ impl MemoryMonitor {
         pause
     }
 
+    /// Lists the workloads, and updates the seniority of their services.
+    fn list(&mut self, budgets: &Budgets) -> Vec<Workload> {
+        let all = self.workloads.list(budgets);
+        let containers: Vec<_> = all
+            .iter()
+            .filter_map(|workload| Some((workload.service()?, self.cgroup_number(workload)?)))
+            .collect();
+        self.seniority.observe(Instant::now(), containers);
+        all
+    }
+
+    /// Returns the inode of a workload's cgroup. The kernel numbers cgroups in the order of their creation.
+    fn cgroup_number(&self, workload: &Workload) -> Option<u64> {
+        Some(self.cgroups.directory(Subsystem::Memory, &workload.id).metadata().ok()?.ino())
+    }
+
     fn report_excesses(&mut self, budgets: &Budgets) {
         if self.excesses.is_due(&self.cgroups) {
-            let report = self.excesses.measure(&self.cgroups, &self.workloads.list(budgets));
+            let all = self.list(budgets);
+            let report = self.excesses.measure(&self.cgroups, &all);
             self.workloads.feed.report(|all| &mut all.excesses, &report);
         }
     }
@@ -145,36 +165,67 @@ impl MemoryMonitor {
         Headroom::tightest(free, u64::MAX)
     }
 
-    /// Returns a workload's excess, and the workload with what it uses.
-    fn measure<'a>(&self, workload: &'a Workload) -> User<'a> {
+    fn measure<'a>(&self, workload: &'a Workload) -> Consumer<'a> {
         let directory = self.cgroups.directory(Subsystem::Memory, &workload.id);
-        let used = self.cgroups.used_bytes(&directory) >> 20;
-        (used.saturating_sub(workload.reserved("mem")), (workload, used))
+        let number = self.cgroup_number(workload).unwrap_or(u64::MAX);
+        Consumer {
+            id: &workload.id,
+            kind: workload.kind(),
+            namespace: prefix_of_task(&workload.name).unwrap_or_default(),
+            used: self.cgroups.used_bytes(&directory) >> 20,
+            reserved: workload.reserved("mem"),
+            start_order: workload
+                .service()
+                .map_or(number, |service| self.seniority.start_order(&service, number)),
+        }
     }
 
-    fn evict<'a>(&mut self, (workload, used): (&'a Workload, u64), shortage: &str) -> &'a Workload {
-        let reserved_mb = workload.reserved("mem");
-        let cause =
-            format!("{shortage}, and this task used {used}MB with {reserved_mb}MB reserved");
-        // A borrower that has outgrown its own reservation would do so again, so it fails instead of being requeued.
-        let is_requeued = workload.is_borrower && used <= reserved_mb + BORROWER_SLACK_MB;
-        let resource = if is_requeued {
+    fn evict<'a>(
+        &mut self,
+        all: &'a [Workload],
+        victim: &Consumer<'_>,
+        shortage: &str,
+    ) -> Option<&'a Workload> {
+        let Consumer { id, kind, used, reserved: reserved_mb, .. } = *victim;
+        let workload = all.iter().find(|workload| workload.id == id)?;
+        let cause = if kind == Kind::Job && victim.is_requeueable() {
+            format!("{shortage}, and jobs yield to services that grow")
+        } else {
+            format!("{shortage}, and this task used {used}MB with {reserved_mb}MB reserved")
+        };
+        let resource = if victim.is_requeueable() {
             LimitedResource::Borrowed
         } else {
             LimitedResource::UnreservedMemory { reserved_mb }
         };
         self.workloads.evict(workload, resource, &cause);
-        self.excesses.note_eviction(workload, used);
-        workload
+        self.excesses.hold(workload, victim.excess());
+        if let Some(service) = workload.service() {
+            self.seniority.demote(Instant::now(), service);
+        }
+        Some(workload)
     }
 
     fn relieve_memory<'a>(&mut self, all: &'a [Workload]) -> Vec<&'a Workload> {
-        let before = self.memory().deficit();
-        let users: Vec<_> = all.iter().filter(|_| before > 0).map(|it| self.measure(it)).collect();
-        let (borrowers, others) = split_borrowers(users);
+        let before = self.memory();
+        let consumers: Vec<_> = all
+            .iter()
+            .filter(|_| before.deficit() > 0)
+            .map(|workload| self.measure(workload))
+            .collect();
         // The heaviest user may have exited meanwhile.
-        let chosen = victims(borrowers, others, before.min(self.memory().deficit()));
-        chosen.into_iter().map(|victim| self.evict(victim, "the host ran out of memory")).collect()
+        let chosen = host_victims(&consumers, before.deficit().min(self.memory().deficit()));
+        // An agent may offer its margin too, so a requeued job would otherwise return into the same shortage.
+        let grown = all.iter().zip(&consumers).filter(|(_, consumer)| consumer.displaces_jobs());
+        if chosen.iter().any(|victim| victim.kind == Kind::Job && victim.is_requeueable())
+            && let Some((workload, service)) = grown.max_by_key(|(_, service)| service.excess())
+        {
+            self.excesses.hold(workload, service.excess() + before.margin);
+        }
+        chosen
+            .iter()
+            .filter_map(|victim| self.evict(all, victim, "the host ran out of memory"))
+            .collect()
     }
 
     /// A workload without a `pids` resource has an equal share reserved.
@@ -186,8 +237,11 @@ impl MemoryMonitor {
             let reserved = share.max(workload.reserved("pids"));
             (used.saturating_sub(reserved), (workload, used, reserved))
         });
-        let mut evicted = Vec::new();
-        for (workload, used, reserved) in victims(Vec::new(), users.collect(), pids.deficit()) {
+        let (users, mut evicted): (Vec<_>, _) = (users.collect(), Vec::new());
+        if users.iter().map(|(excess, _)| excess).sum::<u64>() < pids.deficit() {
+            return evicted;
+        }
+        for (workload, used, reserved) in heaviest(users, pids.deficit()) {
             let cause = format!(
                 "the host ran out of processes, and this task had {used} with {reserved} reserved"
             );
@@ -206,36 +260,33 @@ impl MemoryMonitor {
         let (mut report, mut evicted) = (Report::new(), Vec::new());
         for (namespace, budget) in &budgets.memory {
             let own = all.iter().filter(|it| it.namespace.as_ref() == Some(namespace));
-            let mut users: Vec<_> = own.map(|it| self.measure(it)).collect();
-            let mut used: u64 = users.iter().map(|(_, (_, used))| *used).sum();
-            let (borrowers, others) = split_borrowers(users.clone());
+            let mut consumers: Vec<_> = own.map(|workload| self.measure(workload)).collect();
+            let mut used: u64 = consumers.iter().map(|consumer| consumer.used).sum();
             // A quota is enforced as far as possible, also if reservations alone exceed it.
-            let most = borrowers.iter().chain(&others).map(|user| user.0).sum();
-            for victim in victims(borrowers, others, budget.deficit(agent, used).min(most)) {
+            let local = budget.deficit(agent, used).min(reclaimable(&consumers));
+            for victim in victims(&consumers, local.max(budget.assigned_deficit(agent, used))) {
                 let shortage =
                     format!("namespace '{namespace}' exceeded its quota of mem:{}", budget.quota);
-                evicted.push(self.evict(victim, &shortage));
+                evicted.extend(self.evict(all, &victim, &shortage));
                 // Otherwise the leader could choose another agent for the same shortage.
-                users.retain(|(_, (workload, _))| workload.id != victim.0.id);
-                used -= victim.1;
+                consumers.retain(|consumer| consumer.id != victim.id);
+                used -= victim.used;
             }
             if used > 0 {
-                report.insert(namespace.clone(), Usage::new(used, users.iter().map(|user| user.0)));
+                let jobs = consumers.iter().filter(|consumer| consumer.is_requeueable());
+                let requeueable = jobs.map(|job| job.used).reduce(u64::saturating_add);
+                report.insert(
+                    namespace.clone(),
+                    Usage {
+                        requeueable,
+                        ..Usage::new(used, consumers.iter().map(Consumer::excess))
+                    },
+                );
             }
         }
         self.workloads.feed.report(|all| &mut all.memory, &report);
         evicted
     }
-}
-
-/// The megabytes that evicting a workload is credited with, and the workload with what it uses.
-type User<'a> = (u64, (&'a Workload, u64));
-
-/// Separates the borrowers, which are credited with all that they use, from the other users.
-fn split_borrowers(users: Vec<User<'_>>) -> (Vec<User<'_>>, Vec<User<'_>>) {
-    let (borrowers, others): (Vec<_>, Vec<_>) =
-        users.into_iter().partition(|(_, (workload, _))| workload.is_borrower);
-    (borrowers.into_iter().map(|(_, user)| (user.1, user)).collect(), others)
 }
 
 fn pids_in(cgroup: &Path) -> u64 {

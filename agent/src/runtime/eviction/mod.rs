@@ -9,6 +9,7 @@ mod disk_scan;
 mod excesses;
 mod memory;
 mod results;
+mod seniority;
 mod weights;
 mod workloads;
 

@@ -13,6 +13,7 @@ use agent_model::container_id;
 use agent_model::exit::{Limitation, LimitedResource};
 use protocol::v1;
 use task_launch::LaunchMessage;
+use task_usage::shortage::Kind;
 use task_usage::{Budgets, KEY, prefix_of_task};
 
 use crate::runtime::event_loop::SharedData;
@@ -44,6 +45,21 @@ impl Workload {
 
     pub(super) fn reserved_millicpus(&self) -> u64 {
         (scalar(&self.reservation, "cpus") * 1000.0).round() as u64
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        match (self.is_protected(), self.is_builtin && task_usage::is_job_task(&self.name)) {
+            _ if self.is_borrower => Kind::Borrower,
+            (true, true) => Kind::UndeclaredJob,
+            (true, false) => Kind::Service,
+            (false, true) => Kind::Job,
+            (false, false) => Kind::Foreign,
+        }
+    }
+
+    /// Returns the id of its service, if it has one.
+    pub(super) fn service(&self) -> Option<String> {
+        task_usage::names::workload_of(&self.name).filter(|_| self.kind() == Kind::Service)
     }
 
     /// Returns whether it gets a normal CPU weight, and what it really uses counts.

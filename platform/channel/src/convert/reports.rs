@@ -61,7 +61,7 @@ fields!(task_usage::load::Load => LoadReport { instances });
 fields!(task_usage::load::Use => MeasuredUse { millicpus, memory_mb });
 entries!(task_usage::load::Excesses => ExcessReport);
 entries!(task_usage::Report => UsageReport);
-fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers });
+fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers, requeueable });
 
 impl Convert<proto::ProbeResult> for Option<Vec<Finding>> {
     fn write(self) -> proto::ProbeResult {

@@ -95,6 +95,7 @@ impl Generator {
             }
             3 => Order::Replica(replica::Order::Retain { framework, ids: self.list(Self::text) }),
             4 => Order::Replica(replica::Order::Adopt { framework, task, replica: self.replica() }),
+            _ if self.flag() => Order::Replica(replica::Order::Inspect { framework, task }),
             _ => Order::Replica(replica::Order::Signal {
                 framework,
                 task,
@@ -116,6 +117,7 @@ impl Generator {
             container: self.long(),
             has_data: self.flag(),
             has_volumes: self.flag(),
+            contents: None,
         };
         replica::ReplicaLaunch {
             status,
@@ -296,6 +298,7 @@ impl Generator {
             used: any.long(),
             excesses: any.list(Self::long),
             layers: any.map(Self::long),
+            requeueable: None,
         })
     }
 }
