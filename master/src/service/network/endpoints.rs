@@ -9,7 +9,7 @@ use protocol::v1::TaskStatus;
 use scheduler_core::State;
 use scheduler_core::jobs::peer_name;
 use scheduler_core::model::{Instance, Job, Path, Run, Scale, Service, Spec};
-use scheduler_core::services::former_aliases;
+use scheduler_core::services::{Address, former_aliases, yielded};
 use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
 
@@ -111,6 +111,11 @@ impl States<'_> {
         }
         let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
         is_incomplete |= !service.is_removed && self.add_former_names(service, &mut workload);
+        for (address, _) in yielded(self.scheduler, service) {
+            is_incomplete = true;
+            workload.aliases.retain(|alias| Address::of_alias(alias) != address);
+            workload.published.retain(|own| Address::Port(own.port.to_string()) != address);
+        }
         let prefixes = container_prefixes(&workload);
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
         // Agents reset the connections to an instance that is no longer listed.

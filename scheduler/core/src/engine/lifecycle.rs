@@ -45,7 +45,10 @@ impl Step<'_> {
         task: (&Instance, &TaskId),
         status: &Status,
     ) -> bool {
-        let Some((exits, is_success)) = count_exit(service, task, status) else { return false };
+        let Some((exits, is_success)) = count_exit(&self.scheduler.state, service, task, status)
+        else {
+            return false;
+        };
         self.record(&Event::ExitsChanged { service: service.id.clone(), exits: Arc::new(exits) });
         is_success
     }

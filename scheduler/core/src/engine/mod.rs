@@ -7,11 +7,13 @@ mod agenda;
 mod claims;
 mod contact;
 mod crowding;
+mod failed_deployments;
 mod failures;
 mod gangs;
 mod group_volumes;
 mod health;
 mod holds;
+mod hooks;
 mod images;
 mod jobs;
 mod launch;
@@ -276,10 +278,11 @@ impl Scheduler {
             || !self.reports.is_empty()
             || self.has_marked_agents
             || self.is_recall_due(cluster, now)
-            || self.framework(cluster).is_some_and(|own| {
-                !own.offers.is_empty()
-                    || cluster.maintenance.offers.values().any(|it| it.1 == own.id)
-            })
+            || !self.agenda.postponed.is_paused(now)
+                && self.framework(cluster).is_some_and(|own| {
+                    !own.offers.is_empty()
+                        || cluster.maintenance.offers.values().any(|it| it.1 == own.id)
+                })
     }
 
     /// Returns the earliest time at which a slot, a retry or a deadline is due.
@@ -341,6 +344,10 @@ impl Step<'_> {
                 self.claim_data(agent, &data);
             } else if let Some((agent, reports)) = self.scheduler.reports.pop_first() {
                 self.answer_slots(agent, reports);
+            } else if self.host.view().wire.awaits_hooks() {
+                self.sweep_replicas();
+                self.recall_loans();
+                return self.follow_hooks();
             } else {
                 let agents = std::mem::take(&mut agenda.agents);
                 self.sweep_replicas();
@@ -353,7 +360,7 @@ impl Step<'_> {
                 self.use_offers();
                 self.recall_loans();
                 self.lend();
-                return;
+                return self.follow_hooks();
             }
         }
     }

@@ -6,7 +6,9 @@ use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Rollout, Service, Workload};
 use crate::services::monitor::{self, START_LIMIT_MS};
-use crate::services::{Condition, PortWait, condition, is_in_contact, passes_checks, port_wait};
+use crate::services::{
+    Condition, PortWait, condition, is_heir, is_in_contact, passes_checks, port_wait,
+};
 
 /// The number of reported failures in a row from which an instance that has been ready no longer answers.
 const RELAPSE_FAILURES: u32 = 3;
@@ -119,7 +121,7 @@ impl Step<'_> {
     /// Fails a rollout without a deadline if a new instance has not answered for too long. Returns when that is due.
     pub(super) fn limit_start(&mut self, service: &Service, rollout: &Rollout) -> Option<Time> {
         let (state, view, target) = (&self.scheduler.state, self.host.view(), service.target()?);
-        let is_monitored = service.updated_by(target).is_some()
+        let is_monitored = (service.updated_by(target).is_some() || is_heir(state, service))
             && monitor::window_ms(view, &target.spec).is_some();
         let obstacle = |instance: &Instance| {
             if let Some(PortWait::Required(port, since)) = port_wait(state, view, service, instance)

@@ -2,6 +2,7 @@
 
 mod apply;
 mod archive;
+mod deployments;
 mod images;
 mod jobs;
 mod lifecycle;
@@ -11,6 +12,7 @@ mod replicas;
 mod restore;
 mod rounds;
 mod scaling;
+mod services;
 mod takeover;
 mod task_slots;
 

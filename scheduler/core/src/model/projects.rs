@@ -5,7 +5,7 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::eviction::Workload;
-use super::id::Path;
+use super::id::{Path, Uuid};
 use super::job::{Job, JobName};
 use super::releases::{Content, Release};
 use super::service::{Service, Version};
@@ -76,6 +76,12 @@ impl State {
         project: Option<&Path>,
     ) -> impl Iterator<Item = &'a Release> + use<'a> {
         project.and_then(|id| self.projects.get(id)).into_iter().flat_map(|history| history.all())
+    }
+
+    /// Returns whether a deployment of a service is a stage of a release.
+    pub(crate) fn is_release_stage(&self, service: &Path, deployment: Uuid) -> bool {
+        self.releases_of(service.parent().as_ref())
+            .any(|release| release.stage.deployment() == Some(deployment))
     }
 
     /// Finds a version in the releases, which outlast the history of its service.

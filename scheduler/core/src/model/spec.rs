@@ -158,18 +158,6 @@ impl Spec {
         Self { lifecycle, ..self.clone() }
     }
 
-    /// Returns whether `new` runs the same tasks, and adds settings that translations have had only since feature level 7.
-    pub(crate) fn only_lacks_level_7(&self, new: &Self) -> bool {
-        let has_settings =
-            |spec: &Self| spec.lifecycle.monitor.is_some() || spec.template.has_project_settings();
-        has_settings(new)
-            && !has_settings(self)
-            && !self.lifecycle.stopped
-            && (self.fingerprint, &self.secrets) == (new.fingerprint, &new.secrets)
-            && Lifecycle { monitor: new.lifecycle.monitor, ..self.started().lifecycle }
-                == new.lifecycle
-    }
-
     /// Returns the size of the parts whose size a client chooses.
     pub fn bytes(&self) -> usize {
         self.definition.len() + self.template.encode().len()

@@ -149,7 +149,9 @@ impl Driver<'_> {
             Stage::Stopping(_) => self.restore()?,
             Stage::Restoring(transfers) => return self.revert(transfers),
             Stage::Reverting(_) => self.deploy(self.change()?, Stage::Deploying)?,
-            Stage::Deploying(_) => Move::to(Stage::Succeeded, self.define_jobs()?),
+            Stage::Deploying(_) => {
+                Move::to(Stage::Succeeded, [self.remove_dropped()?, self.define_jobs()?].concat())
+            }
             _ => return Ok(None),
         }))
     }
@@ -240,8 +242,33 @@ impl Driver<'_> {
             }
         }
         let mut change = Change::of_release(self.request);
-        change.deleted.retain(|id| self.state.service(id).is_some());
+        for id in std::mem::take(&mut change.deleted) {
+            let Some(service) = self.state.service(&id) else { continue };
+            if self.request.data.is_none()
+                && services::can_stay(self.state, service, &change.services)
+            {
+                change.dropped.push(id);
+            } else {
+                change.deleted.push(id);
+            }
+        }
         Ok(change)
+    }
+
+    /// Starts to remove the dropped services that have kept running, which hands their addresses over.
+    fn remove_dropped(&self) -> Result<Vec<Event>, Rejection> {
+        let removed = self.request.removed.iter().filter(|id| self.state.service(id).is_some());
+        let request = Request {
+            removed: removed.cloned().collect(),
+            undoes: self.request.undoes,
+            ..Request::default()
+        };
+        if request.removed.is_empty() {
+            return Ok(Vec::new());
+        }
+        let change = Change::of_release(&request);
+        Ok(deployment_of(self.state, self.view, self.seed, change, self.release.author.as_ref())?
+            .events)
     }
 
     /// Starts a deployment, and ends the earlier releases that work on any of its services.
@@ -257,7 +284,9 @@ impl Driver<'_> {
             else {
                 continue;
             };
+            let mut dropped = earlier.request.iter().flat_map(|request| &request.removed);
             if self.release.kind == Kind::Up
+                && !dropped.any(is_own)
                 && !running.actions().any(|action| is_own(&action.service))
             {
                 continue;

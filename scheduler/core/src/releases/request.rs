@@ -107,7 +107,7 @@ fn keeps_definitions(
                     && old.stable == Some(old.current.at)
                     && (is_alike(&old.current.spec, &new.spec)
                         || new.spec.lifecycle.step
-                            && old.current.spec.only_lacks_level_7(&new.spec))
+                            && old.current.spec.is_retranslated_as(&new.spec))
             })
         })
 }

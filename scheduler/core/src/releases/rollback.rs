@@ -8,7 +8,7 @@ use super::progress::stopped;
 use super::request::found;
 use crate::event::apply;
 use crate::model::releases::{Definition, History, Kind, Release, Request, Stage};
-use crate::model::{JobSpec, Outcome, Path, Scale, Service, State, Uuid, Version};
+use crate::model::{JobSpec, Path, Scale, Service, State, Uuid, Version};
 use crate::services::Proposal;
 
 /// What a client has said about a rollback.
@@ -71,16 +71,8 @@ pub fn roll_back(
             state.is_releasable(service) && !current.content.includes(&service.id, &service.current)
         })
     });
-    // A release that was already rolled back has left only its data to undo.
-    let is_undone = |release: &Release| {
-        let outcome = release.deployment.and_then(|id| state.deployment(id)?.outcome.as_ref());
-        !choice.with_data
-            && matches!(
-                outcome,
-                Some((_, Outcome::RolledBack(_) | Outcome::Failed { rollback: Some(_), .. }))
-            )
-    };
-    let is_unsettled = history.active().next().is_some() || !unfinished().all(is_undone);
+    // Even if a failed release was undone automatically, the last good one is meant.
+    let is_unsettled = history.active().next().is_some() || unfinished().next().is_some();
     choice.to = choice.to.or(history.current.filter(|_| is_changing || is_unsettled));
     let target = target(&history, choice)?;
     let saved = choice.with_data.then(|| saved_by(&history, target, choice)).transpose()?;

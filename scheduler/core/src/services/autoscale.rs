@@ -7,14 +7,19 @@ use super::stop::find;
 use super::versions::launched_version;
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Needs, Scale, ScaleLimit, Service, Spec, State};
+use crate::model::{Needs, Recovery, Scale, ScaleLimit, Service, Spec, State};
 use crate::placement::consumption;
 use crate::template::Autoscale;
 
-/// Returns the settings and the count of a service that scales itself, unless it is stopped, suspended or removed.
+/// Returns the settings and the count of a service that scales itself, unless it is stopped, suspended or removed. After a
+/// failed update, they are those of the version that runs instead.
 pub fn settings_of(service: &Service) -> Option<(Autoscale, u32)> {
-    let lifecycle = &service.current.spec.lifecycle;
-    let Scale::Count(count @ 1..) = service.current.scale else { return None };
+    service.current.spec.lifecycle.autoscale?;
+    let reverted =
+        (service.recovery() == Some(Recovery::Revert)).then(|| launched_version(service)).flatten();
+    let version = reverted.as_ref().unwrap_or(&service.current);
+    let lifecycle = &version.spec.lifecycle;
+    let Scale::Count(count @ 1..) = version.scale else { return None };
     Some((lifecycle.autoscale.filter(|_| !lifecycle.stopped && !service.is_removed)?, count))
 }
 
@@ -36,10 +41,32 @@ pub fn kept_scale(existing: Option<&Service>, spec: &Spec, requested: Scale) -> 
     };
     let running =
         existing.filter(|service| !service.is_removed && !crate::planted("DeploymentResetsCount"));
-    match running.map(|service| service.current.scale) {
+    match running.map(uncapped_scale) {
         Some(Scale::Count(count @ 1..)) => Scale::Count(settings.bound(count)),
         _ => Scale::Count(settings.bound(initial)),
     }
+}
+
+/// Returns the scale of a service or, if it has not scaled since a lower `max` has cut its count, the scale before that.
+fn uncapped_scale(service: &Service) -> Scale {
+    let mut scale = service.current.scale;
+    let newest_first = || service.versions.values().rev();
+    for (version, earlier) in newest_first().zip(newest_first().skip(1)) {
+        let (Scale::Count(count), Scale::Count(before)) = (version.scale, earlier.scale) else {
+            break;
+        };
+        let is_capped =
+            version.spec.lifecycle.autoscale.is_some_and(|settings| settings.max == count);
+        if !is_capped
+            || version.defined_count.is_some()
+            || before < count
+            || earlier.spec.lifecycle.autoscale.is_none()
+        {
+            break;
+        }
+        scale = earlier.scale;
+    }
+    scale
 }
 
 /// Returns how many further instances the tightest quota limit allows, and that limit.

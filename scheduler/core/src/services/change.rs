@@ -8,6 +8,7 @@ use statemachine::Time;
 use super::autoscale::kept_scale;
 use super::command::{Change, Decision, Definition, Rejection, Reply, Treatment};
 use super::exits::has_stopped;
+use super::handover::{Named, yielded};
 use super::images::inherited;
 use super::names::check_name;
 use super::order::depths;
@@ -56,7 +57,7 @@ pub(super) fn deploy(
 }
 
 /// Ends a deployment with `outcome`, and starts one that restores the earlier versions. The services that it
-/// created are deleted only if `deletes_new` or if they took over the volume of a restored one. They keep their volumes.
+/// created are deleted only if `deletes_new` or if they took the place of a restored one. They keep their volumes.
 pub(crate) fn reverse(
     state: &State,
     now: Time,
@@ -68,10 +69,13 @@ pub(crate) fn reverse(
     let mut builder = Builder::new(state, now, seed);
     let removals = deployment.actions().filter(|action| action.kind == ActionKind::Stop);
     let restored: Vec<_> = removals.filter_map(|action| action.previous.as_ref()).collect();
-    let is_second_writer = |service: &Arc<Service>| {
-        service.current.spec.template.group_volumes().any(|volume| {
-            volume.exclusive && restored.iter().any(|old| old.spec.template.is_exclusive_on(volume))
-        })
+    let is_rival = |service: &Arc<Service>| {
+        service.current.spec.is_compose()
+            && deployment.actions().any(|action| Named::of(service).displaces(state, action))
+            || service.current.spec.template.group_volumes().any(|volume| {
+                volume.exclusive
+                    && restored.iter().any(|old| old.spec.template.is_exclusive_on(volume))
+            })
     };
     for action in deployment.actions() {
         let existing = state.services.get(&action.service);
@@ -90,14 +94,14 @@ pub(crate) fn reverse(
                 let scale = existing.map_or(it.scale, |service| restored_scale(service, it));
                 builder.define(&action.service, &it.spec, scale, it.restarted_at, Some(it.at))?;
             }
-            None if deletes_new || existing.is_some_and(is_second_writer) => {
+            None if deletes_new || existing.is_some_and(is_rival) => {
                 builder.delete(&action.service, true);
             }
             None => {}
         }
     }
     let ended = Event::DeploymentEnded { deployment: deployment.id, outcome: outcome(builder.id) };
-    builder.finish((Some(deployment.id), false), vec![ended])
+    builder.finish(Some(deployment.id), None, vec![ended])
 }
 
 fn is_ordered(spec: &Spec) -> bool {
@@ -193,7 +197,7 @@ impl<'a> Builder<'a> {
         }
         let outcome = Outcome::Superseded(self.id);
         let ended = |deployment| Event::DeploymentEnded { deployment, outcome: outcome.clone() };
-        self.finish((change.undoes, true), locks.into_iter().map(ended).collect())
+        self.finish(change.undoes, Some(change), locks.into_iter().map(ended).collect())
     }
 
     /// Records in the replicas of a service what this deployment's restart means for them.
@@ -217,7 +221,9 @@ impl<'a> Builder<'a> {
 
     /// Adds the unchanged steps of a change that has any other effect, such as a new database for a migration.
     fn repeat_steps(&mut self, change: &Change) -> Result<(), Rejection> {
-        if self.actions.len() == self.upgrades || change.undoes.is_some() {
+        if self.actions.len() == self.upgrades && change.dropped.is_empty()
+            || change.undoes.is_some()
+        {
             return Ok(());
         }
         for it in change.services.iter().filter(|it| it.spec.lifecycle.step) {
@@ -235,16 +241,8 @@ impl<'a> Builder<'a> {
         Definition { id, spec, scale, restart, restores }: &Definition,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
-        let is_upgrade = existing.map(|it| &it.current.spec).is_some_and(|old| {
-            let starts_keeping = spec.lifecycle.keeps_containers && !old.lifecycle.keeps_containers;
-            if spec.lifecycle.step {
-                return starts_keeping && old.started() == **spec || old.only_lacks_level_7(spec);
-            }
-            old.fingerprint == spec.fingerprint
-                && (starts_keeping
-                    || old.only_lacks_level_7(spec)
-                    || old.lifecycle.monitor.is_none() && spec.lifecycle.monitor.is_some()
-                    || old.template.has_docker_checks() != spec.template.has_docker_checks())
+        let is_upgrade = existing.is_some_and(|old| {
+            old.current.spec != *spec && old.current.spec.is_retranslated_as(spec)
         });
         let is_deployed = |it: &Arc<Service>| {
             !it.is_removed
@@ -333,10 +331,12 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Orders the actions. `ended` ends the deployments whose services this one takes over.
+    /// Orders the actions. `ended` ends the deployments whose services this one takes over. The reversal of a running
+    /// deployment has no `request`.
     fn finish(
         self,
-        (rollback_of, checks_names): (Option<Uuid>, bool),
+        rollback_of: Option<Uuid>,
+        request: Option<&Change>,
         ended: Vec<Event>,
     ) -> Result<Decision, Rejection> {
         let Self { state, now, id, version, actions, events, bytes, upgrades: _ } = self;
@@ -367,16 +367,30 @@ impl<'a> Builder<'a> {
         });
         let changed: Vec<&Path> = actions.keys().chain(groups).collect();
         changed.iter().try_for_each(|id| check_tree(&after, id))?;
-        if checks_names {
+        if let Some(request) = request {
+            for service in request.dropped.iter().cloned() {
+                apply(
+                    &mut after,
+                    now,
+                    &Event::ServiceDeleted { service, version, keeps_volumes: true },
+                );
+            }
             actions.keys().try_for_each(|id| check_name(state, &after, id))?;
-            actions.keys().try_for_each(|id| super::names::check_network_names(&after, id))?;
+            actions
+                .keys()
+                .try_for_each(|id| super::names::check_network_names(state, &after, id))?;
             actions
                 .keys()
                 .try_for_each(|id| super::names::check_ingress_ports(state, &after, id))?;
         }
         // The rollback of a running deployment must not fail. If another service has taken a route meanwhile, the ingress serves only one.
-        let claims = claim_hosts(&mut after, now, actions.keys());
-        let claims = if checks_names { claims? } else { claims.unwrap_or_default() };
+        let claims = claim_hosts(state, &mut after, now, actions.keys());
+        let claims = if request.is_some() { claims? } else { claims.unwrap_or_default() };
+        if let Some(release) =
+            request.filter(|request| request.is_release && request.undoes.is_none())
+        {
+            release.services.iter().try_for_each(|service| check_addresses(&after, &service.id))?;
+        }
         let depths = depths(&after, changed.iter().copied()).map_err(|cycle| {
             let names: Vec<&str> = cycle.iter().map(Path::as_str).collect();
             let id = changed.iter().copied().find(|id| cycle.contains(id)).unwrap_or(&cycle[0]);
@@ -395,6 +409,20 @@ impl<'a> Builder<'a> {
 
 fn invalid(id: &Path, field: &'static str, cause: impl Into<String>) -> Rejection {
     Rejection::Invalid { id: id.clone(), field, cause: cause.into() }
+}
+
+/// Rejects a release after which another service would still serve an address of this one.
+fn check_addresses(after: &State, id: &Path) -> Result<(), Rejection> {
+    let Some((address, holder)) =
+        after.service(id).and_then(|service| yielded(after, service).pop())
+    else {
+        return Ok(());
+    };
+    let cause = format!(
+        "{holder} still has {}; `up --remove-orphans` removes a service that the files lack",
+        address.describe()
+    );
+    Err(invalid(id, "network", cause))
 }
 
 fn check_definition(

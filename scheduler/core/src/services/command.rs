@@ -71,6 +71,8 @@ pub struct Change {
     pub services: Vec<Definition>,
     /// The services to delete.
     pub deleted: Vec<Path>,
+    /// The services that a release deletes after this deployment. The defined ones may already declare their addresses.
+    pub dropped: Vec<Path>,
     /// The groups to create or change, with their dependencies.
     pub groups: Vec<(Path, Vec<Path>)>,
     /// The groups to delete, with all their services.

@@ -2,6 +2,7 @@
 
 use statemachine::{Reason, Status, TaskId, TaskState};
 
+use super::handover::is_heir;
 use crate::model::{Exits, Instance, Scale, Service, Spec, State, Version};
 use crate::template::Restart;
 
@@ -66,6 +67,7 @@ fn updates_server(service: &Service, version: &Version) -> bool {
 /// Counts the end of a task that the scheduler had not stopped, and returns whether it is a success. Returns `None` if
 /// the instance is replaced as in any service.
 pub(crate) fn count_exit(
+    state: &State,
     service: &Service,
     (instance, task): (&Instance, &TaskId),
     status: &Status,
@@ -86,6 +88,7 @@ pub(crate) fn count_exit(
     // A server that exits at once must not replace a working one, whatever its status.
     let replaces_server = is_deploying
         && (updates_server(service, version)
+            || is_heir(state, service)
             || service
                 .instances
                 .values()

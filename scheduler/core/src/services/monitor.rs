@@ -1,37 +1,61 @@
 //! Decides when the crash of a new instance fails its deployment, and what the service runs afterwards.
 
+use std::sync::Arc;
+
 use statemachine::{Status, TaskState};
 
+use super::handover::is_heir;
 use super::replicas::LAUNCH_FAILED;
 use super::survey::is_replaced_in_place;
 use crate::host::View;
-use crate::model::{EndCause, Instance, Recovery, Scale, Service, Spec, State, Version};
-use crate::template::{Milestone, MountSource, Restart};
+use crate::model::{
+    ActionKind, EndCause, Instance, Phase, Recovery, Scale, Service, Spec, State, Version,
+};
+use crate::template::{Milestone, MountSource, Restart, Template};
 
 /// Swarm's default for `monitor`.
 pub const MONITOR_MS: u64 = 5000;
 /// How long a new instance may fail to answer in a deployment without a deadline.
 pub(crate) const START_LIMIT_MS: u64 = 120_000;
+/// How long a database may still reject clients after its health check or its port has made it ready.
+const WARM_UP_MS: u64 = 10_000;
 
-/// Returns how long the instances of an update must stay ready, if a definition is monitored.
-pub(crate) fn window_ms(view: View<'_>, spec: &Spec) -> Option<u64> {
+/// Returns how long a definition asks its new instances to stay ready.
+pub(super) fn declared_window_ms(spec: &Spec) -> Option<u64> {
     let own = spec.lifecycle.monitor.map(|monitor| monitor.ms);
-    own.or_else(|| spec.is_compose().then_some(MONITOR_MS))
-        .filter(|_| view.has_level_7() && !spec.lifecycle.step)
+    own.or_else(|| spec.is_compose().then_some(MONITOR_MS)).filter(|_| !spec.lifecycle.step)
 }
 
-/// Returns how long an instance must be ready before others may stop for it. A first deployment endangers nothing, so
-/// it waits only once it has had a failure.
-pub(super) fn probation_ms(view: View<'_>, service: &Service, instance: &Instance) -> u64 {
+/// Returns how long new instances must stay ready, if a definition is monitored.
+pub(crate) fn window_ms(view: View<'_>, spec: &Spec) -> Option<u64> {
+    declared_window_ms(spec).filter(|_| view.has_level_7())
+}
+
+/// Returns whether the instances of a version must prove themselves: those of an update, of a new service, and all that a release launches.
+pub(super) fn is_on_trial(state: &State, service: &Service, version: &Version) -> bool {
+    service.stable.is_none()
+        || service.updated_by(version).is_some()
+        || service.target == Some(version.at)
+            && service
+                .active_rollout()
+                .is_some_and(|rollout| state.is_release_stage(&service.id, rollout.deployment))
+}
+
+/// Returns how long an instance must be ready before its rollout can finish, and others may stop for it.
+pub(super) fn probation_ms(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    instance: &Instance,
+) -> u64 {
     if service.rollout.is_none() && service.failed_update.is_none()
         || crate::planted("MonitorSkipped")
     {
         return 0;
     }
     let version = service.version_of(instance);
-    let is_doubtful = service.updated_by(version).is_some()
-        || service.stable.is_none() && service.last_failure.is_some();
-    let window_ms = is_doubtful.then(|| window_ms(view, service.policy_of(instance))).flatten();
+    let window_ms = window_ms(view, service.policy_of(instance))
+        .filter(|_| is_on_trial(state, service, version));
     window_ms.map_or(0, |window_ms| window_ms.max(version.spec.update.minimum_ready_ms))
 }
 
@@ -56,27 +80,50 @@ pub(crate) fn is_fatal(
     if service.is_removed || service.is_outdated(instance, target) || crate::planted("CrashIgnored")
     {
         return false;
-    } else if service.stable.is_some() {
+    } else if service.updated_by(target).is_some() || is_heir(state, service) {
         let is_final = is_overdue || !may_await_dependency(state, service, instance);
-        return service.updated_by(target).is_some()
-            && (is_crash && is_final || has_failed_to_launch(end));
+        return is_crash && is_final || has_failed_to_launch(end);
     }
-    // Under Docker, many services restart until their database is up.
-    let is_alone =
-        || service.id.parent().is_some_and(|group| state.services_in(&group).nth(1).is_none());
-    is_crash && (is_overdue || target.spec.lifecycle.restart == Restart::Always && is_alone())
+    // Under Docker, many services restart until their database is up, and a task is retried until it succeeds.
+    let is_server = target.spec.lifecycle.restart == Restart::Always
+        || target.spec.template.entrances().next().is_some();
+    is_crash
+        && is_on_trial(state, service, service.version_of(instance))
+        && (is_overdue || is_server && !may_await_sibling(state, service, instance))
 }
 
-/// Returns whether an instance may have exited only because its deployment has also stopped a dependency, such as a
+/// Returns whether another service of the group may not have been up when an instance started.
+fn may_await_sibling(state: &State, service: &Service, instance: &Instance) -> bool {
+    let may_be_starting = |other: &&Arc<Service>| {
+        let spec = &other.current.spec;
+        let is_checked =
+            spec.template.has_own_checks() || spec.template.entrances().next().is_some();
+        let start_ms = if is_checked { WARM_UP_MS } else { START_LIMIT_MS };
+        let is_awaited = || service.prerequisites().any(|(id, _)| id == other.id);
+        let mut running = other.instances.values().filter(|own| !own.is_stopped());
+        other.rollout.is_some_and(|rollout| {
+            rollout.phase != Phase::Done || other.exits.is_some() && !is_awaited()
+        }) || running
+            .any(|own| own.ready_at.is_none_or(|at| at.after_ms(start_ms) > instance.launched_at))
+    };
+    let siblings = service.id.parent().into_iter().flat_map(|group| state.project_services(&group));
+    siblings.filter(may_be_starting).any(|other| other.id != service.id)
+}
+
+/// Returns whether an instance may have exited only because its deployment has also stopped or created a dependency, such as a
 /// database, and has waited only for the start of that dependency's process.
 fn may_await_dependency(state: &State, service: &Service, instance: &Instance) -> bool {
     let spec = &service.version_of(instance).spec;
     let has_served = instance.ready_at.is_some() && spec.template.entrances().next().is_some();
     let deployment = service.rollout.and_then(|rollout| state.deployments.get(&rollout.deployment));
     let is_interrupted = |other: &Service| {
-        (is_replaced_in_place(other, &other.current)
-            || other.current.spec.update.maximum_surge_ppm == 0)
-            && deployment.is_some_and(|own| own.actions().any(|action| action.service == other.id))
+        let action =
+            deployment.and_then(|own| own.actions().find(|action| action.service == other.id));
+        action.is_some_and(|action| {
+            action.kind == ActionKind::Start
+                || is_replaced_in_place(other, &other.current)
+                || other.current.spec.update.maximum_surge_ppm == 0
+        })
     };
     !has_served
         && spec.lifecycle.restart != Restart::Never
@@ -90,17 +137,27 @@ fn has_failed_to_launch(status: &Status) -> bool {
     status.state == TaskState::Failed && status.reason == Some(LAUNCH_FAILED)
 }
 
+/// Returns whether a template has a volume or a host path to write to.
+pub(super) fn writes_data(template: &Template) -> bool {
+    has_own_storage(template) || template.written_volumes().next().is_some()
+}
+
+/// Like [`writes_data`], without group volumes.
+fn has_own_storage(template: &Template) -> bool {
+    let mut mounts = template.containers.iter().flat_map(|container| &container.mounts);
+    !template.volumes.is_empty()
+        || template.written_host_paths().next().is_some()
+        || mounts.any(|mount| !mount.read_only && matches!(mount.source, MountSource::External(_)))
+}
+
 /// Returns whether a version takes over data that the stable one stops for.
 fn takes_over_data(service: &Service, version: &Version) -> bool {
     let Some(stable) = service.updated_by(version) else { return false };
     let (new, old) = (&version.spec.template, &stable.spec.template);
-    let mut mounts = new.containers.iter().flat_map(|container| &container.mounts);
-    let has_data = !new.volumes.is_empty()
+    let has_data = has_own_storage(new)
         || new
             .written_volumes()
             .any(|written| old.group_volumes().any(|volume| volume.name == written.name))
-        || new.written_host_paths().next().is_some()
-        || mounts.any(|mount| !mount.read_only && matches!(mount.source, MountSource::External(_)))
         || service
             .replicas()
             .any(|(_, replica)| replica.has_data && replica.created_at < version.changed_at);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::command::Rejection;
+use super::handover::{Address, is_shared};
 use crate::model::{Path, Service, State, Version};
 use crate::template::Transport;
 
@@ -24,16 +25,26 @@ pub(super) fn check_name(before: &State, after: &State, id: &Path) -> Result<(),
 }
 
 /// Rejects an id, an alias or a published port that another service has in `after`.
-pub(super) fn check_network_names(after: &State, id: &Path) -> Result<(), Rejection> {
+pub(super) fn check_network_names(
+    before: &State,
+    after: &State,
+    id: &Path,
+) -> Result<(), Rejection> {
     let Some(service) = after.service(id) else { return Ok(()) };
-    let is_other = |it: &&Path| *it != id && after.service(it).is_some();
     for name in service.network_names().into_iter().chain([id.to_string()]) {
         let path = name.parse::<Path>().ok().filter(|_| name.starts_with('/'));
         let pairs = after.network_names.range((name.clone(), Path::root())..);
         let owners = pairs.take_while(|(it, _)| *it == name).map(|(_, owner)| owner);
+        let alias = name.rsplit_once('/').filter(|_| name.starts_with('/')).map(|(_, alias)| alias);
+        let address = || alias.map_or_else(|| Address::Port(name.clone()), Address::of_alias);
+        let is_other = |other: &&Path| {
+            *other != id
+                && after.service(other).is_some()
+                && !is_shared(before, [id, *other], &address())
+        };
         let Some(owner) = owners.chain(&path).find(is_other) else { continue };
-        let cause = match name.rsplit_once('/').filter(|_| name.starts_with('/')) {
-            Some((_, alias)) => format!("the name '{alias}' belongs to {owner}; choose another"),
+        let cause = match alias {
+            Some(alias) => format!("the name '{alias}' belongs to {owner}; choose another"),
             // Another top-level group may be hidden from the client.
             None if owner.segments().next() != id.segments().next() => {
                 format!("another service publishes port {name}; choose another")

@@ -4,6 +4,7 @@
 
 use statemachine::Time;
 
+use super::handover::inherited_ports;
 use super::monitor::START_LIMIT_MS;
 use super::sidecars::has_sidecars;
 use crate::host::View;
@@ -45,16 +46,28 @@ pub(crate) fn port_wait<'a>(
     let version = service.version_of(instance);
     let (spec, stable) = (&version.spec, service.updated_by(version));
     let required = |port: &'a String| PortWait::Required(port, *since);
+    let is_silent = ports.len() >= spec.template.probed_ports().len();
+    let mut inherited = inherited_ports(state, service, spec);
+    inherited.retain(|port| port.has_answered || is_silent && !spec.template.has_own_checks());
+    if let Some(port) = ports.iter().find(|port| inherited.iter().any(|own| own.port == **port)) {
+        return Some(required(port));
+    }
     if spec.template.has_own_checks() {
         return ports.iter().find(|port| has_moved_to(service, version, port)).map(required);
     }
-    let is_silent = ports.len() >= spec.template.probed_ports().len();
     // A version that answers nowhere must not replace one that answers, whatever their ports.
     if let Some(stable) = stable.filter(|stable| is_silent && may_answer(service, stable))
         && let Some(port) =
             ports.iter().find(|port| service.opens(&stable.spec, port) != Some(false))
     {
         return Some(required(port));
+    }
+    // That includes one whose first deployment has not finished.
+    if is_silent
+        && service.stable.is_none()
+        && service.ports.values().any(|states| states.values().any(|is_open| *is_open))
+    {
+        return ports.first().map(required);
     }
     let wait_ms = match ports.iter().find(|port| is_expected(service, version, port) == Some(true))
     {

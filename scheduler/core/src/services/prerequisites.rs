@@ -1,6 +1,7 @@
 //! Finds the service that another one waits for.
 
 use super::exits::exits_of;
+use super::monitor::declared_window_ms;
 use super::survey::{Condition, condition};
 use crate::model::{Path, Phase, Scale, Service, State};
 use crate::template::Milestone;
@@ -24,8 +25,14 @@ pub(crate) fn awaited(
         let has_started = || *milestone == Milestone::Started && has_started(state, cluster, other);
         match (service.rollout, other.rollout) {
             (Some(own), Some(it)) if own.phase == Phase::Queued => {
+                // Their monitoring can overlap, unless this service would give up a working version meanwhile.
+                let may_follow = || {
+                    has_started()
+                        || service.updated_by(&service.current).is_none()
+                            && is_only_monitored(other)
+                };
                 own.deployment == it.deployment
-                    && (it.phase == Phase::Queued || it.phase == Phase::Active && !has_started())
+                    && (it.phase == Phase::Queued || it.phase == Phase::Active && !may_follow())
             }
             (Some(_), _) => false,
             (None, _) => service.is_new() && !(works(other) || has_started()),
@@ -52,6 +59,17 @@ fn has_started(state: &State, cluster: &statemachine::State, service: &Service) 
         service.instances.values().filter(|it| !service.is_outdated(it, &service.current));
     exits_of(service, &service.current.spec).is_some()
         || new.any(|it| condition(state, cluster, it) == Condition::Running)
+}
+
+/// Returns whether all instances of a service that is no update are ready, so that its rollout only awaits their monitoring.
+fn is_only_monitored(service: &Service) -> bool {
+    let version = &service.current;
+    let running = || service.instances.values().filter(|instance| !instance.is_stopped());
+    let desired = if let Scale::Count(count) = version.scale { count as usize } else { 1 };
+    declared_window_ms(&version.spec).is_some()
+        && service.updated_by(version).is_none()
+        && running().count() >= desired
+        && running().all(|instance| instance.is_ready() && !service.is_outdated(instance, version))
 }
 
 /// Returns whether a step has succeeded, or an instance of another service has become ready.

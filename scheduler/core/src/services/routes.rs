@@ -7,6 +7,7 @@ use platform_state::ingress::{Command, Host};
 use statemachine::Time;
 
 use super::command::Rejection;
+use super::handover::{Address, is_shared};
 use crate::event::{Event, apply};
 use crate::model::{Path, Service, State};
 use crate::template::Route;
@@ -41,6 +42,7 @@ pub(super) fn check_release(
 
 /// Assigns the new host names of the changed services in `after`, and returns the events that did so.
 pub(super) fn claim_hosts<'a>(
+    before: &State,
     after: &mut State,
     now: Time,
     changed: impl Iterator<Item = &'a Path>,
@@ -70,9 +72,9 @@ pub(super) fn claim_hosts<'a>(
                 apply(after, now, &event);
                 events.push(event);
             }
-            if let Some(other) =
-                users.get(&(host, prefix)).into_iter().flatten().find(|it| **it != id)
-                && !crate::planted("RouteShared")
+            if let Some(other) = users.get(&(host, prefix)).into_iter().flatten().find(|other| {
+                **other != id && !is_shared(before, [id, **other], &Address::of_route(route))
+            }) && !crate::planted("RouteShared")
             {
                 return Err(invalid(format!("{other} already serves {host}{prefix}")));
             }

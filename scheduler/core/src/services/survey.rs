@@ -206,8 +206,11 @@ pub(super) fn survey<'a>(
         let is_unconfirmed = is_serving && !is_in_contact(view.cluster, instance)
             || instance.is_ready() && matches!(condition, Condition::Unreachable(_));
         // The instance of a superseded update may still crash, and must not stand in for those that it was to replace.
-        let delay_ms =
-            probation_ms(view, service, instance).max(if is_outdated { 0 } else { delay_ms });
+        let delay_ms = probation_ms(state, view, service, instance).max(if is_outdated {
+            0
+        } else {
+            delay_ms
+        });
         let is_healthy = is_serving
             && !is_unconfirmed
             && instance

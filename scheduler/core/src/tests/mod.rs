@@ -2,6 +2,7 @@
 
 mod authors;
 mod contact;
+mod container_data;
 mod data;
 mod deployments;
 mod drains;
@@ -9,6 +10,7 @@ mod end_causes;
 mod gangs;
 mod golden;
 mod group_volumes;
+mod handover;
 mod health;
 mod images;
 mod ingress;

@@ -156,7 +156,7 @@ impl Shop {
         self.harness.restart_scheduler();
         request(&mut self.harness, backups::Command::AdvanceTransfer { number, phase })
             .expect("advanced");
-        self.harness.run(4, |_| ());
+        self.harness.run(8, |_| ());
         true
     }
 
@@ -225,6 +225,18 @@ fn a_rollback_with_data_undoes_only_the_latest_release_and_keeps_the_scale() {
             (shop.stage(number), shop.code_and_data()),
             (&Stage::Succeeded, (vec![2, 2], 2))
         );
+    }
+}
+
+#[test]
+fn a_rollback_after_an_automatic_one_stays_at_the_last_good_release() {
+    let mut shop = Shop::new();
+    shop.release(2, TaskState::Finished);
+    shop.release(3, TaskState::Failed);
+    for expected in [2, 1] {
+        shop.roll_back(Choice::default()).expect("accepted");
+        shop.harness.run(10, |_| ());
+        assert_eq!(fingerprints(&shop.harness, "a/web"), [expected]);
     }
 }
 

@@ -16,7 +16,7 @@ use crate::template::{
 use crate::testing::{Harness, definition, path, spec};
 
 /// Builds a monitored service that routes `N.test` to its Nth port.
-fn server(fingerprint: u64, ports: &[u16]) -> Spec {
+pub(super) fn server(fingerprint: u64, ports: &[u16]) -> Spec {
     let route = |(index, port): (usize, &u16)| Route {
         host: format!("{index}.test"),
         port: Some(port.to_string()),
@@ -35,7 +35,7 @@ fn server(fingerprint: u64, ports: &[u16]) -> Spec {
     server
 }
 
-fn stopping_first(fingerprint: u64, has_data: bool) -> Spec {
+pub(super) fn stopping_first(fingerprint: u64, has_data: bool) -> Spec {
     let mut server = server(fingerprint, &[80]);
     (server.update.minimum_healthy_ppm, server.update.maximum_surge_ppm) = (0, 0);
     let mount = Mount {
@@ -53,7 +53,7 @@ fn web(harness: &Harness) -> &Service {
 }
 
 /// Runs agents on which new instances open these ports at once.
-fn run(harness: &mut Harness, seconds: u64, open: &[u16]) {
+pub(super) fn run(harness: &mut Harness, seconds: u64, open: &[u16]) {
     for _ in 0..seconds {
         while let Some((task, state)) = harness.due_reports().pop() {
             let (service, instance) = harness.state().instance_of(&task).expect("an instance");
@@ -76,7 +76,7 @@ fn run(harness: &mut Harness, seconds: u64, open: &[u16]) {
 fn serving(spec: Spec, open: &[u16]) -> Harness {
     let mut harness = Harness::new(&[AGENT]);
     let first = harness.deploy("web", spec, Scale::Count(1));
-    run(&mut harness, 25, open);
+    run(&mut harness, 30, open);
     assert_eq!(end(&harness, first), "succeeded");
     harness
 }
@@ -89,9 +89,9 @@ fn end(harness: &Harness, deployment: Uuid) -> String {
     }
 }
 
-fn fail_newest(harness: &mut Harness, reason: Option<Reason>) {
+pub(super) fn fail_newest(harness: &mut Harness, id: &str, reason: Option<Reason>) {
     let instance = harness
-        .instances("web")
+        .instances(id)
         .into_iter()
         .max_by_key(|instance| instance.version)
         .expect("an instance");
@@ -166,7 +166,7 @@ fn a_crash_fails_the_update_and_the_old_instance_keeps_its_routes() {
     let (old, update) =
         (harness.instances("web"), harness.deploy("web", server(2, &[80]), Scale::Count(1)));
     run(&mut harness, 4, &[80]);
-    fail_newest(&mut harness, None);
+    fail_newest(&mut harness, "web", None);
     run(&mut harness, 10, &[80]);
     assert!(
         end(&harness, update).ends_with("status 1; the previous version of /web keeps serving")
@@ -197,7 +197,7 @@ fn a_service_that_stopped_first_returns_unless_its_data_may_have_changed() {
         harness.report(&old, TaskState::Killed, None);
         harness.pass_ms(1000);
         run(&mut harness, has_started.into(), &[]);
-        fail_newest(&mut harness, (!has_started).then_some(Reason(21)));
+        fail_newest(&mut harness, "web", (!has_started).then_some(Reason(21)));
         run(&mut harness, 4, &[80]);
         assert_eq!(fingerprints(&harness, "web"), [expected]);
         assert_eq!(
@@ -233,7 +233,7 @@ fn an_instance_may_exit_while_its_deployment_restarts_a_dependency() {
     for (database, succeeds) in [(1, false), (2, true)] {
         let (mut harness, mut new) = (serving(server(1, &[80]), &[80]), server(2, &[81]));
         harness.deploy("db", unrouted(1), Scale::Count(1));
-        run(&mut harness, 5, &[80]);
+        run(&mut harness, 7, &[80]);
         new.lifecycle.waits_for =
             vec![Prerequisite { service: "db".into(), until: Milestone::Started }];
         let services = vec![
@@ -243,7 +243,7 @@ fn an_instance_may_exit_while_its_deployment_restarts_a_dependency() {
         let reply = harness.request(&Command::Change(Change { services, ..Change::default() }));
         let Ok(Reply::Deployment { id, .. }) = reply else { panic!("{reply:?}") };
         run(&mut harness, 15, &[80]);
-        fail_newest(&mut harness, None);
+        fail_newest(&mut harness, "web", None);
         run(&mut harness, 30, &[80, 81]);
         assert_eq!(end(&harness, id) == "succeeded", succeeds, "{}", end(&harness, id));
     }
@@ -276,7 +276,7 @@ fn the_previous_version_keeps_scaling_itself_after_a_failed_update() {
         let mut harness = serving(old, &[80]);
         harness.deploy("web", new, Scale::Count(1));
         run(&mut harness, 2, &[80]);
-        fail_newest(&mut harness, None);
+        fail_newest(&mut harness, "web", None);
         run(&mut harness, 15, &[80]);
         let step = Some(ScaleStep {
             from: 1,
@@ -294,5 +294,28 @@ fn the_previous_version_keeps_scaling_itself_after_a_failed_update() {
         assert_eq!(harness.request(&Command::Autoscale(decision)).is_ok(), previous.is_some());
         run(&mut harness, 15, &[80]);
         assert_eq!(fingerprints(&harness, "web"), vec![1; expected]);
+    }
+}
+
+#[test]
+fn a_failed_update_that_lowered_the_maximum_costs_no_instance() {
+    for rolls_back in [false, true] {
+        let settings =
+            Autoscale { min: 1, max: 4, cpus: Some(Amount::of(1.0)), ..Autoscale::default() };
+        let (mut harness, mut old, mut new) =
+            (Harness::new(&[AGENT]), server(1, &[80]), server(2, &[80]));
+        (old.lifecycle.autoscale, new.lifecycle.autoscale) =
+            (Some(settings), Some(Autoscale { max: 1, ..settings }));
+        new.update.rolls_back = rolls_back;
+        harness.deploy("web", old.clone(), Scale::Count(3));
+        run(&mut harness, 7, &[80]);
+        harness.deploy("web", new, Scale::Count(1));
+        run(&mut harness, 5, &[]);
+        fail_newest(&mut harness, "web", None);
+        run(&mut harness, 15, &[80]);
+        assert_eq!(crate::services::autoscale::settings_of(web(&harness)), Some((settings, 3)));
+        harness.deploy("web", old, Scale::Count(1));
+        run(&mut harness, 10, &[80]);
+        assert_eq!(fingerprints(&harness, "web"), [1; 3], "{rolls_back}");
     }
 }

@@ -193,7 +193,7 @@ impl Down {
             await_removal(leader, &leaving, self.timeout.duration()).await?;
             match purged {
                 Some(folder) => {
-                    Box::pin(purge(leader, names, &folder, self.timeout.duration())).await?;
+                    Box::pin(purge(leader, &deployed, &folder, self.timeout.duration())).await?;
                 }
                 None => self.settle_volumes(leader, flags, &names.group(), mounted).await?,
             }

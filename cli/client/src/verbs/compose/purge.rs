@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use compose::Names;
-use routes::types::{ErrorCode, VolumeState, WipeVolumes};
+use routes::types::{ErrorCode, ProjectRecords, VolumeState, WipeVolumes};
 
+use super::project::Deployed;
 use super::records::Records;
 use crate::client::{Leader, ServiceError};
 use crate::say::say;
@@ -72,12 +73,21 @@ pub(super) async fn remove_images(
 /// Deletes the records, volumes, secrets and images of a project whose workloads are removed.
 pub(super) async fn purge(
     leader: &Leader,
-    names: &Names,
+    deployed: &Deployed,
     folder: &str,
     timeout: Duration,
 ) -> anyhow::Result<()> {
+    let names = &deployed.names;
     let (group, started) = (names.group(), Instant::now());
     let mut records = Records::read(leader, names).await?;
+    let mut has_existed = deployed.services.len() + deployed.jobs.len() > 0
+        || records.current != ProjectRecords::default()
+        || leader
+            .call(routes::IMAGES)
+            .await?
+            .images
+            .iter()
+            .any(|image| image.tag.is_some() && image.name.starts_with(folder));
     for service in records.current.homes.clone().keys() {
         records.set_home(service, None).await?;
     }
@@ -110,6 +120,7 @@ pub(super) async fn purge(
     }
     for name in leader.call(routes::SECRETS).await?.secrets.into_iter().map(|secret| secret.name) {
         if name.strip_prefix(folder).is_some_and(|rest| !rest.contains('/')) {
+            has_existed = true;
             is_complete &= report(
                 &format!("secret {name}"),
                 leader.call(routes::REMOVE_SECRET.at(&name)).await,
@@ -121,7 +132,13 @@ pub(super) async fn purge(
         is_complete,
         "other workloads use some of its objects; change those, and repeat the command"
     );
-    say(&format!("deleted the project {group}"));
+    if has_existed || !wiped.is_empty() {
+        say(&format!("deleted the project {group}"));
+    } else {
+        say(&format!(
+            "warning: {group} has no service, job, volume, secret or image; check the name and the namespace"
+        ));
+    }
     Ok(())
 }
 

@@ -74,16 +74,19 @@ async fn read(leader: &Leader, group: &str, number: u64) -> anyhow::Result<Optio
     Ok(leader.call(routes::RELEASES.at(group).query("number", &number)).await?.releases.pop())
 }
 
-/// Fails if something has replaced the definitions of a release.
+/// Fails if a release waits for promotion, or something has replaced its definitions.
 pub(super) async fn ensure_in_place(
     leader: &Leader,
     group: &str,
     number: u64,
 ) -> anyhow::Result<()> {
-    let is_in_place = read(leader, group, number).await?.is_some_and(|release| release.in_place);
+    let release = read(leader, group, number).await?.filter(|release| release.in_place);
+    let release = release.with_context(|| {
+        format!("a later change has replaced release {number}; see `mesolith compose releases`")
+    })?;
     ensure!(
-        is_in_place,
-        "a later change has replaced release {number}; see `mesolith compose releases`"
+        release.state == ReleaseState::Succeeded,
+        "only the canaries of release {number} serve until their promotion; `up --detach` accepts that"
     );
     Ok(())
 }

@@ -10,6 +10,7 @@ use super::control::{Selection, control};
 use super::project::ProjectFlags;
 use super::releases;
 use super::up::Timeout;
+use super::waits::await_removal;
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::backups::{restore, transfers};
@@ -78,13 +79,14 @@ impl Rollback {
             return print_prediction(&planned.plan).map(|()| ExitCode::SUCCESS);
         }
         body.to = planned.restores.filter(|_| !with_data).or(to);
-        releases::follow(
-            leader,
-            &group,
-            &leader.call(route().with(&body)).await?,
-            self.timeout.flags(),
-        )
-        .await
+        let started = leader.call(route().with(&body)).await?;
+        let code = releases::follow(leader, &group, &started, self.timeout.flags()).await?;
+        if code == ExitCode::SUCCESS {
+            let deployed = flags.deployed(leader).await?;
+            await_removal(leader, &deployed.leaving().collect::<Vec<_>>(), self.timeout.duration())
+                .await?;
+        }
+        Ok(code)
     }
 
     /// Undoes what older masters or an older CLI have deployed. The leader has no release for that, so the client takes each step.

@@ -49,7 +49,7 @@ pub(super) struct Up {
     #[arg(long, short)]
     detach: bool,
 
-    /// Like --detach, but also wait until the unchanged services are healthy
+    /// Like --detach, but also wait until the unchanged services are healthy, and exit with 1 if canaries wait for promotion
     #[arg(long)]
     wait: bool,
 
@@ -132,17 +132,19 @@ impl Up {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let project = flags.load(&self.services)?;
+        let deletions = self.scope.deletions(&project.directory)?;
         let target = Target {
             namespace: flags.namespace.clone(),
             services: self.services.clone(),
             skips_dependencies: self.no_deps,
             creates_external: self.create_external,
-            deletes_missing: self.scope.delete_missing,
+            deletes_missing: deletions.clone(),
             scales: self.scale.clone(),
             ..Target::default()
         };
         let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
         let stack = Stack::prepare(leader, &project, target, policy).await?;
+        super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let stack = self.recreate.apply(stack, &self.services)?;
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
@@ -164,7 +166,7 @@ impl Up {
         };
         check_writers(leader, &stack, &deployed, &request.remove).await?;
         ensure_allowed(&plan.services, &changes.jobs)?;
-        self.scope.apply(leader, &deployed.names, self.dry_run).await?;
+        self.scope.apply(leader, &deployed.names, &stack.workloads, self.dry_run).await?;
         if self.dry_run {
             print_plan(&stack, &plan, &changes, &request.remove_jobs)?;
             return Ok(ExitCode::SUCCESS);
@@ -191,7 +193,7 @@ impl Up {
         if code != ExitCode::SUCCESS {
             return Ok(code);
         }
-        self.settle(leader, &deployed, &services).await?;
+        self.settle(leader, &deployed, &request.remove, &services).await?;
         if let Some(number) = release.filter(|_| self.wait) {
             releases::ensure_in_place(leader, &group, number).await?;
         }
@@ -224,17 +226,17 @@ impl Up {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Waits as the flags request: for the orphans that were already being removed, and until the services are healthy.
+    /// Waits as the flags request: for the removal of the orphans, and until the services are healthy.
     async fn settle(
         &self,
         leader: &Leader,
         deployed: &Deployed,
+        dropped: &[String],
         services: &[&Workload],
     ) -> anyhow::Result<()> {
-        if self.remove_orphans {
-            let leaving: Vec<_> = deployed.leaving().filter(|it| deployed.is_orphan(it)).collect();
-            await_removal(leader, &leaving, self.timeout.duration()).await?;
-        }
+        let earlier = deployed.leaving().filter(|id| self.remove_orphans && deployed.is_orphan(id));
+        let leaving: Vec<_> = earlier.chain(dropped.iter().map(String::as_str)).collect();
+        await_removal(leader, &leaving, self.timeout.duration()).await?;
         if self.wait {
             wait_until_healthy(leader, services, self.timeout.duration()).await?;
         }

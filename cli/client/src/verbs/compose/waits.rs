@@ -31,7 +31,7 @@ pub(super) async fn wait_until_healthy(
     }
 }
 
-/// Waits for the services that an earlier command has begun to remove.
+/// Waits for the services that are being removed by a release that has succeeded, or by an earlier command.
 pub(super) async fn await_removal(
     leader: &Leader,
     ids: &[&str],
@@ -39,9 +39,12 @@ pub(super) async fn await_removal(
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     for id in ids {
-        say(&format!("waiting for the removal of {id}"));
+        let mut notice = Some(format!("waiting for the removal of {id}"));
         let is_leaving = |it: &ServiceSummary| it.id == *id && it.state == ServiceState::Removing;
         while leader.call(routes::SERVICES).await?.services.iter().any(is_leaving) {
+            if let Some(notice) = notice.take() {
+                say(&notice);
+            }
             ensure!(
                 started.elapsed() < timeout,
                 "{id} is still being removed; see `mesolith service show {id}`"

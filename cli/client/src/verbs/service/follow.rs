@@ -11,6 +11,7 @@ use routes::types::{
     Deployment, DeploymentProgress, DeploymentState, Failure, ReasonCode, ServiceState,
     ServiceSummary,
 };
+use task_logs::api::Query;
 
 use super::delays::Delays;
 use crate::client::{Leader, ServiceError};
@@ -196,17 +197,33 @@ async fn print_failed_check(leader: &Leader, id: &str) {
     }
 }
 
+/// Returns the framework and the id of a service's failed task, if it can have output.
+async fn failed_task(
+    leader: &Leader,
+    id: &str,
+    deployment: &Deployment,
+) -> anyhow::Result<Option<(String, String)>> {
+    let service = match leader.call(routes::SERVICE.at(id)).await {
+        // The rollback of a rename has removed the service.
+        Err(error) if ServiceError::is_not_found(&error) => {
+            let query = Query { workloads: vec![id.to_owned()], tail: Some(1), ..Query::default() };
+            let mut page = leader.call(routes::LOGS.with(&query)).await?;
+            return Ok(page.entries.pop().map(|entry| (page.framework_id, entry.task)));
+        }
+        service => service?,
+    };
+    // A task that the master rejected has no sandbox.
+    let failure =
+        failure(&service.summary, deployment).filter(|failure| failure.state != "TASK_ERROR");
+    Ok(failure.map(|failure| (service.framework_id.unwrap_or_default(), failure.task_id.clone())))
+}
+
 /// Prints the end of the output of a service's failed task. An error does not change the deployment's result.
 async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
     let print = async {
-        let service = leader.call(routes::SERVICE.at(id)).await?;
-        // A task that the master rejected has no sandbox.
-        if let Some(failure) =
-            failure(&service.summary, deployment).filter(|it| it.state != "TASK_ERROR")
-        {
-            let framework = service.framework_id.as_deref().unwrap_or_default();
-            let task = Listed { id: failure.task_id.clone(), has_ended: true, agent: None };
-            TaskOutput::print_once(leader, framework, &[task], Some(OUTPUT_LINES)).await?;
+        if let Some((framework, id)) = failed_task(leader, id, deployment).await? {
+            let task = Listed { id, has_ended: true, agent: None };
+            TaskOutput::print_once(leader, &framework, &[task], Some(OUTPUT_LINES)).await?;
         }
         anyhow::Ok(())
     };

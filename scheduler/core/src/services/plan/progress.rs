@@ -2,7 +2,7 @@
 
 use super::{Hold, Planner};
 use crate::model::Scale;
-use crate::services::monitor::window_ms;
+use crate::services::monitor::{is_on_trial, window_ms};
 use crate::services::survey::{Condition, Member, Standing, is_replaced_in_place};
 
 impl Planner<'_> {
@@ -16,8 +16,8 @@ impl Planner<'_> {
         let in_place = is_replaced_in_place(self.service, self.target);
         self.plan.healthy = self.count(|it| self.is_updated(it) && it.is_healthy);
         self.plan.unconfirmed = self.count(|it| self.is_updated(it) && it.is_unconfirmed);
-        self.plan.is_monitoring = self.service.updated_by(self.target).is_some()
-            && window_ms(self.view, &self.target.spec).is_some()
+        self.plan.is_monitoring = window_ms(self.view, &self.target.spec).is_some()
+            && is_on_trial(self.state, self.service, self.target)
             && self.members.iter().any(|new| {
                 self.is_updated(new) && new.is_serving && !new.is_healthy && !new.is_unconfirmed
             });
