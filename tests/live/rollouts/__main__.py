@@ -2,7 +2,6 @@
 
 import os
 import random
-import subprocess
 import sys
 import traceback
 from collections import Counter
@@ -13,10 +12,10 @@ from contained import private_hosts
 
 from rollouts import generate, swarm
 from rollouts.generate import BEHAVIORS, Release, Shape
-from rollouts.play import Project, Team
+from rollouts.play import DOWN, Project, Team
 from rollouts.programs import DJANGO, GITEA, TINY, save_images
 
-CONCURRENT_SEQUENCES = int(os.environ.get("ROLLOUT_JOBS", "12"))
+CONCURRENT_SEQUENCES = int(os.environ.get("ROLLOUT_JOBS", "10"))
 Sequence = tuple[Project, list[Release]]
 
 
@@ -37,9 +36,9 @@ def passes(sequence: Sequence) -> bool:
     project, releases = sequence
     try:
         project.play(releases)
-    except (AssertionError, subprocess.TimeoutExpired):
+    except Exception:  # noqa: BLE001 (one sequence must not end the others)
         print(project.directory, project.shape, *releases, traceback.format_exc(limit=-2), sep="\n  ", flush=True)
-        project.start("down", "down", "--volumes").wait()
+        project.start("down", *DOWN).wait()
         return False
     print(f"  {project.name} passes: {dict(project.counts)}", flush=True)
     return True
@@ -57,7 +56,7 @@ def main(mesolith: str, directory: Path, mode: str, seeds: list[int]) -> None:
             results = list(pool.map(passes, planned))
         counts = sum((project.counts for project, _ in planned), Counter(failovers=len(team.failovers)))
         print(f"  {sum(results)} of {len(results)} sequences pass: {dict(sorted(counts.items()))}")
-        assert all(results)
+        assert all(results), [project.name for (project, _), has_passed in zip(planned, results, strict=True) if not has_passed]
 
 
 main(sys.argv[1], Path(sys.argv[2]), sys.argv[3], list(map(int, sys.argv[4:])))

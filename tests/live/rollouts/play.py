@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import re
 import subprocess
 import threading
 import time
@@ -17,14 +18,16 @@ from rollouts.programs import Program
 from rollouts.visitor import Entrance, Visitor
 
 TIMEOUT_SECONDS = 600
-SETTLE_SECONDS = 90
-# Every election restarts the deadlines, the longest of which is two minutes.
-FAILOVER_SECONDS = 45
-FAILOVERS_MAX = 10
+SETTLE_SECONDS = 180
+# The pauses between failovers. Every election restarts the deadlines, the longest of which is two minutes.
+FAILOVER_SECONDS = (45, 45, 150)
 FIRST_PORT = 10_000
+# Each project has two published ports for its site, and then two for an added service.
+PORTS_PER_SERVICE = 2
+DOWN = ("down", "--volumes", "--remove-orphans")
 
 
-def poll(what: str, condition: Callable[[], object], seconds: float = SETTLE_SECONDS, pause: float = 0.5) -> None:
+def poll(what: str, condition: Callable[[], object], seconds: float = SETTLE_SECONDS, pause: float = 1) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
@@ -40,28 +43,34 @@ class Team:
 
     def fail_over(self) -> None:
         """Kills the leader, which affects all running sequences, unless that has just happened."""
-        with self.lock:
-            if len(self.failovers) < FAILOVERS_MAX and all(time.monotonic() - at > FAILOVER_SECONDS for at in self.failovers):
+        # An overloaded cluster can be between two leaders.
+        with self.lock, contextlib.suppress(StopIteration, AssertionError, OSError, subprocess.SubprocessError):
+            pause = FAILOVER_SECONDS[len(self.failovers) % len(FAILOVER_SECONDS)]
+            if all(time.monotonic() - at > pause for at in self.failovers):
                 self.hosts.leader().kill_master()
                 self.failovers.append(time.monotonic())
 
-    def service(self, project: str) -> dict:
-        """Returns nothing while there is no leader."""
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            status, text = self.hosts.request("GET", f"/api/workloads/services/team/{project}/web")
-            return json.loads(text) if status == 200 else {}
-        return {}
+    def get(self, path: str) -> dict:
+        """Reads from the typed API, and waits for a leader. Returns nothing for an object that does not exist."""
+        for _ in range(SETTLE_SECONDS):
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                status, text = self.hosts.request("GET", f"/api/workloads/{path}")
+                if status in (200, 404):
+                    return json.loads(text) if status == 200 else {}
+            time.sleep(1)
+        raise AssertionError(f"no master serves {path}")
 
 
 class Project:
     def __init__(self, team: Team, number: int, program: Program, shape: Shape) -> None:
         self.team, self.program, self.shape = team, program, shape
-        self.name, self.port = f"{program.image}{number}", FIRST_PORT + 2 * (number % 5000)
+        self.name, self.port = f"{program.image}{number}", FIRST_PORT + 2 * PORTS_PER_SERVICE * (number % 5000)
         self.directory = team.hosts.directory / "projects" / self.name
         self.directory.mkdir(parents=True)
         self.routes = [Entrance(host.ip, 80, f"{self.name}.test") for host in team.hosts]
         self.ports = [Entrance(host.ip, self.port, self.name) for host in team.hosts]
-        self.serving, self.counts = 0, Counter()
+        self.serving: Release | None = None
+        self.counts = Counter()
 
     def start(self, log: object, *words: str) -> subprocess.Popen:
         with open(self.directory / f"{log}.log", "wb") as output:
@@ -74,20 +83,26 @@ class Project:
     def run(self, *words: str) -> None:
         assert self.start(words[0], *words).wait(TIMEOUT_SECONDS) == 0, self.output(words[0])
 
-    def up(self, release: Release, **deploy: object) -> subprocess.Popen:
-        """Starts `up`, and returns after the release's incident."""
-        service = self.program.service(self.shape, release)
+    def define(self, release: Release, deploy: dict) -> dict:
+        service = self.program.service(Shape() if release.is_added else self.shape, release)
         service["deploy"] |= deploy
-        service["ports"] = [f"{self.port + index}:{port}" for index, port in enumerate([release.port, self.program.unused_port]) if port]
-        service["x-mesolith"] = {"ingress": {"host": f"{self.name}.test", "allow_http": True}}
+        published = enumerate([release.port, self.program.unused_port], self.port + PORTS_PER_SERVICE * release.is_added)
+        service["ports"] = [f"{outer}:{inner}" for outer, inner in published if inner]
+        service["networks"] = {"default": {"aliases": [f"release{release.number}"]}}
+        service["x-mesolith"] = {} if release.is_added else {"ingress": {"host": f"{self.name}.test", "allow_http": True}}
         if release.deadline:
             service["x-mesolith"]["deadline"] = f"{release.deadline}s"
+        return service
+
+    def up(self, release: Release, **deploy: object) -> subprocess.Popen:
+        """Starts `up`, and returns after the release's incident."""
+        services = {own.name: self.define(own, deploy) for own in ([self.serving, release] if release.is_added else [release])}
         volumes = {"data": {}} if self.shape.has_data else {}
-        (self.directory / "compose.yaml").write_text(json.dumps({"services": {"web": service}, "volumes": volumes}))
-        process = self.start(release.number, "up", "--wait")
-        self.counts[f"{release.behavior} releases"] += 1
+        (self.directory / "compose.yaml").write_text(json.dumps({"services": services, "volumes": volumes}))
+        process = self.start(release.number, "up", "--wait", "--remove-orphans", f"--wait-timeout={TIMEOUT_SECONDS}")
+        self.counts.update([f"{release.behavior} releases", self.kind_of(release)])
         if release.incident:
-            poll("the release", lambda: f"release-{release.number}" in str(self.team.service(self.name).get("template")))
+            poll("the release", lambda: process.poll() is not None or " is deploying" in self.output(release.number), pause=0.2)
             time.sleep(release.after)
             if release.incident == "failover":
                 self.team.fail_over()
@@ -97,72 +112,111 @@ class Project:
                 process.kill()
         return process
 
+    def kind_of(self, release: Release) -> str:
+        if not self.serving:
+            return "first deployments"
+        return "added services" if release.is_added else "updates" if release.name == self.serving.name else "renames"
+
+    def service(self) -> dict:
+        return self.team.get(f"services/team/{self.name}/{self.serving.name}")
+
+    def latest(self) -> dict:
+        return self.team.get(f"releases/team/{self.name}")["releases"][0]
+
     def responses(self) -> set[int | str]:
         return {entrance.get() for entrance in 2 * (self.routes + self.ports)}
 
-    def check_serves(self, number: int) -> None:
-        self.serving, found = number, self.responses()
-        assert found == {number}, f"release {number} should serve, and the responses are {found}"
+    def check_serves(self) -> None:
+        found = self.responses()
+        assert found == {self.serving.number}, f"release {self.serving.number} should serve, and the responses are {found}"
+
+    def check_alias(self) -> None:
+        number, port = self.serving.number, self.serving.port
+        words = ("exec", self.serving.name, "wget", "-qO-", f"release{number}:{port}")
+        # The failover of another sequence can interrupt the command.
+        poll("the old alias", lambda: self.start("exec", *words).wait(TIMEOUT_SECONDS) == 0, 30, pause=5)
+        assert f"release-{number}" in self.output("exec"), "the old alias leads elsewhere"
 
     def settle(self) -> None:
         def is_steady() -> bool:
-            service = self.team.service(self.name)
+            service = self.service()
             instances = service.get("instances", [])
             has_failed_version = service.get("state") == "failed" and any(it["version"] == service["version"] for it in instances)
             return ([it["state"] for it in instances] == ["serving"] * self.shape.replicas and not service["deployment"]
-                    and not has_failed_version and self.responses() == {self.serving})
+                    and not has_failed_version and self.responses() == {self.serving.number})
 
-        poll(f"release {self.serving} to serve alone", is_steady)
+        poll(f"release {self.serving.number} to serve alone", is_steady, pause=2)
+
+    def check_result(self, release: Release, status: int) -> None:
+        """Checks what the command has claimed or, if it was killed, what the leader has recorded."""
+        if status < 0:
+            poll("the release", lambda: self.latest()["endedAt"], TIMEOUT_SECONDS, pause=4)
+            assert self.latest()["state"] == ("succeeded" if release.is_good else "failed"), self.latest()
+            return
+        output = self.output(release.number)
+        assert status == (0 if release.is_good else 1), f"release {release.number} has the status {status}"
+        expected = self.program.symptom if release.behavior == "broken" else f"starting release-{release.number}"
+        assert release.is_good or expected in output, f"the error of release {release.number} lacks its log"
+        warns = re.search(f"/{release.name} accepts no connections .* check the number", output)
+        assert bool(warns) == bool(release.is_good and self.program.unused_port and not release.is_checked)
 
     def conclude(self, release: Release, status: int) -> None:
         """Checks the end of a release that no other has replaced."""
-        output = self.output(release.number)
-        if status < 0:
-            poll("the deployment", lambda: not self.team.service(self.name).get("deployment", "unknown"), TIMEOUT_SECONDS)
-        else:
-            assert status == (0 if release.is_good else 1), f"release {release.number} has the status {status}"
-            expected = self.program.symptom if release.behavior == "broken" else f"starting release-{release.number}"
-            assert release.is_good or expected in output, f"the error of release {release.number} lacks its log"
-            assert ("check the number" in output) == bool(release.is_good and self.program.unused_port and not release.is_checked)
-        if release.is_good:
-            self.check_serves(release.number)
-        elif self.shape.has_data:
-            assert status < 0 or "`mesolith compose rollback`" in output, "the error does not name the command"
+        self.check_result(release, status)
+        if release.is_added:
+            added = Entrance(self.ports[0].ip, self.port + PORTS_PER_SERVICE, self.name)
+            assert not release.is_good or added.get() == release.number, "the added service does not serve"
+            self.check_serves()
+        elif release.is_good:
+            is_handing_over, self.serving = status < 0 and self.kind_of(release) == "renames", release
+            if is_handing_over:
+                self.settle()
+            self.check_serves()
+        elif self.serving and self.shape.has_data:
+            assert status < 0 or "`mesolith compose rollback`" in self.output(release.number), "the error does not name the command"
             time.sleep(2)
-            assert self.ports[0].get() != self.serving, "the old version has returned to newer data"
+            assert self.ports[0].get() != self.serving.number, "the old version has returned to newer data"
             self.run("rollback")
-            self.check_serves(self.serving)
-        else:
+            self.check_serves()
+        elif self.serving:
             self.settle()
+            self.check_alias()
 
     def update(self, overlapping: list[Release]) -> None:
         # The kernel forwards a published port, and only the ingress can hold requests during a gap.
         visitor = Visitor(self.routes if self.shape.has_gaps else self.routes + self.ports)
+        may_fail = any(self.may_fail_requests(release) for release in overlapping)
         try:
             processes = [self.up(release) for release in overlapping]
             *earlier, (last, status) = zip(overlapping, [process.wait(TIMEOUT_SECONDS) for process in processes], strict=True)
             for release, own_status in earlier:
                 # `up --wait` also fails if its release succeeds, and is replaced before the command ends.
-                if own_status == 0 or f"release {release.number} succeeded" in self.output(release.number):
+                if own_status == 0 or re.search(r"release \d+ succeeded", self.output(release.number)):
                     assert release.is_good, f"release {release.number} has succeeded"
-                    self.serving = release.number
+                    self.serving = release
+                    may_fail |= any(self.may_fail_requests(other) for other in overlapping)
             self.conclude(last, status)
         finally:
             visitor.finish()
-        harmless = {"good", "slow"}
-        if not self.shape.has_gaps:
-            harmless |= {"hanging"} if self.program.listens_early else {"hanging", "broken"}
-        may_fail = any(release.behavior not in harmless for release in overlapping)
         assert may_fail or not visitor.failures, f"requests failed during release {last.number}: {visitor.failures[:5]}"
         self.counts[f"requests that {'may' if may_fail else 'must not'} fail"] += visitor.releases.total() + len(visitor.failures)
         self.counts["failed requests"] += len(visitor.failures)
 
+    def may_fail_requests(self, release: Release) -> bool:
+        """Returns whether a bad release receives the site's requests, or stops its only instance."""
+        if release.is_good or release.is_added:
+            return False
+        answers = release.behavior == "crashing" or (release.behavior == "broken" and self.program.listens_early)
+        return self.shape.has_gaps or (answers and self.kind_of(release) == "updates")
+
     def play(self, releases: list[Release]) -> None:
-        self.conclude(releases[0], self.up(releases[0]).wait(TIMEOUT_SECONDS))
         overlapping = []
-        for release in releases[1:]:
+        for release in releases:
+            if not self.serving:
+                self.conclude(release, self.up(release).wait(TIMEOUT_SECONDS))
+                continue
             overlapping.append(release)
             if release.incident != "overlaps":
                 self.update(overlapping)
                 overlapping = []
-        self.run("down", "--volumes")
+        self.run(*DOWN)

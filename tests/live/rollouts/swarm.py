@@ -84,9 +84,9 @@ class Swarm:
 def update(project: Project, case: Case) -> Result:
     first, second = (project.up(release, **case.settings()).wait(TIMEOUT_SECONDS) for release in case.releases())
     assert first == 0, project.output(1)
-    project.serving = 1 if second else 2
+    project.serving = case.releases()[0 if second else 1]
     project.settle()
-    is_rolled_back = "release-1" in str(project.team.service(project.name)["template"])
+    is_rolled_back = "release-1" in str(project.service()["template"])
     result = "rolled back" if is_rolled_back else "failed" if second else "succeeded", project.responses()
     project.run("down")
     return result

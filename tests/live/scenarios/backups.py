@@ -45,8 +45,8 @@ class Shop:
     def up(self, *flags: str, **keys: Any) -> None:
         db = {"image": "mesolith.internal/team/plain:1", "init": True, "restart": "always", "stop_grace_period": "0s"}
         db |= {"command": ["sh", "-c", WRITER], "volumes": ["data:/a", "log:/b", "/anonymous"]}
-        db |= {"labels": {"mesolith.backup.dump": "date >/b/dump"}}
-        idle = {key: db[key] for key in ("image", "restart", "stop_grace_period")} | {"command": ["sleep", "1000000"]}
+        db |= {"labels": {"mesolith.backup.dump": "date >/b/dump"}, "x-mesolith": {"monitor": "0s"}}
+        idle = {key: db[key] for key in ("image", "restart", "stop_grace_period", "x-mesolith")} | {"command": ["sleep", "1000000"]}
         project = {"name": "shop", "services": {"db": db | keys, "idle": idle}, "volumes": {"data": {}, "log": {}}}
         (self.directory / "compose.yaml").write_text(json.dumps(project))
         self.compose("up", "--wait", *flags)

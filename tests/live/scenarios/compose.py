@@ -26,6 +26,7 @@ FILE = """
 x-common: &common
   image: plain
   init: true
+  x-mesolith: {monitor: 0s}
 services:
   row_store:
     <<: *common
@@ -38,6 +39,7 @@ services:
     <<: *common
     command: sh -c 'echo "migrated-$$RELEASE" | nc row_store 5432; exit ${MIGRATION_STATUS:-0}'
     environment: [RELEASE]
+    x-mesolith: {}
     networks: [back]
     depends_on: {row_store: {condition: service_healthy}}
   web:
@@ -133,7 +135,7 @@ def check_wrong_values(project: Project) -> None:
         project.write({"compose.yaml": FILE.replace("user: app", line)})
         for flag in ("--dry-run", "-d"):
             error = project.run("compose", "up", flag, status=1).stderr
-            assert f"compose.yaml:8: services.row_store.{key}: " in error, error
+            assert f"compose.yaml:9: services.row_store.{key}: " in error, error
     project.write({"compose.yaml": FILE})
     assert (project.changes(), project.instances("row-store")) == before
 
@@ -163,6 +165,8 @@ def check_updates(project: Project) -> None:
     assert "rolling back" in project.run("compose", "up", "-d", status=1, SERVER="false").stderr
     assert project.instances("web") == second
     rows = project.rows()
+    project.run("compose", "rollback")
+    assert project.instances("web") == second, "the failed release was the one to undo"
     project.run("compose", "rollback")
     assert (project.page(), project.read("web", "/run/secrets/password")) == ((200, "one"), "first")
     assert project.read("reader", "/home/app/seed").split() == rows and project.instances("row-store") == store

@@ -61,6 +61,7 @@ class Project:
         return self.run("exec", "-u", "root", "db", "sh", "-c", script).decode()
 
     def up(self, services: dict, *flags: str) -> None:
+        services = {name: {"x-mesolith": {"monitor": "0s"}} | service for name, service in services.items()}
         (self.directory / "compose.yaml").write_text(json.dumps({"services": services}))
         self.run("up", "--wait", *flags)
 

@@ -89,7 +89,8 @@ def pause(site: Site, data: Path) -> None:
 
 def application(site: Site) -> None:
     file = site.directory / "compose.yaml"
-    file.write_text(json.dumps({"name": "zebra", "services": {"web": {"image": "plain", "command": "sleep 1000"}}}))
+    web = {"image": "plain", "command": "sleep 1000", "x-mesolith": {"monitor": "0s"}}
+    file.write_text(json.dumps({"name": "zebra", "services": {"web": web}}))
     site.ann.run("compose", "-f", file, "up", "--wait")
 
 
