@@ -45,9 +45,10 @@ impl Reservations {
                     Grouping::Total => [""; 3],
                 };
                 let sum = all.0.entry(names.map(str::to_owned)).or_default();
-                sum.cpus = (sum.cpus * 1000.0 + task.resources.scalar(&Name::Cpus).0 as f64)
-                    .round()
-                    / 1000.0;
+                // Revocable CPUs are part of another task's reservation.
+                let regular = task.resources.filtered(|resource| !resource.revocable);
+                sum.cpus =
+                    (sum.cpus * 1000.0 + regular.scalar(&Name::Cpus).0 as f64).round() / 1000.0;
                 sum.memory_bytes = sum.memory_bytes.saturating_add(
                     (task.resources.scalar(&Name::Mem).to_f64() * 1_048_576.0) as u64,
                 );

@@ -17,6 +17,8 @@ pub(crate) struct RoleView {
     /// The resources of tasks and executors, and lingering resources of removed frameworks.
     pub(crate) allocated: Quantities,
     pub(crate) offered: Quantities,
+    /// The part of `allocated` and `offered` that is revocable.
+    pub(crate) revocable: Quantities,
     pub(crate) reserved: Quantities,
     /// The reserved or used resources that count against quota. Offers do not, because they can be rescinded.
     pub(crate) consumed: Quantities,
@@ -35,9 +37,11 @@ pub(crate) fn roles(state: &State, permissions: &Permissions) -> BTreeMap<Role, 
     let agents = state.agents.values().map(|agent| &**agent);
     for (role, allocated) in used(state.tasks.values(), state.executors.values(), agents) {
         let counted = Quantities::of(allocated.iter().filter(|it| quota::counts(it)));
+        let revocable = Quantities::of(allocated.iter().filter(|resource| resource.revocable));
         let allocated = Quantities::of(&allocated);
         upwards(&mut roles, &role, |view| {
             view.allocated.add_all(&allocated);
+            view.revocable.add_all(&revocable);
             view.consumed.add_all(&counted);
         });
     }
@@ -50,8 +54,12 @@ pub(crate) fn roles(state: &State, permissions: &Permissions) -> BTreeMap<Role, 
         }
     }
     for (role, offered) in offered(state, state.offers.keys()) {
+        let revocable = Quantities::of(offered.iter().filter(|resource| resource.revocable));
         let offered = Quantities::of(&offered);
-        upwards(&mut roles, &role, |view| view.offered.add_all(&offered));
+        upwards(&mut roles, &role, |view| {
+            view.offered.add_all(&offered);
+            view.revocable.add_all(&revocable);
+        });
     }
     for (role, reserved) in &state.book.reserved {
         upwards(&mut roles, role, |view| {

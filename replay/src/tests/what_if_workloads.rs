@@ -5,7 +5,9 @@ use scheduler_core::Event;
 use scheduler_core::model::{JobSpec, Scale, Spec, Trigger};
 use scheduler_core::template::{ClusterNetwork, Container, Network, Template};
 use scheduler_core::testing::{Harness, job_spec, spec};
-use statemachine::{Settings, TaskState};
+use statemachine::agent::Oversubscribe;
+use statemachine::testing::{resources, revocable};
+use statemachine::{AgentId, Settings, TaskState};
 use tempfile::TempDir;
 
 use super::workloads::Recording;
@@ -139,4 +141,44 @@ fn a_service_that_loses_its_hosts_waits() {
     let web =
         outlook.workloads.iter().find(|workload| workload.name == "/web").expect("it is listed");
     assert_eq!((web.happened.waiting, web.would_have.waiting), (0, 2), "{outlook}");
+}
+
+#[test]
+fn lent_cpus_count_once_and_omitted_memory_is_reported() {
+    let (mut recording, agent) = (Recording::new(), AgentId(1));
+    recording.step(|harness| {
+        let mut hello = harness.host.world.hello(None, "cpus:2;mem:4096");
+        hello.description.hostname = "lender".into();
+        hello.description.capabilities.0 |= task_preparation::Policy::denying([]).0;
+        harness.call(hello);
+        add_hosts(harness, 1);
+    });
+    recording.step(|harness| harness.start_job("owner", array("shop", 4)));
+    recording.step(|harness| {
+        let session = harness.cluster().agents[&agent].session().expect("connected");
+        harness.call(Oversubscribe { agent, session, estimate: revocable(&resources("cpus:2")) });
+        let overuse = platform_state::usage::Overuse { millicpus: 0, memory_mb: 64 };
+        let measured =
+            platform_state::usage::Command::RecordOveruse { agent, role: "shop".into(), overuse };
+        harness
+            .request(&scheduler_core::services::Command::Platform(measured.into()))
+            .expect("accepted");
+        let mut job = array("lab", 2);
+        job.policy.is_preemptible = true;
+        harness.start_job("borrower", job);
+    });
+    for _ in 0..12 {
+        recording.step(|harness| harness.pass_ms(0));
+    }
+    recording.step(|harness| harness.define_job("last", job_spec()));
+    let (_dir, journal) = recording.finish();
+    let forecast = predict(&journal, 1, 0, &[]).forecast;
+    for measures in [&forecast.happened, &forecast.would_have] {
+        let lab = measures.shares.iter().find(|share| share.role == "lab").expect("it is listed");
+        assert!(
+            lab.waits.launched == 2 && lab.end < 0.2 && measures.usage[0].mean <= 1.0,
+            "{forecast}"
+        );
+    }
+    assert_eq!(predict(&journal, 1, 0, &["lender"]).omitted_memory_mb, 64);
 }

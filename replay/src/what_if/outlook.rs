@@ -8,7 +8,7 @@ use history::moment::{self, Moment};
 use serde::Serialize;
 use statemachine::allocator::Allocate;
 use statemachine::quota::Amounts;
-use statemachine::resources::{Quantities, Resource, Value};
+use statemachine::resources::{Name, Quantities, Resource, Value};
 use statemachine::{AgentId, FrameworkId, Settings, State, Time};
 
 use super::fleet::Fleet;
@@ -39,6 +39,8 @@ pub struct Outlook {
     pub workloads: Vec<WorkloadWaits>,
     /// The number of simulated tasks of jobs whose run time is not recorded.
     pub estimated_tasks: usize,
+    /// What services used above their reservations on the removed agents, at most. The simulation does not move that memory.
+    pub omitted_memory_mb: u64,
     /// Why recorded requests had no effect in the simulation.
     pub rejected_requests: Vec<String>,
 }
@@ -119,7 +121,9 @@ impl Scenario {
         };
         let (estimated_tasks, rejected_requests) =
             engine.map(|engine| (engine.estimates, engine.rejections)).unwrap_or_default();
-        Ok(Outlook { forecast, workloads, estimated_tasks, rejected_requests })
+        let peaks = record.script.overuse_mb.iter().filter(|(agent, _)| fleet.gone.contains(agent));
+        let omitted_memory_mb = peaks.map(|(_, megabytes)| megabytes).sum();
+        Ok(Outlook { forecast, workloads, estimated_tasks, omitted_memory_mb, rejected_requests })
     }
 }
 
@@ -128,13 +132,15 @@ type RunsByWorkload = BTreeMap<Arc<str>, Vec<Run>>;
 /// Gives the instances and tasks that were requested by `until` the form in which all runs are measured.
 fn by_workload(ledger: &Ledger, until: Time) -> RunsByWorkload {
     let mut runs = RunsByWorkload::new();
-    for Unit { workload, needs, wanted, held, count } in
+    for Unit { workload, needs, wanted, held, tasks, count } in
         ledger.units().into_iter().filter(|unit| unit.wanted <= Some(until))
     {
-        let mut sum = Quantities::default();
+        let is_borrower = tasks.iter().any(|task| ledger.revocable.contains(task));
+        let (mut sum, mut cpus) = (Quantities::default(), Quantities::default());
         for (name, amount) in needs.total().named() {
             let (value, reservations) = (Value::Scalar(amount), Arc::default());
-            sum.add(&Resource {
+            let part = if is_borrower && name == Name::Cpus { &mut cpus } else { &mut sum };
+            part.add(&Resource {
                 name,
                 value,
                 reservations,
@@ -147,17 +153,21 @@ fn by_workload(ledger: &Ledger, until: Time) -> RunsByWorkload {
         // Only the simulated frameworks read these.
         let (framework, agent, known) = (FrameworkId(0), AgentId(0), None);
         let (role, wanted) = (needs.role.clone(), wanted.unwrap_or_default());
-        runs.entry(workload).or_default().push(Run {
-            framework,
-            role,
-            needs: Amounts::new(),
-            sum,
-            wanted,
-            held,
-            agent,
-            known,
-            count,
+        let run =
+            Run { framework, role, needs: Amounts::new(), sum, wanted, held, agent, known, count };
+        // Revocable CPUs count for their lender. This run has the regular CPUs of the other attempts, and no wait.
+        let regular = is_borrower.then(|| {
+            let attempts =
+                run.held.iter().zip(&tasks).filter(|(_, task)| !ledger.revocable.contains(*task));
+            Run {
+                sum: cpus,
+                wanted: Time(0),
+                held: attempts.map(|(interval, _)| *interval).collect(),
+                count: 0,
+                ..run.clone()
+            }
         });
+        runs.entry(workload).or_default().extend([run].into_iter().chain(regular));
     }
     runs
 }

@@ -80,6 +80,9 @@ pub(super) fn read(
         reader.record.last = place.index;
     }
     reader.record.exclusions = periods(journal, start.index, reader.record.last)?;
+    for task in start.state.tasks.values() {
+        reader.record.script.ledger.note_resources(&task.key.task, &task.resources);
+    }
     reader.record.script.finish(reader.record.to);
     reader.record.agents = reader.state.cluster.agents;
     // The period can begin before the first election, which names the cluster.
@@ -195,6 +198,7 @@ impl WorkloadReader {
                 }
             }
             Event::TaskLaunched(event) => {
+                self.record.script.ledger.note_resources(&event.key.task, &event.resources);
                 let mut needs = event.resources.clone();
                 event.new_executor.iter().for_each(|it| needs.add_all(&it.resources));
                 let client = (event.key.framework, &event.role);

@@ -61,10 +61,16 @@ def check_reservation(site: Site) -> None:
         return [int((group / "cpu.idle").read_text()) for group in groups(site, "cpu", task)]
 
     wait("the borrowers", lambda: running(site, "spare") == 4 and idle_flags("blog.spare") == [1] * 4)
+    [parent] = {group.parent for group in groups(site, "cpu", "blog.spare")}
+    wait("their idle parent", lambda: int((parent / "cpu.idle").read_text()))
     assert idle_flags("zebra_web") == [0] and running(site, "plain") == 0
     [agent] = json.loads(site.admin.run("agent", "list", "--json").stdout)
     assert agent["cpus"] == {"used": 1, "total": 1}, agent
     assert "cpus:1;cpus_revocable:1" in site.admin.run("agent", "show", site.host.name).stdout
+    [held] = [role["resources"] for role in json.loads(site.admin.run("role", "list", "--json").stdout) if role["role"] == "blog"]
+    assert held["cpus_revocable"] == 1 and "cpus" not in held, held
+    [host] = wait("a sample", lambda: json.loads(site.admin.run("top", "--by=host", "--json").stdout))
+    assert host["reserved"]["cpus"] == 1, host
 
     [sandbox] = site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/zebra_web*/runs/latest")
     # The owner must get its CPU however busy the machine of the test is.

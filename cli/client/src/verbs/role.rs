@@ -178,7 +178,8 @@ fn sum(resources: &[Resource]) -> BTreeMap<String, f64> {
     let mut sum: BTreeMap<String, f64> = BTreeMap::new();
     for resource in resources {
         if let Some(scalar) = &resource.scalar {
-            let held = sum.entry(resource.name.clone()).or_default();
+            let suffix = if resource.revocable.is_some() { "_revocable" } else { "" };
+            let held = sum.entry(format!("{}{suffix}", resource.name)).or_default();
             *held = ((*held + scalar.value) * 1000.0).round() / 1000.0;
         }
     }

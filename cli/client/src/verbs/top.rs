@@ -27,8 +27,8 @@ const MISSING_LISTED_MAX: usize = 5;
 const EXAMPLES: &str = "\
 CPUS, MEMORY and DISK are means. PEAK and LIMIT are the highest of any one instance. ERRORS are the
 requests through the ingress with a 5xx status. Agents keep a week, also of deleted services.
-RESERVED is the CPUs and memory that are allocated now. RECOMMENDED is what one instance should
-reserve, judging by its workload's last day, or by the period of --since.
+RESERVED is the CPUs and memory that are allocated now, without borrowed idle CPUs. RECOMMENDED is
+what one instance should reserve, judging by its workload's last day, or by the period of --since.
 
 Examples:
   mesolith top                              # the last 30 seconds

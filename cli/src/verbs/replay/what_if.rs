@@ -143,6 +143,12 @@ impl WhatIf {
                 outlook.estimated_tasks
             ));
         }
+        if outlook.omitted_memory_mb > 0 {
+            say(&format!(
+                "warning: services on the removed agents used up to {} MB above their reservations; the other agents need that too",
+                outlook.omitted_memory_mb
+            ));
+        }
         for cause in outlook.rejected_requests.iter().take(EXCLUSIONS_MAX) {
             say(&format!("warning: cannot repeat a recorded request: {cause}"));
         }

@@ -128,7 +128,7 @@ fn flags(master: &Master) -> GetFlags {
     GetFlags { flags: master.flags().into_iter().map(flag).collect() }
 }
 
-/// Lists roles with their four standard scalar resources, as Mesos does.
+/// Lists roles with their four standard scalar resources, as Mesos does. Revocable amounts are separate entries.
 fn roles(state: &State, permissions: &Permissions) -> GetRoles {
     let usual = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus];
     let scalar =
@@ -136,13 +136,19 @@ fn roles(state: &State, permissions: &Permissions) -> GetRoles {
     let write = |(name, view): (statemachine::Role, views::roles::RoleView)| {
         let mut held = view.allocated;
         held.add_all(&view.offered);
+        held.remove_all(&view.revocable);
+        let revocable = view.revocable.amounts().filter(|(name, _)| usual.contains(name));
+        let revocable = revocable.map(|amount| Resource {
+            revocable: Some(protocol::v1::resource::RevocableInfo {}),
+            ..scalar(amount)
+        });
         let held = held.amounts().filter(|(name, _)| usual.contains(name));
         let wire_id = |id| state.frameworks.get(id).map(|it| (*it.wire_id).into());
         Role {
             name: name.to_string(),
             weight: view.weight,
             frameworks: view.frameworks.iter().filter_map(wire_id).collect(),
-            resources: held.map(scalar).collect(),
+            resources: held.map(scalar).chain(revocable).collect(),
         }
     };
     GetRoles { roles: views::roles::roles(state, permissions).into_iter().map(write).collect() }

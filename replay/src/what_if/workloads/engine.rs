@@ -103,6 +103,15 @@ impl<'a> Engine<'a> {
                 outbox: &mut self.outbox,
             });
             has_acted |= !self.outbox.launched.is_empty() || !self.outbox.killed.is_empty();
+            for task in self
+                .outbox
+                .launched
+                .iter()
+                .chain(&self.outbox.killed)
+                .filter_map(|key| cluster.state.tasks.get(key))
+            {
+                self.ledger.note_resources(&task.key.task, &task.resources);
+            }
             self.follow_events(now);
             self.emulate_agents(cluster);
             if !self.scheduler.is_due(cluster.state, now) {

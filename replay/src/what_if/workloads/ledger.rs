@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use scheduler_core::model::{Instance, JobName, Needs, Path, Scale, Service, Uuid};
 use scheduler_core::{Event, State, apply};
-use statemachine::Time;
+use statemachine::resources::Resources;
+use statemachine::{TaskId, Time};
 
 /// An instance, or an index of a run with all its attempts.
 #[derive(Clone, Debug)]
@@ -16,6 +17,8 @@ pub(crate) struct Unit {
     /// `None` if it was launched before the period.
     pub(crate) wanted: Option<Time>,
     pub(crate) held: Vec<(Time, Option<Time>)>,
+    /// For an index, the task of each interval in `held`.
+    pub(crate) tasks: Vec<TaskId>,
     /// The indexes of a run that were never launched share one unit.
     pub(crate) count: usize,
 }
@@ -36,6 +39,8 @@ pub(crate) struct Ledger {
     /// Since when each missing instance has been missing.
     missing: BTreeMap<Path, VecDeque<Time>>,
     changed: BTreeSet<Path>,
+    /// The tasks whose CPUs are revocable.
+    pub(crate) revocable: BTreeSet<TaskId>,
 }
 
 impl Ledger {
@@ -47,6 +52,7 @@ impl Ledger {
             runs,
             instances,
             missing,
+            revocable: BTreeSet::new(),
             changed: start.services.keys().cloned().collect(),
         };
         for service in start.services.values() {
@@ -60,8 +66,8 @@ impl Ledger {
                     (job.name.clone(), run.number),
                     OpenRun { wanted: from, units: BTreeMap::new() },
                 );
-                for index in run.running.keys() {
-                    ledger.start_index(&job.name, run.number, *index, from);
+                for (index, attempt) in &run.running {
+                    ledger.start_index(&job.name, run.number, *index, &attempt.task, from);
                 }
             }
         }
@@ -70,6 +76,12 @@ impl Ledger {
         }
         ledger.end_entry(from);
         ledger
+    }
+
+    /// Notes the resources of a task, which the scheduler's events do not have.
+    pub(crate) fn note_resources(&mut self, task: &TaskId, resources: &Resources) {
+        self.revocable
+            .extend(resources.iter().any(|resource| resource.revocable).then(|| task.clone()));
     }
 
     /// Applies an event.
@@ -107,26 +119,20 @@ impl Ledger {
             ),
             Event::RunEnded { job, run, .. } => drop(self.runs.remove(&(job.clone(), *run))),
             Event::AttemptLaunched { job, run, attempt, .. } => {
-                self.start_index(job, *run, attempt.index, at)?;
+                self.start_index(job, *run, attempt.index, &attempt.task, at)?;
             }
             Event::AttemptEnded { job, run, index, .. } => self.end_index(job, *run, *index, at)?,
             Event::TaskSlotAdvanced { job, run, advance } => {
-                let began = self
-                    .state
-                    .jobs
-                    .get(job)?
-                    .active
-                    .get(run)?
-                    .running
-                    .get(&advance.index)?
-                    .launched_at;
+                let slot =
+                    self.state.jobs.get(job)?.active.get(run)?.running.get(&advance.index)?;
+                let (began, task) = (slot.launched_at, slot.task.clone());
                 for (done, (finished, next)) in (1..).zip(advance.succeeded().zip(&advance.started))
                 {
                     let switched = began.after_ms(
                         advance.started_at.since_ms(began) * done / advance.started.len() as u64,
                     );
                     self.end_index(job, *run, finished, switched);
-                    self.start_index(job, *run, *next, switched);
+                    self.start_index(job, *run, *next, &task, switched);
                 }
             }
             _ => {}
@@ -144,12 +150,20 @@ impl Ledger {
             needs,
             wanted,
             held: vec![(at, None)],
+            tasks: Vec::new(),
             count: 1,
         });
         Some(())
     }
 
-    fn start_index(&mut self, job: &JobName, run: u64, index: u32, at: Time) -> Option<()> {
+    fn start_index(
+        &mut self,
+        job: &JobName,
+        run: u64,
+        index: u32,
+        task: &TaskId,
+        at: Time,
+    ) -> Option<()> {
         let (needs, open) = (
             self.state.spec_of_run(job, run)?.task.needs.clone(),
             self.runs.get_mut(&(job.clone(), run))?,
@@ -161,10 +175,12 @@ impl Ledger {
                 needs,
                 wanted: Some(open.wanted),
                 held: Vec::new(),
+                tasks: Vec::new(),
                 count: 1,
             });
         }
         self.units[position].held.push((at, None));
+        self.units[position].tasks.push(task.clone());
         Some(())
     }
 
@@ -211,6 +227,7 @@ impl Ledger {
                 needs,
                 wanted: Some(open.wanted),
                 held: Vec::new(),
+                tasks: Vec::new(),
                 count,
             })
         })
@@ -225,6 +242,7 @@ impl Ledger {
                 needs: service.current.spec.needs.clone(),
                 wanted: Some(*since),
                 held: Vec::new(),
+                tasks: Vec::new(),
                 count: 1,
             }));
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use scheduler_core::model::{JobName, Path, RunCause, RunOutcome, Spec};
 use scheduler_core::services::{Change, Definition};
 use scheduler_core::{Event, Record, State};
-use statemachine::{FrameworkId, Time};
+use statemachine::{AgentId, FrameworkId, Time};
 
 use super::durations::{Durations, RunId};
 use super::ledger::Ledger;
@@ -33,6 +33,8 @@ pub(crate) struct Script {
     pub(super) durations: Durations,
     /// Every framework that the scheduler has been.
     pub(crate) frameworks: Vec<FrameworkId>,
+    /// The most memory that the services of each agent have used above their reservations.
+    pub(crate) overuse_mb: BTreeMap<AgentId, u64>,
     /// The recorded outcome.
     pub(crate) ledger: Ledger,
 }
@@ -63,6 +65,7 @@ impl Script {
             requests: Vec::new(),
             durations,
             frameworks,
+            overuse_mb: BTreeMap::new(),
             ledger,
         }
     }
@@ -74,6 +77,7 @@ impl Script {
         let mut keeps = false;
         for event in records.iter().flat_map(|record| &record.events) {
             match event {
+                Event::Platform(platform_state::Event::Usage(_)) => self.note_overuse(),
                 Event::SchedulerRegistered { framework } => self.frameworks.push(*framework),
                 Event::ServiceDefined { service, restarted_at, .. } => {
                     let known = self.ledger.state.services.get(service);
@@ -95,6 +99,13 @@ impl Script {
         self.ledger.end_entry(at);
         if !changed.is_empty() {
             self.requests.push((at, Request::Deploy(Box::new(self.change(changed, keeps)))));
+        }
+    }
+
+    fn note_overuse(&mut self) {
+        for (agent, roles) in &self.ledger.state.platform.usage.agents {
+            let peak = self.overuse_mb.entry(*agent).or_default();
+            *peak = roles.values().map(|overuse| overuse.memory_mb).sum::<u64>().max(*peak);
         }
     }
 
@@ -149,6 +160,7 @@ impl Script {
 
     /// Notes how long the tasks that still run at the end of the period have run.
     pub(crate) fn finish(&mut self, to: Time) {
+        self.note_overuse();
         for job in self.ledger.state.jobs.values() {
             for run in job.started() {
                 for attempt in run.running.values() {
