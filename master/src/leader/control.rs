@@ -32,7 +32,7 @@ const PAUSE_FACTOR: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause after a leadership, or after a round that panicked.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
-/// The time for which commits are coalesced while a controller is not in use.
+/// The minimum time for which commits are coalesced while a controller is not in use.
 const UNUSED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs controllers whenever this master leads.
@@ -81,7 +81,7 @@ impl Runner {
             leadership: self.leadership.subscribe(),
         };
         while !adapter.is_used(&self.committed.machines().scheduler) {
-            changes.wait(UNUSED_PAUSE, None).await;
+            changes.wait(UNUSED_PAUSE.max(Duration::from_millis(C::PAUSE_MS)), None).await;
             changes.clear();
             self.check(term)?;
         }

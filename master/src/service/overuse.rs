@@ -20,7 +20,8 @@ pub(crate) struct OveruseAdapter(pub(crate) Arc<Master>);
 
 impl Adapter<OveruseRecorder> for OveruseAdapter {
     fn is_used(&self, state: &State) -> bool {
-        !state.is_unused()
+        !state.platform.usage.agents.is_empty()
+            || !state.is_unused() && !self.0.feed.reports(|all| &all.excesses).is_empty()
     }
 
     fn reports(&self, _: &State, _: View<'_>) -> Reports {

@@ -17,13 +17,23 @@ use crate::service::master::Master;
 /// The adapter of [`Subnets`].
 pub(crate) struct SubnetAdapter(pub(crate) Arc<Master>);
 
-impl Adapter<Subnets> for SubnetAdapter {
-    fn reports(&self, _: &State, _: View<'_>) -> Reports {
-        let activation = match self.0.config.options.services.network() {
+impl SubnetAdapter {
+    fn activation(&self) -> Activation {
+        match self.0.config.options.services.network() {
             NetworkMode::Off => Activation::Never,
             NetworkMode::OnDemand => Activation::OnDemand,
             NetworkMode::On => Activation::AtOnce,
-        };
+        }
+    }
+}
+
+impl Adapter<Subnets> for SubnetAdapter {
+    fn is_used(&self, state: &State) -> bool {
+        state.platform.network.settings.is_some() || Subnets::is_wanted(state, self.activation())
+    }
+
+    fn reports(&self, _: &State, _: View<'_>) -> Reports {
+        let activation = self.activation();
         let statuses = self.0.feed.reports(|all| &all.network).into_iter();
         let tunnels =
             statuses.filter_map(|(agent, Status { range, address, public_key, subnet, .. })| {

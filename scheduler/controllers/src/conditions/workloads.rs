@@ -75,11 +75,33 @@ pub(super) fn check(
 /// Recognizes most healthy services without planning them.
 fn is_steady(state: &State, view: View<'_>, service: &Service) -> bool {
     let Scale::Count(count) = service.current.scale else { return false };
+    if service.rollout.is_some() {
+        return service.instances.len() == count as usize && is_only_starting(view, service);
+    }
     let serving =
         service.instances.values().filter(|instance| is_serving(state, view.cluster, instance));
-    service.rollout.is_none()
-        && service.failed_update.is_none()
-        && serving.count() >= count as usize
+    service.failed_update.is_none() && serving.count() >= count as usize
+}
+
+/// Returns whether a deployment has nothing to replace, no data to wait for, and no instance that fails.
+fn is_only_starting(view: View<'_>, service: &Service) -> bool {
+    let (spec, version) = (&service.current.spec, service.current.at);
+    let has_data = spec.needs.is_stateful()
+        || spec.is_exclusive
+        || spec.template.has_group_volumes()
+        || service.has_anonymous_data();
+    !has_data
+        && service.target == Some(version)
+        && failure(service).is_none()
+        && spec.template.network.joined().is_none()
+        && service.instances.values().all(|instance| {
+            instance.version == version
+                && instance.stopping.is_none()
+                && instance.silence.is_none()
+                && instance.tasks.iter().all(|task| task.health_failures() == 0)
+                && view.cluster.agents.get(&instance.agent).is_some_and(|agent| agent.is_active())
+                && view.cluster.unavailability(instance.agent).is_none()
+        })
 }
 
 /// Returns why the last instance of the current version has failed.

@@ -66,7 +66,8 @@ impl Controller for Subnets {
         }
         let (network, agents) = (&round.state.platform.network, &round.view.cluster.agents);
         let Some(settings) = network.settings else {
-            if round.view.has_workloads_level() && is_wanted(round.state, reports.activation) {
+            if round.view.has_workloads_level() && Self::is_wanted(round.state, reports.activation)
+            {
                 round.commit(Command::Configure { settings: Settings::default() });
             }
             return None;
@@ -92,14 +93,17 @@ impl Controller for Subnets {
     }
 }
 
-fn is_wanted(state: &State, activation: Activation) -> bool {
-    let is_used = || {
-        state.services.values().any(|service| settings_of(service).is_some())
-            || state.jobs.values().any(|job| job.spec.task.template.network.cluster().is_some())
-    };
-    state.platform.nodes.is_managed()
-        || activation == Activation::AtOnce
-        || activation == Activation::OnDemand && is_used()
+impl Subnets {
+    /// Returns whether the cluster network must be configured.
+    pub fn is_wanted(state: &State, activation: Activation) -> bool {
+        let is_used = || {
+            state.services.values().any(|service| settings_of(service).is_some())
+                || state.jobs.values().any(|job| job.spec.task.template.network.cluster().is_some())
+        };
+        state.platform.nodes.is_managed()
+            || activation == Activation::AtOnce
+            || activation == Activation::OnDemand && is_used()
+    }
 }
 
 fn join(round: &mut Round<'_>, tunnel: &Tunnel) {

@@ -158,6 +158,9 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
         builder.positions.insert(labels, builder.units.len());
         builder.units.push(Unit { parts: vec![part], ..Unit::default() });
     }
+    if builder.units.is_empty() {
+        return of_frameworks(state, cluster, &builder.positions).collect();
+    }
     let labels_of = |spec: &'_ Spec| -> Vec<Bytes> {
         group_records(state, &spec.template)
             .filter_map(|it| it.instance.reservation.clone())
