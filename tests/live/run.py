@@ -21,6 +21,7 @@ from scenarios import (
     backups_faults,
     backups_features,
     backups_proof,
+    backups_recovery,
     bad_releases,
     batch_queue,
     channel,
@@ -41,6 +42,7 @@ from scenarios import (
     compose_releases,
     compose_second_day,
     compose_traefik,
+    compose_viewers,
     configuration,
     crashes,
     dashboard,
@@ -86,6 +88,7 @@ from scenarios import (
     module_kinds,
     module_priority,
     monitoring,
+    moves,
     namespaces,
     network,
     network_options,
@@ -104,6 +107,7 @@ from scenarios import (
     patroni,
     placement,
     preparation,
+    private_networks_mixed,
     problems,
     production,
     protection,
@@ -225,6 +229,7 @@ SCENARIOS = {
     "backups": backups.run,
     "backups-conflict": backups.run_conflict,
     "backups-expiry": backups_expiry.run,
+    "backups-recovery": backups_recovery.run,
     "backups-interrupted": backups.run_interrupted,
     "etcd": etcd.run,
     "service-checks": service_checks.run,
@@ -255,6 +260,7 @@ SCENARIOS = {
     "compose-releases": compose_releases.run,
     "compose-preview": compose_projects.run_preview,
     "compose-projects": compose_projects.run,
+    "compose-viewers": compose_viewers.run,
     "compose-mounts": compose_mounts.run,
     "jobs": jobs.run,
     "job-runs": job_runs.run,
@@ -282,6 +288,7 @@ SCENARIOS = {
     "upgrade-workloads": upgrade_workloads.run,
     "stored-host": stored_host.run,
     "upgrade-managed": upgrade_managed.run,
+    "private-networks-mixed": private_networks_mixed.run,
     "channel": channel.run,
     "channel-mixed": channel.run_mixed,
     "released-api": released_api.run,
@@ -337,7 +344,7 @@ ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
-ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "grpc": ingress_grpc.run}
+ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

@@ -57,10 +57,6 @@ fn authorized(call: &Call<'_>, selection: &Selection) -> Result<String, ApiError
     check_change_path(&call.permissions(), &path).map(|()| path).map_err(ApiError::Forbidden)
 }
 
-async fn commit(call: &Call<'_>, command: Command) -> Result<(), ApiError> {
-    call.commit(command.into()).await
-}
-
 async fn show(call: &Call<'_>) -> Result<Overview, ApiError> {
     leader::readable(call.master, &call.parts.uri).await?;
     let path = canonical(call.query("path").as_deref())?;
@@ -71,7 +67,7 @@ async fn enable(call: &Call<'_>, settings: &Settings) -> Result<(), ApiError> {
     let policy = settings::prepare(call.master, call.term()?, settings)
         .await
         .map_err(ApiError::BadRequest)?;
-    commit(call, Command::ConfigureBackups { policy: Arc::new(policy), is_copy: false }).await
+    call.commit(Command::ConfigureBackups { policy: Arc::new(policy), is_copy: false }.into()).await
 }
 
 async fn disable(call: &Call<'_>) -> Result<(), ApiError> {
@@ -80,12 +76,12 @@ async fn disable(call: &Call<'_>) -> Result<(), ApiError> {
     else {
         return Ok(());
     };
-    commit(
-        call,
+    call.commit(
         Command::ConfigureBackups {
             policy: Arc::new(Policy { is_paused: true, ..Policy::clone(&policy) }),
             is_copy: false,
-        },
+        }
+        .into(),
     )
     .await
 }
@@ -94,7 +90,7 @@ async fn request(call: &Call<'_>, selection: &Selection) -> Result<Started, ApiE
     let path = authorized(call, selection)?;
     let own = path.clone();
     call.read(move |_, context| check_request(context, &own)).await??;
-    commit(call, Command::RequestBackup { path: path.as_str().into() }).await?;
+    call.commit(Command::RequestBackup { path: path.as_str().into() }.into()).await?;
     let at = call
         .master
         .committed
@@ -199,7 +195,7 @@ async fn start(
     is_dry_run: bool,
 ) -> Result<Started, ApiError> {
     if !is_dry_run && !transfers.is_empty() {
-        commit(call, Command::StartTransfers { transfers: transfers.clone() }).await?;
+        call.commit(Command::StartTransfers { transfers: transfers.clone() }.into()).await?;
     }
     let machines = call.master.committed.machines();
     let describe = |planned: &Transfer| {
@@ -266,5 +262,5 @@ async fn cancel(call: &Call<'_>) -> Result<(), ApiError> {
         .iter()
         .try_for_each(|(it, _)| check_change_path(&permissions, &it.owner))
         .map_err(ApiError::Forbidden)?;
-    commit(call, Command::CancelTransfer { number }).await
+    call.commit(Command::CancelTransfer { number }.into()).await
 }

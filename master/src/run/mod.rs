@@ -295,7 +295,7 @@ fn start(
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
         allocator: modules.allocator.clone(),
-        hooks: ::modules::InlineHooks::of(&modules.hooks),
+        hooks: crate::wire::hooks::Decorator::of(&modules.hooks),
         scheduler: config.options.services.scheduler(config.ping_timeout()),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
@@ -372,5 +372,6 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         runner.spawn(crate::service::autoscale::LoadAdapter(master.clone())),
         runner.spawn(crate::service::webhooks::WebhookAdapter::new(master.clone())),
         runner.spawn(crate::service::backups::BackupAdapter(master.clone())),
+        crate::service::backups::stale_locks::spawn_removal(master.clone()),
     )
 }

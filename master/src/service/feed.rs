@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agent_channel::{Reports, Select};
+use agent_channel::{Dialect, Reports, Select};
 use ingress::config::{AGENTS_KEY, KEY_PREFIX};
 use network::feed::{Json, Table, View};
 use statemachine::AgentId;
@@ -55,6 +55,8 @@ pub(crate) struct Assignments {
     pub(crate) orders: BTreeMap<AgentId, backup::orders::Orders>,
     /// By the subject of a backup, or the number of a transfer.
     pub(crate) progress: BTreeMap<String, String>,
+    /// The subjects whose first backup is late.
+    pub(crate) stalled: BTreeSet<String>,
 }
 
 /// The published table, and the reports of the agents whose feed is open.
@@ -68,6 +70,8 @@ pub(crate) struct Hub {
     pub(crate) silent: watch::Sender<BTreeSet<AgentId>>,
     /// Each with the number of the stream that delivered them.
     reports: Mutex<BTreeMap<AgentId, (u64, Reports)>>,
+    /// The dialect of each agent's latest stream, also after its end.
+    dialects: Mutex<BTreeMap<AgentId, Dialect>>,
     reported: watch::Sender<()>,
     streams: AtomicU64,
 }
@@ -95,8 +99,14 @@ impl Hub {
         self.reported.subscribe()
     }
 
+    /// Returns the dialect of an agent that has opened a stream to this master.
+    pub(crate) fn dialect(&self, agent: AgentId) -> Option<Dialect> {
+        self.dialects.lock().unwrap_or_else(PoisonError::into_inner).get(&agent).copied()
+    }
+
     /// Replaces an agent's stream, and returns the number of the new one.
-    pub(crate) fn open(&self, agent: AgentId) -> u64 {
+    pub(crate) fn open(&self, agent: AgentId, dialect: Dialect) -> u64 {
+        self.dialects.lock().unwrap_or_else(PoisonError::into_inner).insert(agent, dialect);
         let stream = self.streams.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(agent, (stream, Reports::default()));
         stream

@@ -100,7 +100,7 @@ pub(crate) async fn make_space(
 
 /// Returns the blobs of all committed images.
 pub(crate) fn wanted(master: &Master) -> BTreeSet<Key> {
-    let machines = master.committed.machines();
-    let all = machines.scheduler.platform.images.all();
-    all.flat_map(|(name, id, image)| blobs(name, id, &image.layers)).collect()
+    let names = master.committed.machines().scheduler.platform.images.blobs();
+    let parts = names.iter().filter_map(|name| name.split_once('/'));
+    parts.filter_map(|(namespace, digest)| Key::new(namespace, digest).ok()).collect()
 }

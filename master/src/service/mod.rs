@@ -12,6 +12,7 @@ pub(crate) mod effects;
 pub(crate) mod feed;
 pub(crate) mod feed_publisher;
 pub(crate) mod feed_source;
+pub(crate) mod host_reports;
 pub(crate) mod images;
 pub(crate) mod images_adapter;
 pub(crate) mod ingress;

@@ -63,12 +63,3 @@ impl Proxies {
         self.statistics.retain(|_| false, |_| true);
     }
 }
-
-impl IngressHost {
-    /// Lists why it does not serve both ports.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        let silence =
-            "the agent does not respond; if its host is up, the proxy keeps its last configuration";
-        if self.is_connected { self.report.problems.clone() } else { vec![silence.to_owned()] }
-    }
-}

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod credentials;
 pub mod orders;
 mod pipe;
 pub mod program;

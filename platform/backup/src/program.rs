@@ -1,7 +1,7 @@
 //! Runs the programs that copy data. Everything here blocks.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Seek};
+use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -12,6 +12,10 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 const LINES_QUOTED: usize = 3;
 /// How much slower a timeout runs while its program computes, or waits for a CPU.
 const RUNNABLE_FACTOR: u32 = 20;
+/// The scripts of a [`ProcessGroup`]. Its input has a line if it is dropped, and ends without one if this process dies.
+const KILL: &str = "read line; kill -s KILL 0";
+const INTERRUPT_FIRST: &str =
+    "trap '' INT; read line || { kill -s INT 0; sleep 10; }; kill -s KILL 0";
 
 /// Called while a program runs. An error kills the program.
 pub type Watch<'a> = &'a mut dyn FnMut() -> io::Result<()>;
@@ -22,9 +26,9 @@ struct ProcessGroup(Child);
 
 impl ProcessGroup {
     /// Creates the group in which `command` will run.
-    fn create(command: &mut Command) -> io::Result<Self> {
+    fn create(command: &mut Command, script: &str) -> io::Result<Self> {
         let leader = Command::new("/bin/sh")
-            .args(["-c", "read line; kill -s KILL 0"])
+            .args(["-c", script])
             .stdin(Stdio::piped())
             .process_group(0)
             .spawn()?;
@@ -36,7 +40,7 @@ impl ProcessGroup {
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        // This closes its input first.
+        let _ = self.0.stdin.take().map(|mut input| input.write_all(b"\n"));
         let _ = self.0.wait();
     }
 }
@@ -54,12 +58,26 @@ pub struct Running {
 impl Running {
     /// Starts a program that messages call `name`.
     pub fn start(name: &'static str, command: &mut Command) -> io::Result<Self> {
+        Self::start_in_group(name, command, KILL)
+    }
+
+    /// Like [`Self::start`], but if this process dies, the program receives SIGINT and has ten seconds to clean up.
+    pub(crate) fn start_with_cleanup(
+        name: &'static str,
+        command: &mut Command,
+    ) -> io::Result<Self> {
+        Self::start_in_group(name, command, INTERRUPT_FIRST)
+    }
+
+    fn start_in_group(name: &'static str, command: &mut Command, script: &str) -> io::Result<Self> {
         let errors = tempfile::tempfile()?;
         let failed = |error: io::Error| io::Error::other(format!("cannot run {name}: {error}"));
         // restic's ssh can prompt only from the terminal's process group.
         let may_prompt = name == "restic" && io::stdin().is_terminal();
-        let group =
-            (!may_prompt).then(|| ProcessGroup::create(command)).transpose().map_err(failed)?;
+        let group = (!may_prompt)
+            .then(|| ProcessGroup::create(command, script))
+            .transpose()
+            .map_err(failed)?;
         match command.stderr(errors.try_clone()?).spawn() {
             Ok(child) => Ok(Self { child, name, errors, _group: group }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(io::Error::new(

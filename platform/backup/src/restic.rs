@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::credentials::is_credential;
 use crate::pipe::Pipe;
 use crate::program::{self, Running, Watch};
 
@@ -20,8 +21,6 @@ pub const KEYS: &str = "keys.json";
 pub const BLOB: &str = "blob";
 
 const SCHEMES: [&str; 7] = ["/", "s3:", "sftp:", "rest:", "b2:", "azure:", "gs:"];
-/// The prefixes of the variables with which restic authenticates to its storage.
-const CREDENTIAL_PREFIXES: [&str; 5] = ["AWS_", "B2_", "AZURE_", "GOOGLE_", "RESTIC_REST_"];
 /// How long the storage may take to respond at all. restic retries for much longer.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(12);
 /// How often a locked repository is tried, and the pause between the attempts.
@@ -73,11 +72,6 @@ impl std::fmt::Debug for Repository {
     }
 }
 
-/// Returns whether restic reads its credentials from this variable.
-pub fn is_credential(name: &str) -> bool {
-    CREDENTIAL_PREFIXES.iter().any(|it| name.starts_with(it))
-}
-
 /// Checks the form of a backup location.
 pub fn check_location(location: &str) -> Result<(), String> {
     if !SCHEMES.iter().any(|it| location.starts_with(it)) || location.contains(char::is_control) {
@@ -106,7 +100,7 @@ impl Repository {
 
     fn new(location: &str, name: &str, password: String, secrets: &Secrets) -> Self {
         let mut environment = secrets.environment.clone();
-        environment.retain(|name, _| is_credential(name));
+        environment.retain(|name, _| is_credential(location, name));
         Self {
             url: format!("{}/{name}", location.trim_end_matches('/')),
             password,
@@ -334,10 +328,17 @@ impl Repository {
         if snapshots.is_empty() {
             return Ok(());
         }
-        let result =
-            self.run(&[&["forget", "--quiet", "--prune", "--"], snapshots].concat(), watch);
+        let result = self.unlocked(watch, |watch| {
+            let mut command = self.command(&["forget", "--quiet", "--prune", "--"]);
+            Running::start_with_cleanup("restic", command.args(snapshots))?.finish(&[], watch)
+        });
         // Other hosts would wait half an hour for the exclusive lock of a killed process.
-        result.inspect_err(|_| drop(self.run_briefly(&["unlock"])))
+        result.inspect_err(|_| drop(self.remove_stale_locks()))
+    }
+
+    /// Removes the locks of this host's dead processes, and those that were not refreshed for 30 minutes.
+    pub fn remove_stale_locks(&self) -> io::Result<()> {
+        self.run_briefly(&["unlock"])
     }
 }
 

@@ -66,7 +66,7 @@ impl Repository {
         let fails = now < self.failing_until;
         let done = match task {
             Task::Open => Done::Nothing,
-            Task::Verify { .. } => Done::Verified(
+            Task::List | Task::Verify { .. } => Done::Verified(
                 self.snapshots.keys().filter(|id| self.has(id)).map(ToString::to_string).collect(),
             ),
             Task::StoreBlob(_) => Done::Blob(self.store(location)),

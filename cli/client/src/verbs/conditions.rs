@@ -104,6 +104,10 @@ async fn of_release_0_4(leader: &Leader) -> anyhow::Result<Vec<Condition>> {
             .unwrap_or_else(|| format!("{} of {} serving", service.serving, service.desired));
         found.push(pending(code, &service.id, None, cause));
     }
+    for agent in super::agent_list::unreachable_agents(leader).await {
+        let (host, cause) = (&agent.hostname, "its agent did not reconnect in time".into());
+        found.push(pending(Code::AGENT_UNREACHABLE, host, Some(host), cause));
+    }
     for host in leader.call(routes::NETWORK).await.unwrap_or_default().hosts {
         let causes = host.problems.into_iter().skip(usize::from(host.is_silent));
         found.extend(

@@ -25,6 +25,8 @@ pub(crate) struct Status {
 }
 
 const CONDITIONS_SHOWN_MAX: usize = 50;
+const FAILING: [Code; 4] =
+    [Code::SERVICE_DOWN, Code::SERVICE_DEGRADED, Code::UPDATE_FAILED, Code::REQUESTS_FAILING];
 
 type Counts = BTreeMap<&'static str, u64>;
 
@@ -195,14 +197,13 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     // The metric counts an agent as active before it has registered with a new leader.
     agents.insert("active", agents["active"].saturating_sub(agents["awaited"]));
     let takeover = Leader::among(only).takeover().await.ok();
-    let unreachable = super::agent_list::unreachable_agents(&Leader::among(only)).await;
     let conditions = conditions::current(&Leader::among(only)).await;
     let conditions_error =
         conditions.as_ref().err().map(|error| format!("cannot read the conditions: {error:#}"));
     let conditions = conditions.unwrap_or_default();
     Ok(Report {
-        unreachable_hosts: unreachable.into_iter().map(|it| it.hostname).collect(),
-        failing_services: failing_services(&conditions),
+        unreachable_hosts: objects_with(&conditions, &[Code::AGENT_UNREACHABLE]),
+        failing_services: objects_with(&conditions, &FAILING),
         problems: conditions.iter().filter_map(Problem::of).collect(),
         conditions,
         conditions_error,
@@ -237,9 +238,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     })
 }
 
-fn failing_services(conditions: &[Condition]) -> Vec<String> {
-    let codes =
-        [Code::SERVICE_DOWN, Code::SERVICE_DEGRADED, Code::UPDATE_FAILED, Code::REQUESTS_FAILING];
+fn objects_with(conditions: &[Condition], codes: &[Code]) -> Vec<String> {
     let failing =
         conditions.iter().filter(|condition| codes.iter().any(|code| code.name == condition.code));
     let mut ids = BTreeSet::new();

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_channel::Dialect;
 use http::Response;
 use network::directory::Directory;
 use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
 use network::links::Fault;
 use network::model::{Finding, Probe, Status, Workload};
+use platform_state::conditions::Code;
 use platform_state::network::{Command, Settings};
 use scheduler_api::Context;
 use scheduler_api::permissions::is_administrator;
@@ -17,6 +19,7 @@ use statemachine::AgentId;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, serve};
 use crate::frontends::http::route;
+use crate::service::host_reports;
 use crate::service::master::Master;
 use crate::service::network::links;
 
@@ -76,6 +79,11 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
         is_default: context.is_network_default(),
         range: network.settings.map(|it| it.range),
         encryption: network.settings.is_some_and(|it| it.is_encrypted),
+        has_older_hosts: network
+            .hosts
+            .keys()
+            .any(|agent| master.feed.dialect(*agent) == Some(Dialect::Legacy))
+            .then_some(true),
         ..Overview::default()
     };
     if is_brief || network.settings.is_none() {
@@ -83,31 +91,23 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
     }
     let agents =
         context.view.cluster.agents.values().filter(|_| is_administrator(context.permissions));
-    let broken = links::broken(master);
+    let findings = host_reports::findings(master, context.state, context.view);
     overview.hosts.extend(agents.map(|agent| {
-        let silent = Status {
-            error: Some("the agent is disconnected, or of an older release".into()),
-            ..Status::default()
-        };
         let responds = !master.feed.silent.borrow().contains(&agent.id);
         let status = master.feed.report(agent.id, |all| &all.network).filter(|_| responds);
-        let (is_silent, status) = (status.is_none(), status.unwrap_or(silent));
-        let host = network.hosts.get(&agent.id);
-        let name = &*agent.description.hostname;
-        let own = broken.iter().filter(|it| it.from == name).map(links::Broken::describe);
+        let (host, name) = (network.hosts.get(&agent.id), &*agent.description.hostname);
+        let mut problems =
+            findings.causes(&[Code::NETWORK_FAILING, Code::LINK_FAILING, Code::NODE_CLONED], name);
+        if status.is_none() {
+            problems.insert(0, "the agent is disconnected, or of an older release".into());
+        }
         HostOverview {
             name: name.to_owned(),
             address: host.map(|it| it.address),
             subnet: host.map(|it| it.subnet),
-            mtu: status.mtu,
-            is_silent,
-            problems: status
-                .error
-                .into_iter()
-                .chain(status.warnings)
-                .chain(own)
-                .chain(master.nodes.clone_of(name))
-                .collect(),
+            is_silent: status.is_none(),
+            mtu: status.and_then(|status| status.mtu),
+            problems,
         }
     }));
     let (directory, statuses) = (directory(master), master.feed.reports(|all| &all.network));
@@ -195,7 +195,13 @@ fn examine(
         None if context.job(&from).is_ok() => format!("job:{from}"),
         None => return Err(ApiError::Unknown(format!("No service or job is named '{from}'"))),
     };
-    let (directory, mut explanation) = (directory(master), Explanation::default());
+    let (mut directory, mut explanation) = (directory(master), Explanation::default());
+    // The release of an agent that has not connected to this master is unknown.
+    for (agent, host) in &mut directory.hosts {
+        host.ignores_boundaries =
+            agent.parse().ok().and_then(|number| master.feed.dialect(AgentId(number)))
+                != Some(Dialect::Typed);
+    }
     let probes = if let Some(client) = directory.workloads.get(&key) {
         explanation.examine(&directory, client, target, &|it| may_view(context, it))
     } else {

@@ -31,10 +31,10 @@ pub(super) fn statuses(master: &Master) -> BTreeMap<AgentId, BTreeMap<String, Ag
 
 /// Builds the agents' messages. It omits an order whose secrets cannot be decrypted, which the next round fails.
 pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> feed::Assignments {
-    let Assignments { policy, orders, progress } = assignments;
+    let Assignments { policy, orders, progress, stalled } = assignments;
     let repository =
         policy.and_then(|policy| Some(settings::repositories(master, &policy).ok()?.volumes));
-    let mut rendered = feed::Assignments { term, orders: BTreeMap::new(), progress };
+    let mut rendered = feed::Assignments { term, orders: BTreeMap::new(), progress, stalled };
     for (agent, orders) in orders {
         let messages = orders
             .into_iter()

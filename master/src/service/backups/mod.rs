@@ -6,6 +6,7 @@ pub(crate) mod overview;
 pub(crate) mod recovery;
 mod repository;
 pub(crate) mod settings;
+pub(crate) mod stale_locks;
 mod worker;
 
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! Describes the backups and transfers that a client may see.
 
 use backup::api::{self, Overview, Subject};
-use platform_state::backups::{
-    CLUSTER, DELETION, Phase, REPOSITORY, Source, State, Transfer, Volume,
-};
+use controllers::conditions::Overdue;
+use platform_state::backups::{CLUSTER, Phase, REPOSITORY, Source, State, Transfer, Volume};
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
@@ -54,16 +53,12 @@ struct Subjects<'a> {
 
 impl Subjects<'_> {
     fn describe(&self, (id, name): (&str, String), last: Option<Time>) -> Subject {
-        let deletion = self.state.failures.get(DELETION).filter(|_| id == REPOSITORY);
-        let failure = self.state.failures.get(id).or(deletion);
-        let policy = self.state.policy.as_ref().filter(|it| !it.is_rehearsal);
-        let is_old = last.zip(policy).is_some_and(|(last, policy)| {
-            self.now.since_ms(last) > policy.interval_ms.saturating_mul(2)
-        });
+        let rule = Overdue { state: self.state, stalled: &self.assignments.stalled, now: self.now };
+        let failure = rule.failure(id);
         Subject {
             name,
             last_ms: last.map(|it| it.0),
-            is_overdue: failure.is_some() || is_old,
+            is_overdue: rule.cause(id, last).is_some(),
             failed_ms: failure.map(|it| it.at.0),
             failure: failure.map(|it| it.cause.to_string()),
             progress: self.assignments.progress.get(id).cloned(),
@@ -105,13 +100,12 @@ pub(crate) fn subjects(
                 .rev()
                 .find(|it| it.volumes().iter().any(has_it))
                 .map(|it| it.at.0);
-            let failure =
-                Some(format!("no agent has it; see `mesolith service volumes {}`", part.owner));
+            let failure = Some(Overdue::cause_of_lost(part));
             subjects.push(Subject {
                 name: format!("{}/{name}", part.owner),
                 last_ms,
                 is_excluded,
-                is_overdue: state.policy.is_some(),
+                is_overdue: state.policy.is_some() && !is_excluded,
                 failure,
                 ..Subject::default()
             });

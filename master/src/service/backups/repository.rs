@@ -30,10 +30,12 @@ pub(super) fn perform(
             return Ok(Done::Blob(snapshot_of(blobs::store(master, &cluster, blob, watch)?)));
         }
         Task::StoreJournal => return store_journal(master, &cluster, watch),
-        Task::Verify { part, parts } => {
+        Task::List | Task::Verify { .. } => {
             cluster.open()?;
-            cluster.verify((*part, *parts), watch)?;
-            volumes.verify((*part, *parts), watch)?;
+            if let Task::Verify { part, parts } = task {
+                cluster.verify((*part, *parts), watch)?;
+                volumes.verify((*part, *parts), watch)?;
+            }
             let mut stored = BTreeSet::new();
             stored.extend(cluster.snapshot_ids(watch)?);
             stored.extend(volumes.snapshot_ids(watch)?);

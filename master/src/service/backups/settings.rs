@@ -1,10 +1,12 @@
 //! Checks and stores where backups go, and opens the stored secrets.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use backup::api::{Keys, Settings};
-use backup::restic::{KEYS, Repository, Secrets, check_location, is_credential};
+use backup::credentials::{is_accepted, is_credential};
+use backup::restic::{KEYS, Repository, Secrets, check_location};
 use platform_state::backups::{Policy, SECRETS_CONTEXT, State};
 
 use crate::service::keys;
@@ -59,15 +61,16 @@ pub(super) async fn seal(
     check_location(&settings.repository)?;
     let stored = master.committed.machines().scheduler.platform.backups.policy.clone();
     let known = stored.as_ref().and_then(|it| secrets(master, it).ok()).unwrap_or_default();
-    let environment = if settings.environment.is_empty() {
-        known.environment
-    } else {
-        settings.environment.clone()
+    let needed = |mut environment: BTreeMap<String, String>| {
+        environment.retain(|name, _| is_credential(&settings.repository, name));
+        environment
     };
+    let given = needed(settings.environment.clone());
+    let environment = if given.is_empty() { needed(known.environment) } else { given };
     let secrets = Secrets { key: settings.key.clone().unwrap_or(known.key), environment };
     if secrets.key.chars().count() < KEY_CHARS_MIN {
         return Err(format!("a recovery key of at least {KEY_CHARS_MIN} characters is required"));
-    } else if let Some(name) = secrets.environment.keys().find(|it| !is_credential(it)) {
+    } else if let Some(name) = settings.environment.keys().find(|name| !is_accepted(name)) {
         return Err(format!("{name:?} is not one of restic's variables for credentials"));
     }
     let sealed = keys::seal(

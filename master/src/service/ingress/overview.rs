@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use controllers::conditions::expiry_cause;
 use ingress::api::{self, Overview};
 use ingress::report::Traffic;
-use platform_state::ingress::{Issuer, State};
+use platform_state::conditions::Code;
+use platform_state::ingress::State;
 use scheduler_api::{Context, permissions};
 use scheduler_core::ingress::routes;
 use scheduler_core::model::Service;
@@ -15,9 +17,12 @@ use statemachine::Time;
 use super::endpoints::describe;
 use crate::auth::Permissions;
 use crate::service::builtin::Snapshot;
+use crate::service::host_reports;
 use crate::service::master::Master;
 
 const HTTPS_PORT: u16 = 443;
+const SILENCE: &str =
+    "the agent does not respond; if its host is up, the proxy keeps its last configuration";
 
 /// Renders the overview, or its part about the service `only`.
 pub(crate) fn overview(
@@ -33,8 +38,9 @@ pub(crate) fn overview(
     let services: Vec<_> = services
         .filter(|it| only.is_none_or(|id| it.id.as_str() == id) && context.may_view_service(it))
         .collect();
-    let mut names: BTreeSet<&str> =
+    let routed: BTreeSet<&str> =
         services.iter().flat_map(|it| routes(it)).map(|it| it.host.as_str()).collect();
+    let mut names = routed.clone();
     if only.is_none() {
         let owned = state
             .hosts
@@ -58,20 +64,19 @@ pub(crate) fn overview(
         },
         acme_directory: state.acme.as_ref().map(|it| it.directory.clone()),
         authority: state.authority.as_ref().map(|it| it.certificate.clone()),
-        hosts: names.into_iter().map(|it| host(state, it, master.calendar_time())).collect(),
+        hosts: names
+            .into_iter()
+            .map(|it| host(state, it, routed.contains(it), master.calendar_time()))
+            .collect(),
         services: services.into_iter().map(|it| service(master, snapshot, it)).collect(),
         proxies: proxies(master, snapshot),
     }
 }
 
-fn host(state: &State, name: &str, now: Time) -> api::Host {
+fn host(state: &State, name: &str, is_routed: bool, now: Time) -> api::Host {
     let certificate = state.served(name).map(|(_, it)| it);
-    let has_expired =
-        certificate.is_some_and(|it| it.issuer == Issuer::Uploaded && it.expires_at <= now);
-    let expired = || {
-        has_expired
-            .then(|| "the certificate has expired; upload another one, or remove it".to_owned())
-    };
+    let expired = certificate.filter(|certificate| certificate.expires_at <= now);
+    let expired = expired.and_then(|certificate| expiry_cause(&certificate.issuer, is_routed));
     let failure = state.failures.get(name);
     api::Host {
         name: name.to_owned(),
@@ -79,7 +84,7 @@ fn host(state: &State, name: &str, now: Time) -> api::Host {
         issuer: certificate.map(|it| it.issuer.name().to_owned()),
         expires_at: certificate.map(|it| timestamp(it.expires_at)),
         ordering: state.orders.contains_key(name),
-        failure: failure.map(|it| it.cause.to_string()).or_else(expired),
+        failure: failure.map(|it| it.cause.to_string()).or(expired.map(str::to_owned)),
         retry_at: failure.map(|it| timestamp(it.retry_at)),
     }
 }
@@ -122,16 +127,19 @@ pub(crate) fn failing_requests(master: &Master) -> BTreeMap<String, String> {
 
 /// Lists the ingress hosts.
 pub(crate) fn proxies(master: &Master, snapshot: &Snapshot) -> Vec<api::Proxy> {
+    let findings = host_reports::findings(master, &snapshot.machines.scheduler, snapshot.view());
     let proxies = master.ingress.lock();
     let all = proxies.agents.iter().filter_map(|(id, it)| {
         let agent = snapshot.machines.cluster.state.agents.get(id)?;
-        let error = master.feed.report(*id, |all| &all.network).and_then(|it| it.error);
-        let error = error.map(|it| format!("cannot reach services on the cluster network: {it}"));
+        let mut problems = findings.causes(&[Code::PROXY_FAILING], &agent.description.hostname);
+        if !it.is_connected {
+            problems.insert(0, SILENCE.to_owned());
+        }
         Some(api::Proxy {
             hostname: agent.description.hostname.to_string(),
             ports: it.report.ports.clone(),
             connections: it.report.connections,
-            problems: it.problems().into_iter().chain(error).collect(),
+            problems,
         })
     });
     all.collect()

@@ -8,11 +8,14 @@ use journal::MemberStatus;
 use network::links::Fault;
 use pki::api::{NewToken, NodeInfo, Nodes, Rotate, TokenInfo};
 use pki::{Authority, JoinToken};
+use platform_state::conditions::Code;
 use platform_state::nodes::{self, Command, Node, State};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{authority, decide, masters, state, unavailable};
+use crate::service::builtin::Snapshot;
+use crate::service::host_reports;
 use crate::service::master::Master;
 use crate::service::network::links;
 use crate::service::operator::{Change, OperatorError};
@@ -59,11 +62,8 @@ pub(crate) fn list(master: &Master) -> Result<Nodes, OperatorError> {
         _ if member.voter => "voter",
         _ => "learner",
     };
-    let broken = links::broken(master);
-    let problems = |name: &str| {
-        let own = broken.iter().filter(|it| it.from == name).map(links::Broken::describe);
-        master.nodes.clone_of(name).into_iter().chain(own).collect()
-    };
+    let snapshot = Snapshot::latest(master);
+    let findings = host_reports::findings(master, &snapshot.machines.scheduler, snapshot.view());
     let agent_release =
         |name: &str| Some(cluster.agents.get(agents.get(name)?)?.description.version.to_string());
     let nodes = state.nodes().map(|(name, node)| NodeInfo {
@@ -75,7 +75,7 @@ pub(crate) fn list(master: &Master) -> Result<Nodes, OperatorError> {
         ca_generation: node.generation,
         expires_ms: node.expires.0,
         release: agent_release(name).or_else(|| master.nodes.release(name)),
-        problems: problems(name),
+        problems: findings.causes(&[Code::NODE_CLONED, Code::LINK_FAILING], name),
         is_probing: agents.len() > 1
             && agents.get(&**name).is_some_and(|it| links::is_probing(master, *it)),
     });

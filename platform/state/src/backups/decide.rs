@@ -24,6 +24,8 @@ named! {
         RecordBackupFailure { subjects: Vec<Arc<str>>, failure: Failure },
         /// Records a verification of the repository, and expires backups unless a restore reads them.
         RecordVerification { at: Time, expired: Vec<u64> },
+        /// Expires backups unless a restore reads them.
+        ExpireBackups { numbers: Vec<u64> },
         /// Records that the snapshots of expired backups no longer exist.
         RecordDeletion { numbers: Vec<u64> },
         /// Starts all of the transfers or none. A restore takes the place of an earlier one of the same volumes.
@@ -81,7 +83,13 @@ pub(crate) fn decide(
             failure: Failure { at: failure.at, cause: shorten(&failure.cause) },
         },
         Command::RecordVerification { at, expired } => {
-            return Ok(verify(state, *at, expired.clone()));
+            let expired = unread(state, expired);
+            let mut events = expiry(&expired);
+            events.push(Event::BackupsVerified { at: *at, expired });
+            return Ok(events);
+        }
+        Command::ExpireBackups { numbers } => {
+            return Ok(expiry(&unread(state, numbers)));
         }
         Command::RecordDeletion { numbers } => Event::BackupsDeleted { numbers: numbers.clone() },
         Command::StartTransfers { transfers } => return start(state, now, transfers),
@@ -124,10 +132,17 @@ fn shorten(cause: &str) -> Arc<str> {
     cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into()
 }
 
-fn verify(state: &State, at: Time, mut expired: Vec<u64>) -> Vec<Event> {
-    expired.retain(|number| state.catalog.get(number).is_some_and(|backup| !state.is_read(backup)));
-    let expiry = (!expired.is_empty()).then(|| Event::BackupsExpired { numbers: expired.clone() });
-    expiry.into_iter().chain([Event::BackupsVerified { at, expired }]).collect()
+/// Selects the listed backups that no restore reads.
+fn unread(state: &State, numbers: &[u64]) -> Vec<u64> {
+    let is_unread =
+        |number: &u64| state.catalog.get(number).is_some_and(|backup| !state.is_read(backup));
+    numbers.iter().copied().filter(is_unread).collect()
+}
+
+fn expiry(numbers: &[u64]) -> Vec<Event> {
+    Vec::from_iter(
+        (!numbers.is_empty()).then(|| Event::BackupsExpired { numbers: numbers.to_vec() }),
+    )
 }
 
 fn start(state: &State, now: Time, transfers: &[Transfer]) -> Result<Vec<Event>, Rejection> {

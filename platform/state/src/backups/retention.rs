@@ -10,6 +10,15 @@ use super::{Content, State};
 pub(super) const DAY_MS: u64 = 86_400_000;
 
 impl State {
+    /// Lists the backups that further backups could have made expire by `now`, except for the newest of each subject.
+    pub fn expirable(&self, now: Time) -> Vec<u64> {
+        let Some(policy) = &self.policy else { return Vec::new() };
+        let mut numbers = self.expired(now.after_ms(policy.retention_ms), |_| true);
+        let is_old = |at: Time| now.since_ms(at) >= DAY_MS.min(policy.retention_ms);
+        numbers.retain(|number| self.catalog.get(number).is_some_and(|backup| is_old(backup.at)));
+        numbers
+    }
+
     /// Lists the backups beyond the policy. All of the last day stay, the last of each earlier day for the retention period,
     /// and the newest of everything that `exists`: the key of a volume or a blob.
     pub fn expired(&self, now: Time, exists: impl Fn(&str) -> bool) -> Vec<u64> {

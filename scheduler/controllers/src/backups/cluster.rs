@@ -57,7 +57,7 @@ impl ClusterBackup {
             }
         }
         let Some(attempt) = self.attempt.take() else { return };
-        context.show(CLUSTER, "running");
+        context.show_backup(CLUSTER, "running");
         let bytes = state.journal().map_or(0, |journal| journal.bytes);
         self.attempt = match context.perform(CLUSTER, &attempt.task, bytes, &mut self.extension) {
             Some(outcome) => attempt.conclude(context, outcome),

@@ -104,6 +104,18 @@ impl<'r, 'a> Context<'r, 'a> {
         self.round.commit_together(all.map(|command| services::Command::Platform(command.into())));
     }
 
+    /// Shows the progress of a backup, and notes if it has stalled.
+    pub(super) fn show_backup(&mut self, subject: &str, progress: &str) {
+        self.show(subject, progress);
+        let interval_ms = self.state.policy.as_ref().map_or(HOUR_MS, |policy| policy.interval_ms);
+        if self
+            .round
+            .has_lasted(format!("{subject} stalled"), interval_ms.saturating_mul(2).min(HOUR_MS))
+        {
+            self.assignments.stalled.insert(subject.to_owned());
+        }
+    }
+
     pub(super) fn show(&mut self, subject: &str, progress: &str) {
         self.assignments.progress.insert(subject.to_owned(), progress.to_owned());
     }

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platform_state::backups::{Command, DELETION, REPOSITORY, Source};
+use scheduler_core::services::spare_snapshots;
 use scheduler_core::volumes::units::Part;
 use statemachine::Time;
 
 use super::context::{Context, Extension, failure};
 use super::orders::{Done, Outcome, Task};
+use super::stale_catalog::{self, is_stored};
 
 /// Each verification reads one of this many parts of the content.
 const VERIFIED_PARTS: u64 = 7;
@@ -125,14 +127,14 @@ fn verdict(
     listed: &[u64],
     stored: &BTreeSet<String>,
 ) -> Command {
-    let expired = expiring(context, at);
-    // Some versions of restic name a new snapshot by the start of its id.
-    let is_stored =
-        |id: &str| stored.range(id.to_owned()..).next().is_some_and(|full| full.starts_with(id));
+    let (mut expired, deleted) = (expiring(context, at), stale_catalog::deleted(context, stored));
+    expired.retain(|number| !deleted.contains(number));
+    expired.extend(deleted);
+    let expired = spare_snapshots(context.round.state, at, &expired);
     let missing: Vec<&str> = listed
         .iter()
         .filter_map(|number| Some((number, &*context.state.catalog.get(number)?.snapshot)))
-        .filter(|(number, id)| !is_stored(id) && !expired.contains(number))
+        .filter(|(number, id)| !is_stored(stored, id) && !expired.contains(number))
         .map(|(_, id)| id)
         .collect();
     let Some(newest) = missing.last() else { return Command::RecordVerification { at, expired } };

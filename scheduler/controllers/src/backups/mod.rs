@@ -5,6 +5,7 @@ mod context;
 mod maintenance;
 mod orders;
 mod recovery;
+mod stale_catalog;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -23,6 +24,7 @@ use crate::{Controller, Round};
 #[derive(Debug, Default)]
 pub struct Backups {
     recovery: recovery::Recovery,
+    catalog: stale_catalog::StaleCatalog,
     transfers: driver::Driver,
     volumes: volumes::Attempts,
     cluster: cluster::ClusterBackup,
@@ -45,6 +47,7 @@ impl Controller for Backups {
             return None;
         }
         let mut context = Context::new(round, reports);
+        self.catalog.advance(&mut context);
         transfers::advance(&mut context, &mut self.transfers);
         let may_start = !self.maintenance.locks_repository();
         self.volumes.advance(&mut context, may_start);

@@ -50,6 +50,8 @@ pub enum Task {
     StoreBlob(String),
     /// Stores the keys and the journal.
     StoreJournal,
+    /// Lists the snapshots.
+    List,
     /// Checks the structure, and one of `parts` equal parts of the content.
     Verify { part: u64, parts: u64 },
     /// Deletes snapshots if they exist. It locks the repositories against backups.
@@ -85,6 +87,8 @@ pub struct Assignments {
     pub orders: BTreeMap<AgentId, BTreeMap<String, AgentOrder>>,
     /// What users see, by the subject of a backup or the number of a transfer.
     pub progress: BTreeMap<String, String>,
+    /// The subjects whose backup has waited or run for an hour, or for two intervals. Without an earlier backup, they are overdue.
+    pub stalled: BTreeSet<String>,
 }
 
 /// Work for an agent. An `arrival` names the directory in which a transfer's data waits for its installation.

@@ -5,9 +5,9 @@ use platform_state::backups::{
     self, Command, DELETION, Phase, Policy, REPOSITORY, Source, Transfer,
 };
 use platform_state::{Sealed, nodes};
-use scheduler_core::services;
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::units::units;
+use scheduler_core::{Host, services};
 use statemachine::AgentId;
 use statemachine::agent::{Cause, Disconnect};
 use statemachine::cluster::FeatureLevel;
@@ -18,6 +18,7 @@ use super::context::HOUR_MS;
 use super::{
     AgentStatus, Assignments, Backups, Done, Order, Reports, Snapshot, Task, maintenance, volumes,
 };
+use crate::conditions::{ClusterReports, Findings, Survey};
 use crate::testing::Rig;
 
 const MINUTE_MS: u64 = 60_000;
@@ -268,4 +269,44 @@ fn a_restored_cluster_takes_no_backup_before_its_recovery() {
     assert_eq!(site.state().policy, Some(policy("/b")));
     site.rig.complete(|order| *order == Order::FinishRecovery, Ok(Done::Nothing));
     assert!(site.agent_order().is_some());
+}
+
+#[test]
+fn a_stalled_first_backup_is_overdue_after_two_intervals() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    site.statuses =
+        [(site.agent_order().expect("an order"), AgentStatus::Running("uploading".into()))].into();
+    for (passed_ms, count) in [(2 * MINUTE_MS - 1, 0), (1, 1)] {
+        site.rig.pass_ms(passed_ms);
+        let reports =
+            ClusterReports { stalled_backups: site.settle().stalled, ..ClusterReports::default() };
+        let (state, view, mut findings) =
+            (site.rig.harness.state(), site.rig.harness.host.view(), Findings::default());
+        reports.check(state, view, &mut findings);
+        let survey = Survey::new(state, view, Some(&findings));
+        assert_eq!(
+            survey.current().filter(|(key, _)| key.starts_with("backup-overdue")).count(),
+            count
+        );
+    }
+}
+
+#[test]
+fn restored_masters_stop_listing_deleted_backups_except_the_newest() {
+    for missing in 1..=6 {
+        let mut site = Site::at_level(FeatureLevel::LATEST);
+        for _ in 0..2 {
+            site.work(is_verification);
+            site.rig.pass_ms(MINUTE_MS);
+        }
+        let saved = site.rig.harness.backup();
+        site.rig.harness.restore(&saved, true);
+        site.settle();
+        let stored = (1..=6).filter(|id| *id != missing).map(|id| format!("{id}abc")).collect();
+        let is_listing = |order: &Order| matches!(order, Order::Repository(_, Task::List));
+        site.rig.complete(is_listing, Ok(Done::Verified(stored)));
+        site.settle();
+        assert!(site.state().expired.keys().eq((missing <= 3).then_some(&missing)), "{missing}");
+        assert!(!site.rig.orders.values().any(is_listing));
+    }
 }

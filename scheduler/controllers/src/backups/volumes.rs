@@ -143,7 +143,7 @@ fn is_rolling_out(context: &Context<'_, '_>, unit: &Unit) -> bool {
 
 fn show(context: &mut Context<'_, '_>, volumes: &[Volume], progress: &str) {
     for volume in volumes {
-        context.show(&volume.key(), progress);
+        context.show_backup(&volume.key(), progress);
     }
 }
 

@@ -1,6 +1,6 @@
 //! What is known about problems at one moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
@@ -24,6 +24,10 @@ pub enum Verdict {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     pub(super) verdicts: BTreeMap<Arc<str>, Verdict>,
+    /// The separate causes of each present problem.
+    causes: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    /// The subjects whose first backup is late.
+    pub(super) stalled_backups: BTreeSet<String>,
     /// The earliest time at which a verdict changes without a commit or a report.
     pub(super) due: Option<Time>,
 }
@@ -32,9 +36,13 @@ impl Findings {
     /// Adds a problem, or another cause of one. Passwords in URLs are masked.
     pub fn add(&mut self, mut problem: Problem) {
         problem.cause = uri_passwords(&problem.cause).as_ref().into();
+        let causes = self.causes.entry(problem.key()).or_default();
+        if causes.contains(&problem.cause) {
+            return;
+        }
+        causes.push(problem.cause.clone());
         match self.verdicts.entry(problem.key()).or_insert(Verdict::Unknown) {
-            Verdict::Present(known)
-                if known.cause == problem.cause || known.cause.len() > JOINED_BYTES_MAX => {}
+            Verdict::Present(known) if known.cause.len() > JOINED_BYTES_MAX => {}
             Verdict::Present(known) => {
                 known.cause = format!("{}; {}", known.cause, problem.cause).into();
                 known.peers.extend(problem.peers);
@@ -42,6 +50,12 @@ impl Findings {
             }
             verdict => *verdict = Verdict::Present(problem),
         }
+    }
+
+    /// Lists the causes of an object's problems with some codes.
+    pub fn causes(&self, codes: &[Code], object: &str) -> Vec<String> {
+        let all = codes.iter().filter_map(|code| self.causes.get(&code.key(object)));
+        all.flatten().map(ToString::to_string).collect()
     }
 
     /// Adds the causes in an object's report. `None` stands for a missing report.

@@ -18,6 +18,9 @@ const OPENING_SECS: u64 = 10;
 /// A problem is over once it has been absent for this long. Each recurrence of a condition doubles that.
 const CLEARING_SECS: u64 = 30;
 const DOUBLINGS_MAX: u32 = 5;
+/// A problem that is over before its condition opens still opens it at this return, after absences of less than [`RETURN_SECS`].
+const OPENING_RETURNS: u32 = 2;
+const RETURN_SECS: u64 = 600;
 /// The minimum time between two causes of a condition. It grows with the condition's age.
 const CHANGE_SECS: u64 = 60;
 /// The number of events that a leader may record at once. After that, it records one per second.
@@ -29,7 +32,7 @@ const NAMESPACE_OPEN_MAX: usize = 500;
 #[derive(Debug, Default)]
 pub struct Recorder<const SECOND_MS: u64 = 1000> {
     /// When each problem without a condition appeared.
-    appeared: BTreeMap<Arc<str>, Moment>,
+    appeared: BTreeMap<Arc<str>, Appearance>,
     /// When each of those, and each problem with a condition, disappeared.
     disappeared: BTreeMap<Arc<str>, Moment>,
     /// The uptime at which the whole burst is available again.
@@ -40,6 +43,13 @@ pub struct Recorder<const SECOND_MS: u64 = 1000> {
 struct Moment {
     time: Time,
     uptime_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Appearance {
+    since: Moment,
+    /// How often the problem has returned after it was over.
+    returns: u32,
 }
 
 impl Moment {
@@ -77,11 +87,20 @@ impl<const SECOND_MS: u64> Recorder<SECOND_MS> {
     fn track(&mut self, round: &Round<'_>, survey: &Survey<'_>) {
         let (open, now) = (&round.state.platform.conditions.open, Moment::of(round));
         let before = std::mem::take(&mut self.disappeared);
-        let is_over = |since: &Moment| now.uptime_ms >= since.uptime_ms + CLEARING_SECS * SECOND_MS;
-        self.appeared
-            .retain(|key, _| !open.contains_key(key) && !before.get(key).is_some_and(is_over));
+        let was_absent = |key: &str, seconds: u64| {
+            before
+                .get(key)
+                .is_some_and(|since| now.uptime_ms >= since.uptime_ms + seconds * SECOND_MS)
+        };
+        self.appeared.retain(|key, _| !open.contains_key(key) && !was_absent(key, RETURN_SECS));
         for (key, _) in survey.current().filter(|(key, _)| !open.contains_key(*key)) {
-            self.appeared.entry(key.clone()).or_insert(now);
+            let Some(known) = self.appeared.get_mut(key) else {
+                self.appeared.insert(key.clone(), Appearance { since: now, returns: 0 });
+                continue;
+            };
+            if was_absent(key, CLEARING_SECS) {
+                *known = Appearance { since: now, returns: known.returns.saturating_add(1) };
+            }
         }
         let unrecorded = self
             .appeared
@@ -119,11 +138,14 @@ impl<const SECOND_MS: u64> Recorder<SECOND_MS> {
             *counts.entry(condition.problem.namespace()).or_default() += 1;
         }
         for (key, problem) in survey.current() {
-            let Some(since) = self.appeared.get(key).copied() else { continue };
+            let Some(Appearance { since, returns }) = self.appeared.get(key).copied() else {
+                continue;
+            };
             let count = counts.entry(problem.namespace()).or_default();
             let fits = total < OPEN_MAX && (problem.owner.is_none() || *count < NAMESPACE_OPEN_MAX);
             if fits
-                && round.has_uptime(since.uptime_ms + OPENING_SECS * SECOND_MS)
+                && (returns >= OPENING_RETURNS
+                    || round.has_uptime(since.uptime_ms + OPENING_SECS * SECOND_MS))
                 && self.may_record(round)
             {
                 round.commit(Command::RaiseCondition {

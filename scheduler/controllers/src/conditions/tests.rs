@@ -98,6 +98,20 @@ fn a_problem_that_flaps_quickly_is_one_condition() {
 }
 
 #[test]
+fn a_brief_problem_that_keeps_returning_opens_a_condition_that_stays() {
+    for (absent, is_recorded) in [(33, true), (200, true), (600, false)] {
+        let mut rig = rig();
+        for count in 1..=30 {
+            hold(&mut rig, &reported(Some(&["down"])), 2);
+            assert_eq!(events(&rig) > 0, is_recorded && count >= 3, "{absent} {count}");
+            hold(&mut rig, &Findings::default(), absent);
+        }
+        assert_eq!(recorded(&rig).open.len(), usize::from(is_recorded));
+        assert!(events(&rig) <= 7, "{absent}");
+    }
+}
+
+#[test]
 fn a_cause_that_changes_all_day_is_recorded_a_dozen_times() {
     let mut rig = rig();
     for minute in 0..1440 {

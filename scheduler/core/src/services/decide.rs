@@ -78,7 +78,8 @@ pub fn decide(
             super::purge::decide(state, now, project)?
         }
         Command::Platform(platform_state::Command::Backups(RecordVerification { at, expired })) => {
-            let command = super::releases::spare_snapshots(state, *at, expired);
+            let expired = super::releases::spare_snapshots(state, *at, expired);
+            let command = RecordVerification { at: *at, expired };
             state.platform.decide(now, &command.into())?.into_iter().map(Event::Platform).collect()
         }
         Command::Platform(command) => {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use platform_state::backups;
 use statemachine::Time;
 
 use super::command::{Change, Rejection};
@@ -63,9 +62,9 @@ pub(super) fn interference(state: &State, change: &Change) -> Result<Vec<Event>,
     Ok(events)
 }
 
-/// Returns the verification that spares the snapshots of retained releases for the whole retention period. Of other backups,
+/// Returns `expired` without the snapshots of retained releases, which stay for the whole retention period. Of other backups,
 /// only one a day stays.
-pub(super) fn spare_snapshots(state: &State, at: Time, expired: &[u64]) -> backups::Command {
+pub fn spare_snapshots(state: &State, at: Time, expired: &[u64]) -> Vec<u64> {
     let retention_ms =
         state.platform.backups.policy.as_ref().map_or(0, |policy| policy.retention_ms);
     let snapshots =
@@ -77,8 +76,5 @@ pub(super) fn spare_snapshots(state: &State, at: Time, expired: &[u64]) -> backu
             recent.or_else(|| release.request.as_ref()?.data.as_ref())
         });
     let spared: BTreeSet<&u64> = snapshots.flat_map(|snapshot| &snapshot.backups).collect();
-    backups::Command::RecordVerification {
-        at,
-        expired: expired.iter().filter(|number| !spared.contains(number)).copied().collect(),
-    }
+    expired.iter().filter(|number| !spared.contains(number)).copied().collect()
 }

@@ -166,9 +166,9 @@ impl Enable {
         let generated = (given.is_none() && before.is_none()).then(secrets::generate);
         let milliseconds = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
         let settings = Settings {
+            environment: secrets::environment(&self.repository),
             repository: self.repository,
             key: given.or(generated.clone()),
-            environment: secrets::environment(),
             interval_ms: self.every.map(milliseconds),
             retention_ms: self.keep.map(milliseconds),
         };

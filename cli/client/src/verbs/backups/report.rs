@@ -21,6 +21,7 @@ pub(super) fn span(milliseconds: u64) -> String {
 fn state(subject: &Subject) -> String {
     match (&subject.progress, &subject.failure) {
         _ if subject.is_excluded => "opted out".into(),
+        (Some(progress), None) if subject.is_overdue => format!("overdue: {progress}"),
         (Some(progress), _) => progress.clone(),
         (None, Some(cause)) => format!("failed: {cause}"),
         (None, None) if subject.is_overdue => "overdue".into(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
-use backup::restic::is_credential;
+use backup::credentials::is_credential;
 use clap::Args;
 
 const KEY_VARIABLE: &str = "MESOLITH_RECOVERY_KEY";
@@ -36,9 +36,9 @@ pub(super) fn generate() -> String {
     rand::random::<[u32; 5]>().map(|it| format!("{it:08x}")).join("-")
 }
 
-/// Returns the variables with which restic authenticates.
-pub fn environment() -> BTreeMap<String, String> {
+/// Returns the variables with which restic authenticates to a backup location.
+pub fn environment(location: &str) -> BTreeMap<String, String> {
     let all = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    all.filter(|(name, _)| is_credential(name)).collect()
+    all.filter(|(name, _)| is_credential(location, name)).collect()
 }

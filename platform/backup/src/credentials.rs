@@ -1,0 +1,70 @@
+//! Selects the environment variables with which restic authenticates to one kind of storage.
+
+/// The variables of one kind of storage.
+struct Backend {
+    scheme: &'static str,
+    prefix: &'static str,
+    /// The names after the prefix. One that ends with `_` stands for all names that start with it.
+    names: &'static str,
+}
+
+const BACKENDS: [Backend; 5] = [
+    Backend {
+        scheme: "s3:",
+        prefix: "AWS_",
+        names: "ACCESS_KEY ACCESS_KEY_ID SECRET_KEY SECRET_ACCESS_KEY SESSION_TOKEN REGION DEFAULT_REGION PROFILE \
+                SHARED_CREDENTIALS_FILE CONFIG_FILE WEB_IDENTITY_TOKEN_FILE ROLE_ CONTAINER_",
+    },
+    Backend { scheme: "b2:", prefix: "B2_", names: "ACCOUNT_ID ACCOUNT_KEY" },
+    Backend {
+        scheme: "azure:",
+        prefix: "AZURE_",
+        names: "ACCOUNT_ ENDPOINT_SUFFIX FORCE_CLI_CREDENTIAL TENANT_ID CLIENT_ USERNAME PASSWORD FEDERATED_TOKEN_FILE \
+                AUTHORITY_HOST CONFIG_DIR",
+    },
+    Backend {
+        scheme: "gs:",
+        prefix: "GOOGLE_",
+        names: "PROJECT_ID APPLICATION_CREDENTIALS ACCESS_TOKEN",
+    },
+    Backend { scheme: "rest:", prefix: "RESTIC_REST_", names: "USERNAME PASSWORD" },
+];
+
+/// Returns whether restic reads a variable to authenticate to the storage of a backup location.
+pub fn is_credential(location: &str, variable: &str) -> bool {
+    let Some(backend) = BACKENDS.iter().find(|backend| location.starts_with(backend.scheme)) else {
+        return false;
+    };
+    let Some(rest) = variable.strip_prefix(backend.prefix) else { return false };
+    backend
+        .names
+        .split(' ')
+        .any(|name| rest == name || name.ends_with('_') && rest.starts_with(name))
+}
+
+/// Returns whether a request may have a variable. The CLI of release 0.4.0 sends all that have the prefix of any storage.
+pub fn is_accepted(variable: &str) -> bool {
+    BACKENDS.iter().any(|backend| variable.starts_with(backend.prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::restic::{Repository, Secrets};
+
+    #[test]
+    fn agents_receive_only_the_variables_of_their_storage() {
+        let names = "AWS_SECRET_ACCESS_KEY AWS_BEARER_TOKEN_BEDROCK GOOGLE_API_KEY GOOGLE_PROJECT_ID AZURE_ACCOUNT_KEY AZURE_OPENAI_KEY";
+        let environment = names.split(' ').map(|name| (name.to_owned(), "x".to_owned())).collect();
+        let secrets = Secrets { key: String::new(), environment };
+        for (location, expected) in [
+            ("/backups", None),
+            ("sftp:host:/backups", None),
+            ("s3:host/bucket", Some("AWS_SECRET_ACCESS_KEY")),
+            ("gs:bucket:/", Some("GOOGLE_PROJECT_ID")),
+            ("azure:container:/", Some("AZURE_ACCOUNT_KEY")),
+        ] {
+            let sent = Repository::of_volumes(location, &secrets).environment;
+            assert!(sent.into_keys().eq(expected), "{location}");
+        }
+    }
+}
