@@ -26,7 +26,7 @@ MEASUREMENT = re.compile(r"(?:\d+m )?DURATION|\b\d+(\.\d+)?( ?[KMG]?i?B\b)?")
 PROMPT = re.compile(r"(\w*)\$ (.*)")
 # What differs between two runs. The numbers in any other text must be equal.
 VARIABLE = {
-    "TIME": r"\d{4}-\d\d-\d\d[T ][\d:.]+Z?|\b\d{13}\b",
+    "TIME": r"\d{4}-\d\d-\d\d[T ][\d:.]+(Z|\+\d\d:\d\d)?|\b\d{13}\b",
     "INDEX": r"^ *\d+(?=  TIME)",
     "ID": r"\b[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}(-S\d+)?\b",
     "DIGEST": r"\b[0-9a-f]{12,}\b",

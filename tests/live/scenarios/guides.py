@@ -1,6 +1,6 @@
 """Runs the commands of all guides as printed, on one cluster from `init`, and compares their output with that on the pages.
 
-The guides run in the order of the manual's index. `GUIDES` selects some, such as `cluster,teams,deploy,backups`.
+The guides run in the order of the manual's index. `GUIDES` selects the first few, such as `cluster,teams,deploy`.
 """
 
 import contextlib
@@ -18,6 +18,8 @@ from shop.images import save_all
 
 TOOLS = {"busybox": "busybox-static", "curl": "curl", "nft": "nftables", "openssl": "openssl", "pebble": "pebble"}
 TOOLS |= {"restic": "restic", "rsync": "rsync", "redis-server": "redis-server", "jq": "jq", "promtool": "prometheus"}
+# The reference pages whose examples use the HTTP API.
+API_PAGES = ["reference/http-api", "audit/web-ui", "services/api", "services/workloads-api", "operate/monitoring"]
 # Unlike Docker Hub's Redis, Debian's rejects other hosts by default.
 REDIS = {"Entrypoint": ["sh", "-c", 'exec "$@" $([ $1 != redis-server ] || echo --protected-mode no)', "-"], "WorkingDir": "/data"}
 STAND_INS = {"busybox": ([], {}), "redis:7": (["/usr/bin/redis-server", "/usr/bin/redis-cli"], REDIS)}
@@ -58,8 +60,8 @@ def run(mesolith: str, _: random.Random) -> None:
         receiver.notifications = []
         threading.Thread(target=receiver.serve_forever, daemon=True).start()
         stack.callback(receiver.shutdown)
-        for name in names:
-            reader.follow(f"docs/guides/{name}.md")
+        for page in [f"guides/{it}" for it in names] + API_PAGES:
+            reader.follow(f"docs/{page}.md")
             reader.interrupt()
         assert not reader.mismatches, "the output or exit status differs from the page:\n" + "\n".join(reader.mismatches)
         if "notifications" in names:
