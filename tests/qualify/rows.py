@@ -30,7 +30,7 @@ UPGRADE = """
 . tests/qualify/tools
 release MESOLITH_0_3 4a2ffc08
 release MESOLITH_0_4 e660da7a
-tests/live/run upgrade-managed channel-mixed node-upgrade logs-upgrade
+tests/live/run upgrade-managed channel-mixed private-networks-mixed node-upgrade logs-upgrade
 """
 # What a live scenario needs first, with the functions of tests/qualify/tools.
 SETUP = {
@@ -83,10 +83,11 @@ def rows(seed: int) -> list[Row]:
         live("rollouts", "rollouts-proof", "rollouts-applications", "swarm-comparison"),
         live("spark", "spark-coarse", "spark-fine", "spark-managed", "spark-isolated", "spark-preempted"),
         live("lending", "lending-long"),
-        live("projects", "compose-projects"),
+        live("projects", "compose-projects", "compose-viewers"),
         live("releases", "compose-releases", "compose-releases-long"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
+        live("moves", "moves"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),

@@ -136,6 +136,9 @@ impl Effects {
                 }));
             }
             Effect::RetainReplicas { framework, ids } => self.retain_replicas(framework, &ids),
+            Effect::InspectReplica { executor, container_id, pid } => {
+                tokio::spawn(self.reporter(executor, container_id).report_contents(pid));
+            }
             Effect::AdoptReplica(executor, container_id, replica) => {
                 let directory = self.containerizer.directory(&container_id);
                 tokio::spawn(self.reporter(executor, container_id).adopt(directory, *replica));

@@ -11,7 +11,7 @@ use agent_model::keys::ExecutorKey;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::directory_watch::DirectoryWatch;
 use futures::future::BoxFuture;
-use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
+use task_preparation::replica::{Contents, ReplicaLaunch, ReplicaStatus};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -67,10 +67,29 @@ impl ReplicaReporter {
             let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
             drop(spawn_blocking(move || replicas.complete_adoption(&id)).await);
         }
-        if let Some(status) = self.scan().await.filter(|status| status.has_data) {
+        let status = match self.scan().await {
+            None => self.inspect(None).await,
+            scanned => scanned,
+        };
+        if let Some(status) =
+            status.filter(|status| status.has_data || status.contents == Some(Contents::Files))
+        {
             self.report(status, false).await;
         }
         exit
+    }
+
+    /// Reports what the container with this init process has outside its volumes.
+    pub(super) async fn report_contents(self, pid: i32) {
+        if let Some(status) = self.inspect(Some(pid)).await {
+            self.report(status, true).await;
+        }
+    }
+
+    async fn inspect(&self, pid: Option<i32>) -> Option<ReplicaStatus> {
+        let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
+        replicas.is_replica(&id).then_some(())?;
+        spawn_blocking(move || replicas.inspect(&id, pid)).await.ok()?
     }
 
     /// Makes the container a replica. After a failure, the scheduler keeps it running and repeats its order.

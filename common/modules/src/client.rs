@@ -100,7 +100,7 @@ pub(crate) struct ProcessState {
 #[derive(Debug)]
 pub struct Module {
     name: String,
-    pub(crate) timeout: Duration,
+    timeout: Duration,
     runtime: Handle,
     pub(crate) process: watch::Sender<ProcessState>,
     pub(crate) calls: AtomicU64,

@@ -14,7 +14,7 @@ const DECORATION_BYTES_MAX: usize = 256 << 10;
 
 /// The modules in `--hooks`.
 #[derive(Clone, Debug, Default)]
-pub struct Hooks(pub(crate) Vec<Arc<Module>>);
+pub struct Hooks(Vec<Arc<Module>>);
 
 impl Hooks {
     /// Resolves the names in `--hooks`.
@@ -42,8 +42,21 @@ impl Hooks {
         framework: &FrameworkInfo,
         agent: &AgentInfo,
     ) {
-        for module in self.implementing(Hook::MASTER_LAUNCH_TASK) {
-            decorate_launch(&module, task_request(task, framework, agent), task).await;
+        let method = Hook::MASTER_LAUNCH_TASK;
+        for module in self.implementing(method) {
+            let Some(response) =
+                decoration(&module, method, task_request(task, framework, agent)).await
+            else {
+                continue;
+            };
+            if let Some(replacement) = response.resources {
+                if let Err(cause) = validated(replacement.resources.clone()) {
+                    module.fail(method, &cause);
+                    continue;
+                }
+                task.resources = replacement.resources;
+            }
+            task.labels = response.labels.or(task.labels.take());
         }
     }
 
@@ -102,20 +115,6 @@ impl Hooks {
     }
 }
 
-/// Applies one module's response to `MasterLaunchTask`.
-pub(crate) async fn decorate_launch(module: &Module, request: TaskRequest, task: &mut TaskInfo) {
-    let method = Hook::MASTER_LAUNCH_TASK;
-    let Some(response) = decoration(module, method, request).await else { return };
-    if let Some(replacement) = response.resources {
-        if let Err(cause) = validated(replacement.resources.clone()) {
-            module.fail(method, &cause);
-            return;
-        }
-        task.resources = replacement.resources;
-    }
-    task.labels = response.labels.or(task.labels.take());
-}
-
 async fn decoration<Q, R>(module: &Module, method: Method<Q, R>, request: Q) -> Option<R>
 where
     Q: Message + 'static,
@@ -129,11 +128,7 @@ where
     Some(response)
 }
 
-pub(crate) fn task_request(
-    task: &TaskInfo,
-    framework: &FrameworkInfo,
-    agent: &AgentInfo,
-) -> TaskRequest {
+fn task_request(task: &TaskInfo, framework: &FrameworkInfo, agent: &AgentInfo) -> TaskRequest {
     let agent = AgentInfo { id: Some(task.agent_id.clone()), ..agent.clone() };
     TaskRequest { task: Some(task.clone()), framework: Some(framework.clone()), agent: Some(agent) }
 }

@@ -24,6 +24,19 @@ pub struct ReplicaStatus {
     /// Whether the container has an anonymous volume that is not scratch. Only a status update sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_volumes: bool,
+    /// Set after an [`Order::Inspect`], and if the container exits with files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contents: Option<Contents>,
+}
+
+/// What a container has outside its volumes that a new container would lack. A later variant outweighs an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Contents {
+    Empty,
+    /// It accepts TCP connections, so clients may have stored data in its memory.
+    Listener,
+    /// Its writable layer has files other than caches, logs and runtime state.
+    Files,
 }
 
 /// The replica that a task runs in.
@@ -56,6 +69,11 @@ pub enum Order {
         framework: String,
         task: String,
         number: i32,
+    },
+    /// Requests a status update with the [`Contents`] of a running task. It requires an agent that reads feature level 7.
+    Inspect {
+        framework: String,
+        task: String,
     },
 }
 

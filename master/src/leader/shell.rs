@@ -67,7 +67,7 @@ pub(crate) struct Shell {
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) allocator: Option<Arc<AllocatorModule>>,
-    pub(crate) hooks: Option<modules::InlineHooks>,
+    pub(crate) hooks: Option<crate::wire::hooks::Decorator>,
     pub(crate) scheduler: scheduler_core::Options,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,

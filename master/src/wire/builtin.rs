@@ -109,10 +109,22 @@ impl Wire for BuiltinWire {
     fn launch_job(&self, cluster: &State, launch: &JobLaunch<'_>) -> Result<Operation, String> {
         scheduler_render::check_attempt(cluster, launch)?;
         let role = &launch.spec().task.needs.role;
-        let operation = scheduler_render::attempt(cluster, launch, |it| {
-            convert::resources::write(it, Some(role))
-        });
+        let operation = render_job(cluster, launch);
         validate(self, cluster, (launch.framework, launch.attempt.agent), role, operation)
+    }
+
+    fn awaits_hooks(&self) -> bool {
+        self.hooks.as_ref().is_some_and(LaunchHooks::is_pending)
+    }
+
+    fn call_hooks(&self, cluster: &State, launch: &JobLaunch<'_>) {
+        if let Some(hooks) = &self.hooks
+            && let Some(framework) = cluster.frameworks.get(&launch.framework)
+            && let Some(agent) = cluster.agents.get(&launch.attempt.agent)
+            && scheduler_render::check_attempt(cluster, launch).is_ok()
+        {
+            hooks.call(framework, agent, &mut render_job(cluster, launch));
+        }
     }
 
     fn image_digest(&self, status: &statemachine::Status) -> Option<std::sync::Arc<str>> {
@@ -163,6 +175,13 @@ fn render(cluster: &State, launch: &Launch<'_>) -> v1::offer::Operation {
     scheduler_render::instance(cluster, launch, |it| convert::resources::write(it, Some(role)))
 }
 
+fn render_job(cluster: &State, launch: &JobLaunch<'_>) -> v1::offer::Operation {
+    let role = &launch.spec().task.needs.role;
+    scheduler_render::attempt(cluster, launch, |resources| {
+        convert::resources::write(resources, Some(role))
+    })
+}
+
 fn validate(
     wire: &BuiltinWire,
     cluster: &State,
@@ -173,7 +192,7 @@ fn validate(
     let framework = cluster.frameworks.get(&framework).ok_or("the framework is not subscribed")?;
     let agent = cluster.agents.get(&agent).ok_or("the agent is unknown")?;
     if let Some(hooks) = &wire.hooks {
-        hooks.decorate(framework, agent, &mut operation);
+        hooks.decorate(framework, agent, &mut operation)?;
     }
     let context = ValidationContext {
         wire_id: &framework.wire_id,

@@ -145,6 +145,14 @@ pub trait Wire: Debug + Sync {
         launch: &JobLaunch<'_>,
     ) -> Result<Operation, String>;
 
+    /// Returns whether a call to a launch hook is pending. The launch that has made it fails, and can be repeated later.
+    fn awaits_hooks(&self) -> bool {
+        false
+    }
+
+    /// Calls the launch hooks ahead of [`Self::launch_job`].
+    fn call_hooks(&self, _cluster: &statemachine::State, _launch: &JobLaunch<'_>) {}
+
     /// Returns whether a task's latest status passes the readiness check of `spec`.
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool;
 

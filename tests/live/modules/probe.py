@@ -69,6 +69,11 @@ def instrument(method: str, handler: Handler) -> Handler:
             os._exit(1)
         if fault == "hang":
             time.sleep(600)
+        if fault == "hold":
+            (DIRECTORY / f"{method}.held").touch()
+            while (DIRECTORY / f"{method}.fault").exists():
+                time.sleep(0.05)
+            fault = None
         if fault == "error":
             raise RuntimeError("injected fault")
         with open(DIRECTORY / f"{method}.calls", "ab", buffering=0) as calls:

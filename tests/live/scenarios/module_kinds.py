@@ -4,11 +4,9 @@ import base64
 import contextlib
 import http.client
 import json
-import os
 import random
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -143,33 +141,36 @@ def check_launch(bed: Testbed, client: Client) -> None:
 
 
 def check_builtin_launches(bed: Testbed) -> None:
-    """Hooks decorate services and jobs. One that hangs is skipped until it responds again, and the other still applies."""
+    """Hooks decorate services, jobs and gangs. Their launches wait for a slow hook, while the leader accepts requests."""
 
-    def launch(kind: str, name: str) -> dict:
+    def submit(kind: str, name: str, **settings: object) -> None:
         template = {"containers": [{"command": {"shell": "exec sleep 600"}, "resources": {"cpus": 0.1, "mem": 32}}]}
-        definition = {"id" if kind == "services" else "name": name, "template": template}
+        definition = {"id" if kind == "services" else "name": name, "template": template, **settings}
         for method, path, body in [("PUT", kind, {kind: [definition]})] + [("POST", f"jobs/{name}/start", {})] * (kind == "jobs"):
             with contextlib.closing(http.client.HTTPConnection(bed.master, timeout=TIMEOUT)) as connection:
                 connection.request(method, f"/api/workloads/{path}", json.dumps(body), {"token": "ops", "Content-Type": "application/json"})
                 assert (response := connection.getresponse()).status < 300, response.read()
 
-        def running() -> list[dict]:
-            return [
-                task for task in get(bed.master, "/tasks", token="ops")["tasks"] if name in task["id"] and task["state"] == "TASK_RUNNING"
-            ]
+    def tasks(name: str) -> list[dict]:
+        return [task for task in get(bed.master, "/tasks", token="ops")["tasks"] if name in task["id"]]
 
-        (task,) = wait(name, running)
-        assert {"key": "cost_center", "value": "research"} in task["labels"], task
-        return task["resources"]
+    def check_held(kind: str, name: str, **settings: int) -> None:
+        held = bed.directory / "MasterLaunchTask.held"
+        held.unlink(missing_ok=True)
+        with bed.fault("MasterLaunchTask", "hold"):
+            submit(kind, name, **settings)
+            wait("the call", held.exists)
+            submit("services", f"beside-{name}", instances=0)
+            assert not tasks(name)
+        wait(name, lambda: [task["state"] for task in tasks(name)] == ["TASK_RUNNING"] * settings.get("count", 1))
+        seen = [call["task"]["task_id"]["value"] for call in bed.calls("MasterLaunchTask")]
+        for task in tasks(name):
+            assert task["id"] in seen and {"key": "cost_center", "value": "research"} in task["labels"], task
+            assert task["resources"].get("licenses", 0) == name.count("licensed"), task
 
-    assert launch("services", "licensed-service")["licenses"] == launch("jobs", "licensed-job")["licenses"] == 1
-    module = module_pid(os.getpid(), "master")
-    with bed.fault("MasterLaunchTask", "hang"):
-        assert "licenses" not in launch("services", "licensed-late") | launch("jobs", "licensed-skipped")
-    restarts = metrics(bed.master)["modules/master/restarts"]
-    kill(module)
-    wait("the restart", lambda: metrics(bed.master)["modules/master/restarts"] > restarts)
-    assert any("licenses" in launch("services", f"licensed-again-{attempt:02}") or time.sleep(0.5) for attempt in range(20))
+    check_held("services", "licensed-service")
+    check_held("jobs", "licensed-job")
+    check_held("jobs", "pair", count=2, gang=True)
 
 
 def check_oversubscription(client: Watcher) -> None:

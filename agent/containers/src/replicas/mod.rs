@@ -4,6 +4,7 @@
 //! scheduler creates once they have data. Only the destruction of that volume deletes data.
 
 mod adopt;
+mod contents;
 mod origin;
 mod record;
 mod unclaimed;

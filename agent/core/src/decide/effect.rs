@@ -54,6 +54,12 @@ pub enum Effect {
         framework: String,
         ids: std::collections::BTreeSet<String>,
     },
+    /// Report what a running replica has outside its volumes.
+    InspectReplica {
+        executor: ExecutorKey,
+        container_id: String,
+        pid: i32,
+    },
     /// Make a running container a replica.
     AdoptReplica(ExecutorKey, String, Box<task_preparation::replica::ReplicaLaunch>),
     /// Run these checks for a container's task.

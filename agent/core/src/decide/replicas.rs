@@ -18,6 +18,12 @@ impl Transition<'_> {
             Order::Signal { framework, task, number } => self
                 .started_command(framework, task)
                 .map(|(_, container_id)| Effect::Signal { container_id, number }),
+            Order::Inspect { framework, task } => {
+                self.started_command(framework, task).and_then(|(executor, container_id)| {
+                    let pid = self.live.containers.get(&container_id)?.process?.pid;
+                    Some(Effect::InspectReplica { executor, container_id, pid })
+                })
+            }
         };
         if let Some(effect) = effect {
             self.effect(effect);

@@ -110,6 +110,12 @@ pub fn is_kept(changes: &Path) -> bool {
     changes.join(KEPT).exists()
 }
 
+/// Returns the directory with only the changed files of a kept layer, and when it was marked. A full copy has none.
+pub fn kept_changes(changes: &Path) -> Option<(PathBuf, std::time::SystemTime)> {
+    let kept_at = fs::metadata(changes.join(KEPT)).ok()?.modified().ok()?;
+    (!changes.join(COPY).exists()).then(|| (changes.join(UPPER), kept_at))
+}
+
 /// Removes what an earlier mount has left beside a kept layer's files.
 pub fn reset(changes: &Path) -> io::Result<()> {
     ["work", "layers"].iter().try_for_each(|name| agent_sys::remove::remove(&changes.join(name)))

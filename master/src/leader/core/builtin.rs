@@ -21,7 +21,6 @@ use statemachine::{
 
 use super::{Caller, Core, Decided, Input, Iteration};
 use crate::leader::plan::Plan;
-use crate::wire::hooks::LaunchHooks;
 
 /// An input of the leader.
 #[derive(Debug)]
@@ -305,6 +304,5 @@ impl<T> Host for IterationHost<'_, T> {
 
     fn is_full(&self) -> bool {
         self.turn.is_full()
-            || self.core.wire.hooks.as_ref().is_some_and(LaunchHooks::is_over_budget)
     }
 }

@@ -235,7 +235,7 @@ impl<T> Core<T> {
         let now = clock.max(self.state.cluster.now);
         self.follow_discovery(now);
         if let Some(hooks) = &self.wire.hooks {
-            hooks.renew_budget();
+            hooks.poll();
         }
         let mut turn = Iteration::new(now, seed, self.state.clone());
         let mut inputs = inputs.into_iter();

@@ -33,9 +33,10 @@ variants!(replica::Order => ReplicaOrder in replica_order {
     Retain { framework, ids },
     Adopt { framework, task, replica },
     Signal { framework, task, number },
+    Inspect { framework, task },
 });
 fields!(replica::ReplicaLaunch => ReplicaLaunch { status, role, volume, scratch });
-fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes });
+fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes } local contents);
 fields!(replica::Unclaimed => Unclaimed { volumes });
 
 /// The scheduler has no protobuf types, and holds a launch in its encoded form.

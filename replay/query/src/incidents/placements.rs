@@ -1,7 +1,11 @@
 //! Adds to a report why the latest tasks of its workloads are on their hosts.
 
+use std::collections::BTreeSet;
+
 use event_log::incidents::{Incident, Report};
 use history::IndexKey;
+use scheduler_core::model::Service;
+use scheduler_core::services::container_data::{is_spare, obstacle, rescued};
 use statemachine::{AgentId, TaskId, Time};
 
 use super::search::{Found, Search};
@@ -53,5 +57,38 @@ pub(super) fn add(search: &mut Search<'_>, report: &mut Report, limit: usize) ->
             ..Incident::of_workload(name, at.0)
         });
     }
+    let has_other_hosts = search.newest.cluster.agents.len() > 1;
+    let is_current = |service: &&std::sync::Arc<Service>| {
+        has_other_hosts && service.current.at.0 <= report.until && !service.is_removed
+    };
+    let services = state.services.values().filter(is_current).filter(|service| {
+        report.covers(service.id.as_str())
+            && search.may_view(service.id.as_str(), service.current.at)
+    });
+    let staying: Vec<_> =
+        services.filter_map(|service| staying(service, report.until)).take(limit).collect();
+    report.placements.extend(staying);
     Ok(())
+}
+
+/// Explains why a service whose spread could be better does not move.
+fn staying(service: &Service, at: u64) -> Option<Incident> {
+    let hosts: BTreeSet<_> = service.instances.values().map(|instance| instance.agent).collect();
+    let is_crowded = hosts.len() < service.instances.len()
+        || hosts.len() > 1 && !service.current.spec.needs.preferences.is_empty();
+    let spare = rescued(service, &service.current)
+        .find(|(_, replica)| is_spare(&service.current, *replica));
+    let obstacle = obstacle(service).filter(|_| is_crowded || spare.is_some())?;
+    let kept = spare.map(|(_, replica)| {
+        format!(
+            "; replica {} is stopped with its files, and starts if the service is scaled up",
+            replica.number
+        )
+    });
+    Some(Incident {
+        kind: "stays".into(),
+        summary: "does not move to restore the spread".into(),
+        cause: Some(format!("{obstacle}{}", kept.unwrap_or_default())),
+        ..Incident::of_workload(service.id.as_str(), at)
+    })
 }

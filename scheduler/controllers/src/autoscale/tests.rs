@@ -138,6 +138,8 @@ fn data_in_an_anonymous_volume_prevents_scaling_down() {
         renewed_at: None,
         has_data: true,
         has_volumes: true,
+        contents: None,
+        is_rescued: false,
     };
     let event = Event::ReplicaChanged { service: path("web"), instance: instance.id, replica };
     site.rig.harness.commit(|scheduler, host| scheduler.assume(host, &event));

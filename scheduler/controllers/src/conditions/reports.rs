@@ -88,14 +88,8 @@ impl HostReports {
                     findings.unknown(Code::LINK_FAILING, host);
                 }
             }
-            for (code, cause) in
-                [(Code::MEMORY_LOW, report.memory_shortage), (Code::DISK_LOW, report.disk_shortage)]
-            {
-                // A missing report only keeps an open condition from ending.
-                if cause.is_some() || !platform.conditions.open.is_empty() {
-                    findings.report(code, host, causes(cause));
-                }
-            }
+            findings.report(Code::MEMORY_LOW, host, causes(report.memory_shortage));
+            findings.report(Code::DISK_LOW, host, causes(report.disk_shortage));
             if platform.logs.url.is_some() {
                 let cause = self.log_headers_error.clone().or(report.log_shipping);
                 findings.report(Code::LOG_SHIPPING_FAILING, host, causes(cause));

@@ -57,6 +57,7 @@ pub(super) struct Agenda {
     /// Whether an offer has ended since `gangs` and the borrowers were checked.
     pub(super) has_free_offers: bool,
     pub(super) lending: Lending,
+    pub(super) postponed: super::hooks::Postponed,
     pub(super) offer_ages: OfferAges,
     /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
     pub(super) unrelocatable: BTreeSet<statemachine::Role>,
@@ -104,23 +105,28 @@ impl Agenda {
 
     pub(super) fn is_due(&self, now: Time) -> bool {
         self.subscription
-            || self.roles
             || self.survey.is_due(now)
             || !self.tasks.is_empty()
             || !self.projects.is_empty()
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()
-            || !self.agents.is_empty()
             || !self.sweeps.is_empty()
             || !self.unclaimed.is_empty()
-            || self.waiting.has_searches()
-            || self.has_free_offers
+            || self.is_placement_due() && !self.postponed.is_paused(now)
             || self.next_timer().is_some_and(|at| at <= now)
             || self.is_search_due(now)
     }
 
+    fn is_placement_due(&self) -> bool {
+        self.roles
+            || !self.agents.is_empty()
+            || self.waiting.has_searches()
+            || self.has_free_offers
+            || self.postponed.poll_at.is_some()
+    }
+
     pub(super) fn next_timer(&self) -> Option<Time> {
-        self.timers.first().map(|(at, _)| *at)
+        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.postponed.poll_at).min()
     }
 
     fn is_search_due(&self, now: Time) -> bool {

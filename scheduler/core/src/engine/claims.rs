@@ -207,7 +207,7 @@ impl Step<'_> {
             let agents: Vec<AgentId> = claims.iter().map(|it| it.agent).collect();
             match progress {
                 Some(Progress::Pending) => continue,
-                Some(Progress::Complete) if self.host.is_full() => {
+                Some(Progress::Complete) if !self.may_launch() => {
                     self.scheduler.agenda.agents.extend(agents);
                     continue;
                 }
@@ -216,6 +216,8 @@ impl Step<'_> {
                     if !self.use_claims(&claimant, &agents, instances) {
                         let until = self.now().after_ms(FAILURE_PAUSE_MS);
                         self.scheduler.agenda.waiting.pause_preemption(&claimant, until);
+                    } else if self.awaits_hooks() {
+                        continue;
                     }
                 }
                 Some(Progress::Void) | None => {}
@@ -258,7 +260,7 @@ impl Step<'_> {
         let (role, launches) = (waiting.demand.needs.role.clone(), waiting.demand.together());
         self.take_offers(&role, agents.to_vec());
         let offers = self.own_offers().into_iter().filter(|it| agents.contains(&it.agent));
-        let (seed, view) = (self.host.random(), self.host.view());
+        let (seed, view) = (self.placement_seed(), self.host.view());
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let mut matcher = Matcher::new(Gate { state, view, contacts }, offers, seed);
         let attempts = 0..instances.div_ceil(launches.max(1));

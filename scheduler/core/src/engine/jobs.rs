@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use platform_state::namespaces::prefix_of_job;
 use statemachine::offer::{Offer, Operation};
-use statemachine::{Reason, Status, TaskId, TaskState, Time};
+use statemachine::{AgentId, Reason, Status, TaskId, TaskState, Time};
 use task_orders::Order;
 use task_slots::Removal;
 
@@ -16,7 +16,7 @@ use crate::jobs::{
     Command, Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter,
     next_attempt, plan, strays,
 };
-use crate::model::{EndCause, JobName, Owner, Verdict, Workload};
+use crate::model::{Attempt, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::Allocation;
 
 impl Step<'_> {
@@ -109,22 +109,54 @@ impl Step<'_> {
         allocation: &Allocation,
         grounds: Vec<crate::model::Criterion>,
     ) -> Option<(TaskId, Result<Operation, String>)> {
+        let (gang, view) = (self.scheduler.agenda.formations.get(name), self.host.view());
+        let place = (gang.map_or(0, |gang| gang.launched), offer.agent);
+        let (run, attempt, operation) = self.render_attempt(name, place, allocation, |launch| {
+            match launch
+                .run
+                .round()
+                .and_then(|round| missing_parameter(launch.spec(), &round.parameters))
+            {
+                Some(name) => Err(format!(
+                    "The parameter '{name}' is required, and no parent has passed it on"
+                )),
+                None => view.wire.launch_job(view.cluster, launch),
+            }
+        })?;
+        if let Some(gang) = self.scheduler.agenda.formations.get_mut(name) {
+            gang.launched += 1;
+        } else if self.awaits_hooks() {
+            return None;
+        }
+        let task = attempt.task.clone();
+        self.record(&Event::AttemptLaunched { job: name.clone(), run, attempt, grounds });
+        Some((task, operation))
+    }
+
+    /// Renders a job's next attempt, or that of a rank in its gang. Returns the number of its run too.
+    pub(super) fn render_attempt<R>(
+        &self,
+        name: &JobName,
+        (rank, agent): (u32, AgentId),
+        allocation: &Allocation,
+        render: impl FnOnce(&JobLaunch<'_>) -> R,
+    ) -> Option<(u64, Attempt, R)> {
+        let framework = self.scheduler.state.framework?;
         let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
         let gang_port = self.scheduler.agenda.formations.get(name).and_then(|gang| gang.port);
         let (run, attempt, peers, may_be_slot) =
-            if let Some(gang) = self.scheduler.agenda.formations.get_mut(name) {
+            if let Some(gang) = self.scheduler.agenda.formations.get(name) {
                 let run = job.active.get(&gang.run)?;
-                let attempt = gang_attempt(job, run, (gang.launched, offer.agent), view.now);
-                gang.launched += 1;
+                let attempt = gang_attempt(job, run, (rank, agent), view.now);
                 (run.clone(), attempt, &gang.peers[..], false)
             } else {
-                let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
+                let (run, attempt) = next_attempt(job, agent, view.now)?;
                 let may_be_slot = Self::may_be_slot(job, &run, &attempt);
                 (run, attempt, &[][..], may_be_slot)
             };
         let launch = JobLaunch {
-            framework: offer.framework,
-            substitute_user: view.substitute_user(Some(offer.framework)),
+            framework,
+            substitute_user: view.substitute_user(Some(framework)),
             job,
             namespace_created: prefix_of_job(name)
                 .and_then(|it| self.scheduler.state.platform.namespaces.created_at(it)),
@@ -135,19 +167,8 @@ impl Step<'_> {
             peers,
             gang_port,
         };
-        let missing =
-            run.round().and_then(|it| missing_parameter(job.spec_of(&run), &it.parameters));
-        let operation = match missing {
-            Some(name) => {
-                Err(format!("The parameter '{name}' is required, and no parent has passed it on"))
-            }
-            None => view.wire.launch_job(view.cluster, &launch),
-        };
-        let (task, number) = (attempt.task.clone(), run.number);
-        // A second reference would make the event copy the run.
-        drop(run);
-        self.record(&Event::AttemptLaunched { job: name.clone(), run: number, attempt, grounds });
-        Some((task, operation))
+        let rendered = render(&launch);
+        Some((run.number, attempt, rendered))
     }
 
     /// Records the end of a task if it belongs to a job.

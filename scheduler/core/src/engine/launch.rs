@@ -28,10 +28,14 @@ pub(super) struct Placement {
 }
 
 impl Step<'_> {
-    /// Launches the placements on an offer, and returns their tasks.
+    /// Launches the placements on an offer, and returns their tasks. It omits those that a hook postpones.
     pub(super) fn accept(&mut self, offer: &Offer, placements: Vec<Placement>) -> Vec<TaskId> {
         let (mut operations, mut launched) = (Vec::new(), Vec::new());
         for Placement { workload, version, allocation, pinned, grounds } in placements {
+            let is_gang = matches!(&workload, Workload::Job(name) if self.scheduler.agenda.formations.contains_key(name));
+            if self.awaits_hooks() && !is_gang {
+                continue;
+            }
             let grounds = if self.host.view().has_level_7() { grounds } else { Vec::new() };
             match (workload, version) {
                 (Workload::Service(service), Some(version)) => {
@@ -41,6 +45,9 @@ impl Step<'_> {
                         (allocation, pinned),
                         &mut operations,
                     );
+                    if self.awaits_hooks() {
+                        continue;
+                    }
                     launched.extend(instance.tasks.iter().map(|it| (it.id.clone(), error.clone())));
                     self.record(&Event::InstanceLaunched {
                         service,
@@ -57,6 +64,15 @@ impl Step<'_> {
                 }
                 (Workload::Service(_), None) => {}
             }
+        }
+        if self.awaits_hooks() {
+            if launched.is_empty() {
+                return Vec::new();
+            }
+            self.scheduler.agenda.waiting.refresh_role(&offer.role);
+        }
+        if let Some(seed) = &mut self.scheduler.agenda.postponed.seed {
+            *seed = self.host.random();
         }
         let text = self.host.view().cluster.offer_text(offer.id).into();
         let offers = vec![OfferReference { id: Some(offer.id), text }];
@@ -99,10 +115,12 @@ impl Step<'_> {
         (mut allocation, pinned): (Allocation, Option<Uuid>),
         operations: &mut Vec<Operation>,
     ) -> (Instance, Option<String>) {
-        let (seed, view) = (self.host.random(), self.host.view());
+        let postponed = self.scheduler.agenda.postponed.identities.remove(service);
+        let (seed, drawn_at) = postponed.unwrap_or_else(|| (self.host.random(), self.now()));
+        let view = self.host.view();
         let known = self.scheduler.state.services.get(service);
         let earlier = pinned.and_then(|id| known?.instances.get(&id));
-        let id = pinned.unwrap_or_else(|| Uuid::new(seed, view.now));
+        let id = pinned.unwrap_or_else(|| Uuid::new(seed, drawn_at));
         let incarnation = earlier.map_or(1, |it| it.incarnation.saturating_add(1));
         let (spec, name) = (&version.spec, format!("{}{id}", service.task_prefix()));
         let mut reservation = earlier.and_then(|it| it.reservation.clone());
@@ -163,6 +181,9 @@ impl Step<'_> {
         };
         let rendered = view.wire.launch(view.cluster, &launch);
         let error = rendered.map(|it| operations.extend(conversions.into_iter().chain([it]))).err();
+        if view.wire.awaits_hooks() {
+            self.scheduler.agenda.postponed.identities.insert(service.clone(), (seed, drawn_at));
+        }
         (instance, error)
     }
 }

@@ -81,9 +81,9 @@ impl Step<'_> {
         let preferred = self.preferred_demands();
         let (mut awaited, mut lent) = (BTreeSet::new(), BTreeSet::new());
         for _ in 0..SEARCHES_MAX {
-            let next = self.next_borrower(&mut classes).filter(|_| !self.host.is_full());
+            let next = self.next_borrower(&mut classes).filter(|_| self.may_launch());
             let Some((class, workload, demand)) = next else { break };
-            let (seed, quota) = (self.host.random(), self.awaited_quota(&demand));
+            let (seed, quota) = (self.placement_seed(), self.awaited_quota(&demand));
             let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
             let gate = Gate { state, view: self.host.view(), contacts };
             let is_open = |agent: &Agent| {
@@ -229,6 +229,11 @@ impl Step<'_> {
                 loans.first()?.allocation.ports.first().copied(),
             );
             agenda.formations.insert(name.clone(), Formation { run, peers, port, launched: 0 });
+        }
+        self.call_hooks(name, loans.iter().map(|loan| (loan.agent, &loan.allocation)));
+        if self.awaits_hooks() {
+            self.scheduler.agenda.formations.clear();
+            return None;
         }
         for group in loans.chunk_by(|one, other| one.agent == other.agent) {
             let resources = group

@@ -11,10 +11,14 @@ use statemachine::{AgentId, Time};
 use super::search::Gate;
 use super::{Scheduler, Step};
 use crate::event::Event;
-use crate::model::{Instance, Move, Path, Service, Uuid, Workload};
+use crate::model::{Instance, Move, Path, Service, StopCause, Uuid, Workload};
 use crate::placement::{Scorer, Spread, exceeded_limit, groups_of};
 use crate::preemption::is_withheld;
-use crate::services::moves::{Progress, is_settled, movable, progress, successor_demand};
+use crate::services::container_data::needs_inspection;
+use crate::services::moves::{
+    Progress, is_settled, movable, progress, successor_demand, unwanted_successor,
+};
+use crate::services::withdrawal;
 
 /// How long an agent must have been connected to receive an instance, and the interval at which such agents are sought.
 const SETTLE_MS: u64 = 30_000;
@@ -34,6 +38,12 @@ const GROUPS_MAX: usize = 16;
 pub(super) struct Pause {
     until: Time,
     abandoned: u32,
+    /// The instance whose inspection ends the pause.
+    inspected: Option<Uuid>,
+}
+
+fn is_inspected(instance: &Instance) -> bool {
+    instance.replica.is_some_and(|replica| replica.contents.is_some())
 }
 
 impl Step<'_> {
@@ -54,7 +64,17 @@ impl Step<'_> {
         let interval_ms =
             SETTLE_MS.max((move_pauses.len() * view.cluster.agents.len()) as u64 / VISITS_PER_MS);
         let (soon, later) = (view.now.after_ms(RECHECK_MS), view.now.after_ms(interval_ms));
-        let pause = move_pauses.entry(id.clone()).or_insert(Pause { until: later, abandoned: 0 });
+        let pause =
+            move_pauses.entry(id.clone()).or_insert(Pause { until: later, ..Pause::default() });
+        if pause
+            .inspected
+            .take_if(|awaited| {
+                service.instances.get(awaited).is_some_and(|instance| is_inspected(instance))
+            })
+            .is_some()
+        {
+            pause.until = view.now;
+        }
         // A later time than any pause allows dates from before the clock was set back.
         if view.now < pause.until && pause.until <= later.after_ms(SETTLE_MS << pause.abandoned) {
             return Some(pause.until);
@@ -71,11 +91,19 @@ impl Step<'_> {
             self.scheduler.move_pauses.remove(id);
             return None;
         }
-        let found = crowded
-            .into_iter()
-            .find_map(|instance| Some((instance.id, self.better_agent(&service, instance)?)));
-        if let Some((instance, to)) = found.filter(|_| !crate::planted("SpreadNotRestored")) {
-            self.record(&Event::MoveStarted { service: id.clone(), instance, to });
+        for instance in crowded.into_iter().filter(|_| !crate::planted("SpreadNotRestored")) {
+            let Some(to) = self.better_agent(&service, instance) else { continue };
+            if needs_inspection(&service) {
+                // An earlier result may be outdated. If the new one differs, the move is abandoned.
+                self.request_inspection(instance);
+                if !is_inspected(instance) {
+                    self.scheduler.move_pauses.entry(id.clone()).or_default().inspected =
+                        Some(instance.id);
+                    continue;
+                }
+            }
+            self.record(&Event::MoveStarted { service: id.clone(), instance: instance.id, to });
+            break;
         }
         Some(later)
     }
@@ -93,18 +121,33 @@ impl Step<'_> {
         let failure = match progress.unwrap_or(Progress::Abandoned("the service was removed")) {
             Progress::Running => return soon,
             Progress::Completed => {
-                *pause = Pause { until: soon, abandoned: 0 };
+                *pause = Pause { until: soon, ..Pause::default() };
                 None
             }
             Progress::Abandoned(cause) => {
                 let abandoned = (pause.abandoned + 1).min(DOUBLINGS_MAX);
-                *pause = Pause { until: view.now.after_ms(SETTLE_MS << abandoned), abandoned };
+                *pause = Pause {
+                    until: view.now.after_ms(SETTLE_MS << abandoned),
+                    abandoned,
+                    inspected: None,
+                };
                 Some(cause.into())
             }
         };
+        let stop = state.services.get(id).filter(|_| failure.is_some()).and_then(|service| {
+            Some(withdrawal(
+                service,
+                unwanted_successor(state, view, service, moving)?,
+                StopCause::Surplus,
+                view.now,
+            ))
+        });
         // That the successor does not fit on one agent says nothing about the service's next demand.
         agenda.set_waiting(&Workload::Service(id.clone()), None, view.now);
         self.record(&Event::MoveEnded { service: id.clone(), instance: moving.instance, failure });
+        if let Some(event) = stop {
+            self.record(&event);
+        }
         soon
     }
 

@@ -29,6 +29,9 @@ const INVERSE_FILTER_SECONDS: f64 = 86_400.0;
 impl Step<'_> {
     pub(super) fn use_offers(&mut self) {
         self.accept_inverse_offers();
+        if self.awaits_hooks() {
+            return;
+        }
         self.hand_over();
         self.gather_for_gangs();
         let Some(framework) = self.framework().filter(|it| !it.offers.is_empty()).map(|it| it.id)
@@ -83,7 +86,7 @@ impl Step<'_> {
             scope.turns += 1;
         }
         let offers = self.prospective_offers(&mut scopes);
-        let (seed, view) = (self.host.random(), self.host.view());
+        let (seed, view) = (self.placement_seed(), self.host.view());
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let mut matcher = Matcher::new(Gate { state, view, contacts }, offers.into_iter(), seed);
         let end = matcher.run(&mut agenda.waiting, scopes);
@@ -100,7 +103,8 @@ impl Step<'_> {
         let placements = used.iter().flat_map(|it| &it.placements);
         let workloads: BTreeSet<Workload> = placements.map(|it| it.workload.clone()).collect();
         let has_gang = self.form_gangs(&used);
-        if !has_gang || !self.host.is_full() {
+        self.call_hooks_for_gangs(&used);
+        if !has_gang || self.may_launch() {
             for workload in &workloads {
                 self.release_hold(workload);
             }
@@ -108,7 +112,7 @@ impl Step<'_> {
                 if has_gang || it.offer.id == PROSPECTIVE {
                     self.scheduler.agenda.waiting.refresh_role(&it.offer.role);
                 }
-                if (has_gang || !self.host.is_full())
+                if (has_gang || self.may_launch())
                     && let Some(offer) = self.obtain(&it)
                 {
                     self.accept(&offer, it.placements);

@@ -83,7 +83,7 @@ impl Step<'_> {
     }
 
     fn suitable_agents(&mut self, role: &Role, budget: Amounts) -> BTreeSet<AgentId> {
-        let (seed, view) = (self.host.random(), self.host.view());
+        let (seed, view) = (self.placement_seed(), self.host.view());
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let (gate, mut agents) = (Gate { state, view, contacts }, BTreeSet::new());
         let mut scorer = Scorer::new(gate.state);

@@ -11,6 +11,7 @@ use task_preparation::replica::{Order, ReplicaStatus};
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Replica, Scale, Service, Uuid, VolumeOwner, VolumeRecord};
+use crate::services::container_data::needs_rescue;
 use crate::services::{
     Treatment, is_rolling_back, keeps_containers, launched_version, replicas, volume_owner,
 };
@@ -31,7 +32,7 @@ impl Step<'_> {
     pub(super) fn record_replica(&mut self, task: &TaskId, status: &Status) -> Option<()> {
         let (service, instance) =
             self.scheduler.state.instance_of(task).filter(|(it, _)| it.needs_replicas())?;
-        let ReplicaStatus { id, number, container, has_data, has_volumes } =
+        let ReplicaStatus { id, number, container, has_data, has_volumes, contents } =
             self.host.view().wire.replica_status(status)?;
         let (id, version) = (Uuid::parse(&id)?, service.version_of(instance));
         let (fingerprint, restarted_at) = (version.spec.fingerprint, version.restarted_at);
@@ -42,7 +43,14 @@ impl Step<'_> {
             ..Replica::new(id, number, instance.launched_at)
         };
         let known = instance.replica.unwrap_or(new);
+        let view = self.host.view();
+        let is_rescued =
+            contents > known.contents && needs_rescue(view, service, instance, contents);
+        let contents =
+            contents.filter(|_| view.has_level_7() && (is_rescued || !status.state.is_terminal()));
         let replica = Replica {
+            contents: known.contents.max(contents),
+            is_rescued: known.is_rescued || is_rescued,
             has_data: known.has_data || has_data,
             has_volumes: known.has_volumes || has_volumes,
             ..known
@@ -212,6 +220,16 @@ impl Step<'_> {
         for (agent, ids) in kept {
             self.order(agent, Order::Retain { framework: own.wire_id.to_string(), ids });
         }
+    }
+
+    /// Asks the agent of an instance what its container has outside volumes.
+    pub(super) fn request_inspection(&mut self, instance: &Instance) -> Option<()> {
+        let agent = self.host.view().cluster.agents.get(&instance.agent)?;
+        crate::placement::policy(agent).reads_level_7().then_some(())?;
+        let (framework, task) =
+            (self.framework()?.wire_id.to_string(), instance.tasks.first()?.id.to_string());
+        self.order(instance.agent, Order::Inspect { framework, task });
+        Some(())
     }
 
     /// Sends the signals of a change.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
-use task_preparation::replica::{ANONYMOUS_SUFFIX, hostname};
+use task_preparation::replica::{ANONYMOUS_SUFFIX, Contents, hostname};
 
 use super::id::{Path, Uuid};
 
@@ -27,6 +27,12 @@ pub struct Replica {
     /// Whether it has anonymous volumes that can get data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_volumes: bool,
+    /// The most that its agent has found in the container. This and the next field require feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contents: Option<Contents>,
+    /// Whether it wrote files while a move stopped it. Its container is then kept until it runs again or is outdated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rescued: bool,
 }
 
 impl Replica {
@@ -42,6 +48,8 @@ impl Replica {
             renewed_at: None,
             has_data: false,
             has_volumes: false,
+            contents: None,
+            is_rescued: false,
         }
     }
 

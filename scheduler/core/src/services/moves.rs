@@ -21,8 +21,8 @@ pub(crate) enum Progress {
     Abandoned(&'static str),
 }
 
-/// Returns whether no instance has anything on its agent that a successor elsewhere would lack.
-pub(super) fn is_stateless(service: &Service, version: &Version) -> bool {
+/// Returns whether no instance has a volume or a host path that a successor elsewhere would lack.
+fn is_stateless(service: &Service, version: &Version) -> bool {
     let mut mounts =
         version.spec.template.containers.iter().flat_map(|container| &container.mounts);
     !is_replaced_in_place(service, version)
@@ -48,6 +48,7 @@ pub(crate) fn movable<'a>(
         && version.spec.update.maximum_surge_ppm > 0
         && version.spec.template.network.joined().is_none()
         && is_stateless(service, version)
+        && super::container_data::obstacle(service).is_none()
         && !super::sidecars::has_sidecars(state, &service.id);
     is_movable.then_some((version, count as usize))
 }
@@ -96,6 +97,9 @@ pub(crate) fn progress(
         Some(instance) if instance.stopping.is_none() => {}
         _ => return Progress::Abandoned("the instance has stopped"),
     }
+    if super::container_data::obstacle(service).is_some() {
+        return Progress::Abandoned("a container may have data");
+    }
     let Some((version, count)) = movable(state, service) else {
         return Progress::Abandoned("the service has changed");
     };
@@ -122,4 +126,26 @@ pub(crate) fn progress(
     } else {
         Progress::Running
     }
+}
+
+/// Returns the successor that an abandoned move must stop. Scaling down could otherwise delete an older container instead.
+pub(crate) fn unwanted_successor<'a>(
+    state: &State,
+    view: View<'_>,
+    service: &'a Service,
+    moving: Move,
+) -> Option<&'a Instance> {
+    let Scale::Count(count) = service.target()?.scale else { return None };
+    let active = service
+        .instances
+        .values()
+        .map(AsRef::as_ref)
+        .filter(|instance| instance.stopping.is_none());
+    let (new, old): (Vec<&Instance>, Vec<_>) =
+        active.partition(|instance| instance.launched_at >= moving.since);
+    let is_surplus = super::container_data::needs_inspection(service)
+        && service.rollout.is_none()
+        && old.len() == count as usize;
+    let are_serving = old.iter().all(|instance| super::is_serving(state, view.cluster, instance));
+    new.first().copied().filter(|successor| is_surplus && (are_serving || !successor.is_ready()))
 }

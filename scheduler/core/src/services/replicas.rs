@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use statemachine::{AgentId, Reason};
 use task_preparation::replica::{CAPABILITY, container_of};
 
+use super::container_data::{displaces_rescued, is_spare, rescued};
 use super::stateful::DataHold;
 use super::stop::withdrawal;
 use super::survey::{Member, Standing, Timer, survey};
@@ -110,11 +111,25 @@ fn returning<'a>(
 ) -> Vec<(&'a Instance, Replica)> {
     let mut all: Vec<_> = service.dormant_replicas().collect();
     all.retain(|(_, replica)| replica.renewed_at != Some(version.restarted_at));
+    all.retain(|(last, replica)| {
+        !is_spare(version, *replica) || service.keeps_container(last, version)
+    });
     all.sort_by_key(|(instance, replica)| {
         let is_surplus = instance.is_stopped_for(StopCause::Surplus);
         // Of two with one number, the older has the original data, and the latest has the current container.
-        let age = (replica.has_data.then_some(replica.created_at), Reverse(instance.launched_at));
-        (!replica.has_data, !instance.may_have_data(), is_surplus, replica.number, age)
+        let age = (
+            !replica.is_rescued,
+            (replica.has_data || replica.is_rescued).then_some(replica.created_at),
+            Reverse(instance.launched_at),
+        );
+        (
+            !replica.has_data,
+            !instance.may_have_data(),
+            is_spare(version, *replica),
+            is_surplus,
+            replica.number,
+            age,
+        )
     });
     let mut numbers = held_numbers(members, version);
     all.retain(|(_, replica)| numbers.insert(replica.number));
@@ -207,7 +222,7 @@ pub(crate) fn assign(
         dormant.iter().map(|(it, _)| *it).find(|it| home(state, view.cluster, it) == Some(agent));
     let predecessor = earlier.or(here);
     if predecessor.is_some_and(|it| service.keeps_container(it, version)) {
-        return predecessor?.replica;
+        return Some(Replica { is_rescued: false, ..predecessor?.replica? });
     }
     let replica = match predecessor.and_then(|it| it.replica) {
         Some(it) if it.renewed_at == Some(version.restarted_at) => {
@@ -223,6 +238,8 @@ pub(crate) fn assign(
         container,
         fingerprint,
         has_volumes,
+        contents: None,
+        is_rescued: false,
         restarted_at: version.restarted_at,
         ..replica
     })
@@ -271,9 +288,12 @@ pub(crate) fn review(
                 || it.standing == Standing::Current
                     && is_usurper(view, service, version, it.instance))
     });
-    let stops: Vec<_> = in_the_way
+    let mut stops: Vec<_> = in_the_way
         .map(|it| withdrawal(service, it.instance, StopCause::Requested, view.now))
         .collect();
+    if stops.is_empty() {
+        stops.extend(undo_move(view, service, version, &members));
+    }
     if !stops.is_empty() {
         return stops;
     }
@@ -288,7 +308,9 @@ pub(crate) fn review(
     let is_settled =
         service.rollout.is_none() && members.iter().all(|it| it.standing != Standing::Leaving);
     let is_released = |(instance, replica): &(&Instance, Replica)| {
-        let is_unwanted = is_settled && !wanted.contains(&replica.id);
+        let is_unwanted = is_settled
+            && !wanted.contains(&replica.id)
+            && rescued(service, version).all(|(_, kept)| kept.id != replica.id);
         let is_gone = !view.cluster.agents.contains_key(&instance.agent);
         match state.retained.get(&replica.id) {
             Some(volume) => volume.is_discarded || is_unwanted,
@@ -304,6 +326,36 @@ pub(crate) fn review(
             replica: replica.id,
         })
         .collect()
+}
+
+/// Returns the event that stops the successor of a rescued replica, or else gives that replica a number of its own.
+fn undo_move(
+    view: View<'_>,
+    service: &Service,
+    version: &Version,
+    members: &[Member<'_>],
+) -> Option<Event> {
+    rescued(service, version).find_map(|(last, replica)| {
+        let holder = members.iter().find(|member| {
+            member.standing == Standing::Current
+                && member.instance.replica.is_some_and(|own| own.number == replica.number)
+        })?;
+        let has_peer =
+            members.iter().any(|peer| peer.is_healthy && peer.instance.id != holder.instance.id);
+        if has_peer
+            && service.rollout.is_none()
+            && displaces_rescued(service, version, holder.instance)
+        {
+            // With this cause, the files that the successor saves are rescued too.
+            return Some(withdrawal(service, holder.instance, StopCause::Evacuated, view.now));
+        }
+        let number = service.replicas().map(|(_, other)| other.number).max()?.checked_add(1)?;
+        Some(Event::ReplicaChanged {
+            service: service.id.clone(),
+            instance: last.id,
+            replica: Replica { number, ..replica },
+        })
+    })
 }
 
 /// Returns whether an instance started beside a predecessor that turned out to have data: one that saves when it is

@@ -18,7 +18,7 @@ use crate::testing::{Harness, definition, path, spec};
 const ID: &str = "shop/web";
 const ONE: Scale = Scale::Count(1);
 
-fn kept(fingerprint: u64) -> Spec {
+pub(super) fn kept(fingerprint: u64) -> Spec {
     with_needs(spec(fingerprint).started(), |needs| needs.role = "*".into())
 }
 

@@ -60,7 +60,12 @@ pub fn replica_launch(
     let role =
         role.map_or_else(|| spec.needs.volume_role().to_string(), |(role, _)| role.to_string());
     let Replica { id, number, container, has_data, .. } = *replica;
-    let status =
-        ReplicaStatus { id: id.to_string(), number, container, has_data, has_volumes: false };
+    let status = ReplicaStatus {
+        id: id.to_string(),
+        number,
+        container,
+        has_data,
+        ..ReplicaStatus::default()
+    };
     ReplicaLaunch { status, role, volume, scratch: spec.lifecycle.scratch.clone() }
 }

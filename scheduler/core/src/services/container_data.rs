@@ -1,0 +1,121 @@
+//! Keeps the moves that restore a spread from destroying data in a container's writable layer or memory.
+
+use std::fmt;
+
+use task_preparation::replica::Contents;
+
+use crate::host::View;
+use crate::model::{Criterion, Instance, Replica, Scale, Service, Spec, StopCause, Version};
+use crate::placement::maintenance_period;
+use crate::template::{Command, Probe};
+
+/// Why the instances of a service without volumes stay on their agents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The replica with this number has data in its writable layer.
+    Files(u32),
+    /// Clients may have stored data in a replica's memory.
+    Listener,
+    /// The same, for a service that does not keep its containers.
+    Reachable,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const REMEDY: &str = "if that is disposable, set x-mesolith.scratch to true";
+        const MEMORY: &str = "without a route or a published port, so it may have data in memory";
+        match self {
+            Self::Files(number) => write!(
+                f,
+                "replica {number} has written data outside volumes, which a move would delete; {REMEDY}"
+            ),
+            Self::Listener => write!(f, "it accepts connections {MEMORY}; {REMEDY}"),
+            Self::Reachable => write!(
+                f,
+                "it can accept connections {MEMORY}; add an HTTP health check, or spread it with `service restart`"
+            ),
+        }
+    }
+}
+
+/// Returns whether the definition declares everything in its containers disposable.
+fn is_scratch(spec: &Spec) -> bool {
+    spec.lifecycle.scratch.iter().any(|path| path == "/")
+}
+
+/// Returns whether the definition shows that any instance can serve any request.
+fn is_interchangeable(spec: &Spec) -> bool {
+    let is_url = |text: &String| text.contains("http://") || text.contains("https://");
+    let mut checks = spec.template.containers.iter().flat_map(|container| &container.health_checks);
+    spec.lifecycle.autoscale.is_some()
+        || spec.template.entrances().next().is_some()
+        || checks.any(|check| match &check.probe {
+            Probe::Command(Command::Shell(text)) => is_url(text),
+            Probe::Command(Command::Exec { arguments, .. }) => arguments.iter().any(is_url),
+            other => matches!(other, Probe::Http { .. }),
+        })
+}
+
+/// Returns what a move might destroy. The replicas run the same program, so one with data keeps all in place.
+pub fn obstacle(service: &Service) -> Option<Obstacle> {
+    let spec = &*service.current.spec;
+    if !service.needs_replicas() {
+        let is_reachable =
+            spec.template.ports().next().is_some() || spec.template.network.cluster().is_some();
+        return (is_reachable && !is_interchangeable(spec)).then_some(Obstacle::Reachable);
+    }
+    let (_, fullest) = service.replicas().max_by_key(|(_, replica)| replica.contents)?;
+    match fullest.contents.filter(|_| needs_inspection(service))? {
+        Contents::Files => Some(Obstacle::Files(fullest.number)),
+        Contents::Listener => (!is_interchangeable(spec)).then_some(Obstacle::Listener),
+        Contents::Empty => None,
+    }
+}
+
+/// Returns whether an instance may move only after its agent has inspected it.
+pub(crate) fn needs_inspection(service: &Service) -> bool {
+    service.needs_replicas()
+        && !is_scratch(&service.current.spec)
+        && !crate::planted("MoveDeletesFiles")
+}
+
+/// Returns whether an instance with these contents is being evacuated, although its agent could keep it.
+pub(crate) fn needs_rescue(
+    view: View<'_>,
+    service: &Service,
+    instance: &Instance,
+    contents: Option<Contents>,
+) -> bool {
+    contents == Some(Contents::Files)
+        && view.has_level_7()
+        && needs_inspection(service)
+        && instance.is_stopped_for(StopCause::Evacuated)
+        && view.cluster.agents.get(&instance.agent).is_some_and(|agent| agent.drain.is_none())
+        && maintenance_period(view, instance.agent).is_none_or(|period| !period.contains(&view.now))
+}
+
+/// Iterates over the rescued replicas that do not run, and that `version` can still start.
+pub fn rescued<'a>(
+    service: &'a Service,
+    version: &'a Version,
+) -> impl Iterator<Item = (&'a Instance, Replica)> {
+    service.dormant_replicas().filter(move |(last, replica)| {
+        replica.is_rescued && service.keeps_container(last, version) && !is_scratch(&version.spec)
+    })
+}
+
+/// Returns whether a rescued replica runs again only if its service is scaled up, or loses another.
+pub fn is_spare(version: &Version, replica: Replica) -> bool {
+    replica.is_rescued && matches!(version.scale, Scale::Count(count) if replica.number > count)
+}
+
+/// Returns whether an instance is the successor in a move that must be undone.
+pub(super) fn displaces_rescued(service: &Service, version: &Version, instance: &Instance) -> bool {
+    instance.grounds == [Criterion::Move]
+        && instance.replica.is_some_and(|own| {
+            own.contents < Some(Contents::Files)
+                && rescued(service, version).any(|(_, replica)| {
+                    replica.number == own.number && replica.created_at < own.created_at
+                })
+        })
+}
