@@ -5,6 +5,7 @@ pub(crate) mod classic;
 pub(crate) mod document;
 pub(crate) mod encoded;
 pub(crate) mod json;
+mod masking;
 pub(crate) mod operator;
 pub(crate) mod redaction;
 pub(crate) mod reservations;

@@ -19,7 +19,7 @@ use statemachine::{AgentId, FrameworkId, OperatorMessage, Role, State, Time};
 use task_launch::LaunchMessage;
 
 use crate::auth::Permissions;
-use crate::views::operator;
+use crate::views::{masking, operator};
 use crate::wire::convert::{decode_own, task};
 
 /// The actions that determine which parts of the state are visible.
@@ -51,7 +51,12 @@ impl Permissions {
         // A definition from before its namespace can have any role.
         let mut serving = BTreeSet::new();
         for task in state.tasks.values() {
-            if known(task.key.framework).is_some_and(|it| self.can_view_task(it, task)) {
+            if let Some(framework) =
+                known(task.key.framework).filter(|it| self.can_view_task(it, task))
+            {
+                if let Some(masked) = self.masked(framework, task) {
+                    visible.tasks.insert(task.key.clone(), masked);
+                }
                 serving.insert(task.key.framework);
             } else {
                 visible.tasks.remove(&task.key);
@@ -115,7 +120,13 @@ impl Permissions {
         let known = |id: &FrameworkId| operator::framework_of(state, *id);
         let is_visible = match message {
             OperatorMessage::TaskAdded(task) | OperatorMessage::TaskUpdated(task, _) => {
-                known(&task.key.framework).is_some_and(|it| self.can_view_task(it, task))
+                let framework = known(&task.key.framework)?;
+                if let Some(added) = &mut event.task_added
+                    && let Some(masked) = self.masked(framework, task)
+                {
+                    added.task = protocol::redact::redacted(task::write(state, framework, &masked));
+                }
+                self.can_view_task(framework, task)
             }
             OperatorMessage::FrameworkAdded(id) | OperatorMessage::FrameworkUpdated(id) => {
                 known(id).is_some_and(|it| self.can_view_framework(it))
@@ -166,6 +177,16 @@ impl Permissions {
             || self.can_view_as(Action::ViewTasks, framework, user)
     }
 
+    /// Returns the masked form of a task that the principal may view only as a viewer of its namespace.
+    fn masked(&self, framework: &Framework, task: &Task) -> Option<Arc<Task>> {
+        let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
+        let namespace = prefix_of_task(&task.key.task).filter(|name| self.is_member_of(name))?;
+        if self.is_operator_of(namespace) || self.can_view_as(Action::ViewTasks, framework, user) {
+            return None;
+        }
+        masking::masked(task).map(Arc::new)
+    }
+
     fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
@@ -189,8 +210,9 @@ impl Permissions {
     fn redacted_framework(&self, framework: &Framework) -> Framework {
         let completed =
             framework.completed.iter().filter(|task| self.can_view_task(framework, task));
-        let mut visible =
-            Framework { completed: completed.cloned().collect(), ..framework.clone() };
+        let completed =
+            completed.map(|task| self.masked(framework, task).unwrap_or_else(|| task.clone()));
+        let mut visible = Framework { completed: completed.collect(), ..framework.clone() };
         if !self.can_view_framework(framework) {
             self.hide_roles(&mut visible);
         }

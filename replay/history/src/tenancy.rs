@@ -16,6 +16,8 @@ use crate::states::States;
 pub struct Tenancy {
     /// When each was created. What happened before belongs to an earlier owner of the name.
     namespaces: BTreeMap<String, Time>,
+    /// The namespaces that the client operates.
+    operated: BTreeSet<String>,
     /// The built-in scheduler's id. Another framework can give its tasks any id.
     framework: Option<String>,
     /// The namespaces' deployments, whose later events name no service.
@@ -36,8 +38,17 @@ impl Tenancy {
         let framework =
             newest.scheduler.framework.and_then(|id| newest.cluster.frameworks.get(&id));
         let framework = framework.map(|it| it.wire_id.to_string());
-        let mut tenancy =
-            Self { namespaces: namespaces.collect(), framework, deployments: BTreeSet::new() };
+        let operated = rights
+            .namespaces()
+            .filter(|(_, is_operator)| *is_operator)
+            .map(|(name, _)| name.to_owned())
+            .collect();
+        let mut tenancy = Self {
+            namespaces: namespaces.collect(),
+            operated,
+            framework,
+            deployments: BTreeSet::new(),
+        };
         tenancy.add_deployments(&newest.scheduler);
         tenancy
     }
@@ -68,6 +79,11 @@ impl Tenancy {
         namespace_of(workload)
             .and_then(|it| self.namespaces.get(it))
             .is_some_and(|created| *created <= at)
+    }
+
+    /// Returns whether the client operates the namespace of a service or job.
+    pub fn operates(&self, workload: &str) -> bool {
+        namespace_of(workload).is_some_and(|name| self.operated.contains(name))
     }
 
     /// Returns whether the client may view an item of the state at a time.
@@ -126,8 +142,12 @@ mod tests {
     #[test]
     fn only_what_names_nothing_but_the_namespace_is_visible() {
         let namespaces = [("shop".to_owned(), Time(5))].into();
-        let tenancy =
-            Tenancy { namespaces, framework: Some("own".into()), deployments: BTreeSet::new() };
+        let tenancy = Tenancy {
+            namespaces,
+            operated: BTreeSet::new(),
+            framework: Some("own".into()),
+            deployments: BTreeSet::new(),
+        };
         for (facts, at, expected) in [
             ("service=/shop/web", 5, true),
             ("service=/shop/web", 4, false),

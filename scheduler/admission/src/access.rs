@@ -255,7 +255,7 @@ impl Context<'_> {
         authorize_service(*self, &service.id, &service.current.spec).is_ok()
     }
 
-    /// Checks that the principal may start the releases of a project, and read their sources.
+    /// Checks that the principal may start the releases of a project.
     pub fn authorize_releases(&self, project: &Path) -> Result<(), Error> {
         self.authorize_path(project)?;
         let services = self
@@ -264,6 +264,16 @@ impl Context<'_> {
             .filter(|service| self.state.is_releasable(service));
         let services = services.map(|service| &*service.current.spec);
         let mut specs = services.chain(self.state.project_jobs(project).map(|job| &*job.spec.task));
+        specs.try_for_each(|spec| authorize_service(*self, project, spec))
+    }
+
+    /// Checks that the principal may read and edit the source of a release, whose services need no longer exist.
+    pub fn authorize_source(&self, project: &Path, release: &Release) -> Result<(), Error> {
+        self.authorize_releases(project)?;
+        let mut specs = release.content.specs().peekable();
+        if specs.peek().is_none() {
+            return authorize_project(*self, project.as_str());
+        }
         specs.try_for_each(|spec| authorize_service(*self, project, spec))
     }
 

@@ -1,5 +1,6 @@
 //! The states that a request sees, and what its principal may view.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use platform_state::namespaces::{prefix_of, prefix_of_job, prefix_of_task};
 use protocol::access::{Action, Rights};
 use protocol::v1;
 use scheduler_core::model::{
-    Deployment, Instance, Job, Kind, Path, Service, Spec, VERSIONS_MAX, Version,
+    Deployment, Instance, Job, JobSpec, Kind, Path, Service, Spec, VERSIONS_MAX, Version,
 };
 use scheduler_core::services::{Condition, condition};
 use scheduler_core::volumes::Listed;
@@ -117,6 +118,33 @@ impl<'a> Context<'a> {
     /// Returns whether the principal may view a version of a service.
     pub fn may_view_at(&self, id: &Path, spec: &Spec) -> bool {
         self.is_member_at(id) || self.may_view(spec)
+    }
+
+    /// Returns whether the principal gets a version of a service with [masked](Spec::masked) values, as the viewers of a
+    /// namespace do. The ACLs that allow viewing a definition cover its values.
+    pub fn masks(&self, id: &Path, spec: &Spec) -> bool {
+        self.is_only_viewer(prefix_of(id.as_str()), spec)
+    }
+
+    fn is_only_viewer(&self, namespace: &str, spec: &Spec) -> bool {
+        self.permissions.is_member_of(namespace)
+            && !self.permissions.is_operator_of(namespace)
+            && !self.may_view(spec)
+    }
+
+    /// Returns a version of a service as the principal may read it.
+    pub fn shown<'s>(&self, id: &Path, spec: &'s Spec) -> Cow<'s, Spec> {
+        self.masks(id, spec)
+            .then(|| spec.masked())
+            .flatten()
+            .map_or(Cow::Borrowed(spec), Cow::Owned)
+    }
+
+    /// Like [`Self::shown`], for a job.
+    pub fn shown_job<'s>(&self, name: &str, spec: &'s JobSpec) -> Cow<'s, JobSpec> {
+        let namespace =
+            prefix_of_job(name).filter(|namespace| self.is_only_viewer(namespace, &spec.task));
+        namespace.and_then(|_| spec.masked()).map_or(Cow::Borrowed(spec), Cow::Owned)
     }
 
     /// Returns whether the principal may view a service.

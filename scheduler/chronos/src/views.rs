@@ -1,5 +1,6 @@
 //! Renders jobs in Chronos's form.
 
+use scheduler_admission::Context;
 use scheduler_admission::json::{Fields, timestamp};
 use scheduler_core::model::{Job, Trigger};
 use serde_json::Value;
@@ -8,8 +9,9 @@ use crate::definition::listed_schedule;
 use crate::describe::document;
 
 /// Renders a job as Chronos does.
-pub(crate) fn chronos(job: &Job) -> Value {
-    let (mut view, totals) = (document(&job.name, &job.spec), job.totals);
+pub(crate) fn chronos(context: Context<'_>, job: &Job) -> Value {
+    let (mut view, totals) =
+        (document(&job.name, &context.shown_job(&job.name, &job.spec)), job.totals);
     if let Some(schedule) = listed_schedule(job) {
         view.set("schedule", schedule);
     }

@@ -220,9 +220,10 @@ impl<'a> Stream<'a> {
             self.push(name, json!({"clientIp": client, "uri": format!("/v2/pods{id}")}));
             return Some(());
         }
-        let app = apps::definition(service, version, Visibility::Basic);
-        let old =
-            before.map(|it| document(id, &it.spec)["healthChecks"].clone()).unwrap_or_default();
+        let app = apps::definition(self.context, service, version, Visibility::Basic);
+        let old = before
+            .map(|it| document(id, &self.context.shown(id, &it.spec))["healthChecks"].clone())
+            .unwrap_or_default();
         let new = app["healthChecks"].clone();
         self.push(
             "api_post_event",
@@ -246,7 +247,10 @@ impl<'a> Stream<'a> {
             let mut failed = fields.clone();
             failed.set(
                 "healthCheck",
-                document(&service.id, &service.version_of(instance).spec)["healthChecks"][index]
+                document(
+                    &service.id,
+                    &self.context.shown(&service.id, &service.version_of(instance).spec),
+                )["healthChecks"][index]
                     .clone(),
             );
             self.push("failed_health_check_event", failed);

@@ -69,6 +69,40 @@ impl<'a> Definition<'a> {
         found
     }
 
+    /// Lists the same fields as [`Self::differences`], with the values that a viewer may read.
+    pub fn masked_differences(
+        self,
+        after: Self,
+        notation: Notation,
+        time: fn(Time) -> String,
+    ) -> Vec<Difference> {
+        let shown = self
+            .with_mask(|before| after.with_mask(|after| before.differences(after, notation, time)));
+        let mut shown: std::collections::BTreeMap<_, _> =
+            shown.into_iter().map(|field| (field.path.clone(), field)).collect();
+        let mask = |value: Value| if value.is_null() { value } else { Spec::MASK.into() };
+        let all = self.differences(after, notation, time).into_iter();
+        all.map(|Difference { path, from, to }| {
+            shown.remove(&path).unwrap_or_else(|| Difference {
+                path,
+                from: mask(from),
+                to: mask(to),
+            })
+        })
+        .collect()
+    }
+
+    fn with_mask<R>(self, read: impl FnOnce(Definition<'_>) -> R) -> R {
+        match self {
+            Self::Service(id, spec, scale) => {
+                read(Definition::Service(id, spec.masked().as_ref().unwrap_or(spec), scale))
+            }
+            Self::Job(name, spec) => {
+                read(Definition::Job(name, spec.masked().as_ref().unwrap_or(spec)))
+            }
+        }
+    }
+
     fn spec(self) -> &'a Spec {
         match self {
             Self::Service(_, spec, _) => spec,

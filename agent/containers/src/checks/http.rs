@@ -45,7 +45,8 @@ pub(super) async fn attempt(
     };
     let path = request.path.strip_prefix('/').unwrap_or(&request.path);
     let place = if host.is_some() { socket.to_string() } else { format!("port {}", socket.port()) };
-    let subject = format!("GET /{path:.99} on {place}");
+    // Viewers read the result, and a query can have a token.
+    let subject = format!("GET /{:.99} on {place}", path.split('?').next().unwrap_or_default());
     // With an IP address in the URI, the TLS handshake names no server.
     let uri =
         format!("http{}://{socket}/{}", if request.uses_tls { "s" } else { "" }, escape(path));

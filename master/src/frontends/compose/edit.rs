@@ -3,7 +3,7 @@
 use compose::{Bundle, Existing, Input, Names, Project, Upload, Workload};
 use scheduler_api::types::ComposeFile;
 use scheduler_api::{Context, Error};
-use scheduler_core::model::releases::{Content, Release};
+use scheduler_core::model::releases::Content;
 use scheduler_core::template::{Image, Mount, Template};
 
 use super::source;
@@ -33,8 +33,8 @@ impl<'a> Base<'a> {
         };
         let project = source::project(&Names::new(edit.namespace.as_deref(), name).group())?;
         context.authorize_releases(&project)?;
-        let (Release { content, .. }, mut bundle) =
-            source::open(master, context, &project, Some(number))?;
+        let (release, mut bundle) = source::open(master, context, &project, Some(number))?;
+        context.authorize_source(&project, release)?;
         bundle.name.clone_from(name);
         for (name, text) in &edit.other_files {
             let path = bundle.documents.keys().find(|path| bundle.shown(path) == name).cloned();
@@ -46,7 +46,7 @@ impl<'a> Base<'a> {
             );
         }
         bundle.documents.extend(bundle.files.first().map(|main| (main.clone(), edit.file.clone())));
-        Ok(Some(Self { content, bundle }))
+        Ok(Some(Self { content: &release.content, bundle }))
     }
 
     fn template(&self, id: &str) -> Option<&'a Template> {

@@ -114,7 +114,7 @@ pub(super) fn show(
     let number = number
         .map_err(|_| Error::BadRequest("Invalid parameter 'release': expected a number".into()))?;
     let (release, bundle) = open(master, context, &project, number)?;
-    let redacted = context.authorize_releases(&project).is_err();
+    let redacted = context.authorize_source(&project, release).is_err();
     let mut documents: Vec<_> = bundle.documents.iter().collect();
     documents.sort_by_key(|(path, _)| bundle.files.first() != Some(*path));
     let mut files = Vec::new();

@@ -22,8 +22,16 @@ pub(super) fn document(definition: Definition<'_>) -> Value {
 
 /// Lists the fields that differ, by paths such as `definition.environment.PORT`, with their masked values.
 pub(super) fn differences<'a>(
+    before: Definition<'a>,
+    after: Definition<'a>,
+) -> Vec<(String, Fact, Fact)> {
+    compare(before, after, false)
+}
+
+fn compare<'a>(
     mut before: Definition<'a>,
     after: Definition<'a>,
+    is_for_viewer: bool,
 ) -> Vec<(String, Fact, Fact)> {
     // The instance count is a fact of its own.
     if let (Definition::Service(.., old), Definition::Service(.., new)) = (&mut before, after) {
@@ -36,11 +44,8 @@ pub(super) fn differences<'a>(
     let facts = |Difference { path, from, to }| {
         (format!("{DEFINITION}.{}", path.escape_debug()), fact(from), fact(to))
     };
-    before
-        .differences(after, Notation::Dotted, crate::moment::text)
-        .into_iter()
-        .map(facts)
-        .collect()
+    let list = if is_for_viewer { Definition::masked_differences } else { Definition::differences };
+    list(before, after, Notation::Dotted, crate::moment::text).into_iter().map(facts).collect()
 }
 
 fn masked(mut value: Value) -> Value {
@@ -61,6 +66,14 @@ pub fn redefinition(before: &Event, after: &Event) -> Vec<(String, Fact, Fact)> 
     defined_by(before)
         .zip(defined_by(after))
         .map(|(old, new)| differences(old, new))
+        .unwrap_or_default()
+}
+
+/// Like [`redefinition`], with only the values that the viewers of a namespace may read.
+pub fn redefinition_for_viewer(before: &Event, after: &Event) -> Vec<(String, Fact, Fact)> {
+    defined_by(before)
+        .zip(defined_by(after))
+        .map(|(old, new)| compare(old, new, true))
         .unwrap_or_default()
 }
 

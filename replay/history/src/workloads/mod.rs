@@ -10,7 +10,9 @@ mod selection;
 mod summary;
 
 pub use change::{ItemChange, ItemKind, changes};
-pub use definition::{DEFINITION, LogDefinitions, definition_of, redefinition};
+pub use definition::{
+    DEFINITION, LogDefinitions, definition_of, redefinition, redefinition_for_viewer,
+};
 pub use items::{SchedulerKind, rows};
 pub(crate) use selection::Scope;
 pub use selection::{Selection, within};

@@ -146,6 +146,11 @@ impl<'a> Search<'a> {
         self.tenancy.is_none_or(|it| it.owns(workload, at))
     }
 
+    /// Returns whether the client is only a viewer of a workload's namespace.
+    pub(super) fn is_viewer(&self, workload: &str) -> bool {
+        self.tenancy.is_some_and(|tenancy| !tenancy.operates(workload))
+    }
+
     /// Returns an agent's hostname, or its id if the agent is removed and its registration is pruned.
     pub(super) fn hostname(&mut self, id: AgentId) -> Found<String> {
         let cluster = &self.newest.cluster;

@@ -3,7 +3,7 @@
 use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Object, Recorded};
 use history::topics::{Topic, path_of};
-use history::workloads::redefinition;
+use history::workloads::{redefinition, redefinition_for_viewer};
 use history::{Fact, IndexKey};
 use scheduler_core::Event as Scheduled;
 use statemachine::{AgentId, Event, Time};
@@ -71,7 +71,9 @@ fn changed_fields(
     else {
         return Ok(Vec::new());
     };
-    let fields = redefinition(&before, event);
+    let compare =
+        if search.is_viewer(&change.name) { redefinition_for_viewer } else { redefinition };
+    let fields = compare(&before, event);
     let value = |it: &Fact| if it.is_empty() { "(unset)".to_owned() } else { it.to_string() };
     let lines = fields.iter().take(FIELDS_MAX).map(|(path, old, new)| {
         let path = path.trim_start_matches("definition.");

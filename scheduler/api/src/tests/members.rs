@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::namespaces::{member, shop};
 use super::{Client, error_paths};
+use crate::Api;
 
 const UP: &str = "PUT groups/shop/site?origin=compose&force=true";
 
@@ -50,6 +51,46 @@ fn as_administrator(client: &mut Client, line: &str, body: Value) -> u16 {
     client.harness.run(8, |_| ());
     client.permissions = own;
     status
+}
+
+#[test]
+fn a_viewer_reads_no_free_text_of_a_compose_file() {
+    let keys = "environment: {KEY: TEXT}, command: [a, TEXT], entrypoint: [TEXT, TEXT], labels: {a: TEXT}, annotations: {a: TEXT}";
+    let checks = "healthcheck: {test: a TEXT}, post_start: [{command: a TEXT, environment: {A: TEXT}}], pre_stop: [{command: a TEXT}]";
+    let mut client = client();
+    for text in ["hunter1", "hunter2"] {
+        client.apply(UP, web(&format!("{keys}, {checks}").replace("TEXT", text)));
+    }
+    let job =
+        web(&format!("{keys}, x-mesolith: {{schedule: '0 3 * * *'}}").replace("TEXT", "hunter3"));
+    client.apply("PUT jobs?origin=compose", json!({"jobs": job["services"]}));
+    client.apply("POST jobs/shop.site.web/runs", json!({}));
+    let first = client.get("services/shop/site/web")["versions"][1]["version"].text().to_owned();
+    for (api, paths) in [
+        (Api::Workloads, "services/shop/site/web jobs/shop.site.web runs/shop.site.web/1".into()),
+        (
+            Api::Marathon,
+            format!("apps apps/shop/site/web apps/shop/site/web/versions/{first} groups/shop"),
+        ),
+        (Api::Chronos, "jobs jobs/search job/shop.site.web".into()),
+    ] {
+        for (path, operates) in paths.split(' ').flat_map(|path| [(path, true), (path, false)]) {
+            (client.api, client.permissions) = (api, member("ann", "shop", operates));
+            let shown = client.get(path).to_string();
+            assert_eq!(
+                (shown.contains("KEY"), shown.contains("hunter")),
+                (true, operates),
+                "{path}: {shown}"
+            );
+        }
+    }
+    client.api = Api::Marathon;
+    assert_eq!(client.get("apps?label=a==hunter2")["apps"], json!([]));
+    client.api = Api::Workloads;
+    let change = json!({"path": "environment.KEY", "from": "***", "to": "***"});
+    assert!(
+        client.get("services/shop/site/web")["versions"][0]["changes"].items().contains(&change)
+    );
 }
 
 #[test]

@@ -63,13 +63,14 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
     };
     let children = context.state.children_of(&job.name).filter_map(|it| context.state.job(it));
     let (reason_code, reason) = super::runs::wait_reason(context, job).unzip();
+    let shown = context.shown_job(&job.name, &job.spec);
     types::Job {
         summary: summarize(job, |it| with_attempts(context, job, it)),
         defined_at: timestamp(job.defined_at),
         author: job.author.as_ref().map(ToString::to_string),
-        template: Template::clone(&job.spec.task.template),
-        spec: JobDefinition::of(&job.name, &job.spec),
-        definition: chronos::document(&job.name, &job.spec),
+        template: Template::clone(&shown.task.template),
+        spec: JobDefinition::of(&job.name, &shown),
+        definition: chronos::document(&job.name, &shown),
         has_document: !job.spec.definition.is_empty(),
         may_change: context.may_change_job(&job.name),
         next_runs: next_runs(&job.spec, job.next),

@@ -23,10 +23,17 @@ use super::preemption::victims;
 const FORECASTS_MAX: usize = 100;
 
 /// Lists the fields that differ.
-pub(crate) fn between(id: &Path, before: &Version, after: &Version) -> Vec<FieldChange> {
+pub(crate) fn between(
+    context: Context<'_>,
+    id: &Path,
+    before: &Version,
+    after: &Version,
+) -> Vec<FieldChange> {
+    let is_masked = context.masks(id, &before.spec) || context.masks(id, &after.spec);
+    let compare = if is_masked { Definition::masked_differences } else { Definition::differences };
     let [before, after] =
         [before, after].map(|side| Definition::Service(id, &side.spec, side.scale));
-    let differences = before.differences(after, Notation::Marathon, timestamp).into_iter();
+    let differences = compare(before, after, Notation::Marathon, timestamp).into_iter();
     differences.map(|Difference { path, from, to }| FieldChange { path, from, to }).collect()
 }
 
@@ -48,7 +55,8 @@ pub(crate) fn of_services(
     let services = steps.iter().flatten().map(|action| {
         let (id, before) = (&action.service, context.state.service(&action.service));
         let versions = before.zip(after.service(id)).filter(|(it, _)| context.may_view_service(it));
-        let changes = versions.map(|(before, after)| between(id, &before.current, &after.current));
+        let changes =
+            versions.map(|(before, after)| between(context, id, &before.current, &after.current));
         let has_volumes = before.is_some_and(|it| it.current.spec.needs.is_stateful())
             && after.services.get(id).is_some_and(|it| !it.keeps_volumes)
             && !list_of(context.state, context.view.cluster, id).is_empty();

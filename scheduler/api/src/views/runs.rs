@@ -120,7 +120,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run) -> RunDetail {
         run: with_attempts(context, job, run),
         job: job.name.to_string(),
         spec: (is_member || context.may_view(&spec.task))
-            .then(|| JobDefinition::of(&job.name, spec)),
+            .then(|| JobDefinition::of(&job.name, &context.shown_job(&job.name, spec))),
         reason,
         reason_code,
         framework_id: context.framework().map(|it| it.wire_id.to_string()),

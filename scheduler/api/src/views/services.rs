@@ -133,19 +133,22 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         stable: service.stable == Some(it.at),
         restarted: it.restarted_at == it.at,
         images: it.images.0.iter().map(|(name, digest)| format!("{name}@{digest}")).collect(),
-        changes: index.checked_sub(1).map(|index| plans::between(&service.id, visible[index], it)),
+        changes: index
+            .checked_sub(1)
+            .map(|index| plans::between(context, &service.id, visible[index], it)),
     });
     let own = state.deployments.values().chain(state.finished.iter().rev()).filter(|it| {
         it.actions().any(|action| action.service == service.id) && context.may_view_deployment(it)
     });
     let skipped = skipped_edits(context, service);
+    let shown = context.shown(&service.id, &current.spec);
     types::Service {
         summary: summary(context, service, &mut 1),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
         address: state.platform.network.addresses.get(service.id.as_str()).map(ToString::to_string),
-        template: Template::clone(&current.spec.template),
-        spec: ServiceDefinition::of(&service.id, &current.spec, current.scale),
-        definition: marathon::with_instances(&service.id, &current.spec, current.scale),
+        template: Template::clone(&shown.template),
+        spec: ServiceDefinition::of(&service.id, &shown, current.scale),
+        definition: marathon::with_instances(&service.id, &shown, current.scale),
         has_document: !current.spec.definition.is_empty(),
         may_change: context.may_change_service(service),
         instances: service.instances.values().map(|it| instance(context, service, it)).collect(),

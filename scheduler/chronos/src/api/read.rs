@@ -18,15 +18,15 @@ pub fn read(context: Context<'_>, request: &Request) -> Response {
 }
 
 fn route(context: Context<'_>, request: &Request) -> Result<Response, Error> {
-    let all = |key, render: fn(&Job) -> Value| {
-        Response::new(200, list(key, context.jobs().map(|it| render(it))))
+    let all = |key, render: fn(Context<'_>, &Job) -> Value| {
+        Response::new(200, list(key, context.jobs().map(|it| render(context, it))))
     };
     let json = |body: Value| Response::json(200, &body);
     Ok(match request.segments()[..] {
         ["jobs"] => all(None, views::chronos),
         ["jobs", "summary"] => all(Some("jobs"), summary),
         ["jobs", "search"] => json(search(context, request)?),
-        ["job", name] => json(views::chronos(context.job(name)?)),
+        ["job", name] => json(views::chronos(context, context.job(name)?)),
         ["job", "stat", name] => json(statistics::of_job(context, context.job(name)?)),
         ["stats", name] => json(statistics::ranking(context, name).ok_or_else(unknown_route)?),
         ["graph", format @ ("csv" | "dot")] => {
@@ -37,8 +37,8 @@ fn route(context: Context<'_>, request: &Request) -> Result<Response, Error> {
     })
 }
 
-fn summary(job: &Job) -> Value {
-    let (full, (status, state)) = (views::chronos(job), views::status_and_state(job));
+fn summary(context: Context<'_>, job: &Job) -> Value {
+    let (full, (status, state)) = (views::chronos(context, job), views::status_and_state(job));
     json!({
         "name": &*job.name, "status": status, "state": state, "schedule": full["schedule"].text(),
         "parents": full["parents"].items(), "disabled": views::is_disabled(job),
@@ -58,12 +58,12 @@ fn search(context: Context<'_>, request: &Request) -> Result<Value, Error> {
         request.parameters(parameter).all(is_in)
     };
     let found = context.jobs().filter(|job| {
-        let document = document(&job.name, &job.spec);
+        let document = document(&job.name, &context.shown_job(&job.name, &job.spec));
         let (name, command) = (&*job.name, document["command"].text());
         matches("name", &[name])
             && matches("command", &[command])
             && matches("any", &[name, command])
     });
     let page = found.skip(number("offset", 0)?).take(number("limit", SEARCH_LIMIT)?);
-    Ok(page.map(|it| views::chronos(it)).collect())
+    Ok(page.map(|it| views::chronos(context, it)).collect())
 }

@@ -98,7 +98,7 @@ fn with_start(context: Context<'_>, given: &Value) -> Value {
 /// Redefines the children of a job that is deleted. As in Chronos, they inherit its parents, or its schedule if they
 /// have no other parent.
 fn heirs(context: Context<'_>, job: &Job) -> Vec<Value> {
-    let (inherited, mut deleted) = (job.spec.parents(), crate::views::chronos(job));
+    let (inherited, mut deleted) = (job.spec.parents(), crate::views::chronos(context, job));
     let (schedule, zone) = (deleted.extract("schedule"), deleted.extract("scheduleTimeZone"));
     let children = context.state.children_of(&job.name).filter_map(|it| context.state.job(it));
     let heir = |child: &Arc<Job>| {

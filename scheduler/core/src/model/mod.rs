@@ -15,6 +15,7 @@ mod images;
 mod indexes;
 mod job;
 mod job_task;
+mod masking;
 pub mod messages;
 mod needs;
 mod overuse;

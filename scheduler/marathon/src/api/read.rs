@@ -62,7 +62,7 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
         }
         Route::AppVersions(id, Some(text)) => {
             let service = context.service(&id, Kind::App)?;
-            apps::definition(service, context.version(service, &text)?, embed.visibility)
+            apps::definition(context, service, context.version(service, &text)?, embed.visibility)
         }
         Route::Group(id) if is_group(&id) => groups::group(context, &id, embed),
         Route::Group(id) => {
@@ -137,8 +137,11 @@ fn list_apps(
     };
     let reads_document = selector.is_some() || request.parameters("cmd").next().is_some();
     let is_selected = |service: &&Arc<Service>| {
-        let app =
-            if reads_document { document(&service.id, &service.current.spec) } else { Value::Null };
+        let app = if reads_document {
+            document(&service.id, &context.shown(&service.id, &service.current.spec))
+        } else {
+            Value::Null
+        };
         contains(service.id.as_str(), "id")
             && contains(app["cmd"].text(), "cmd")
             && selector.as_ref().is_none_or(|it| it.matches(&app["labels"]))

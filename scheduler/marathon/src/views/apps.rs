@@ -42,8 +42,14 @@ impl Embed {
 }
 
 /// Renders one version of an app, without its status.
-pub(crate) fn definition(service: &Service, version: &Version, visibility: Visibility) -> Value {
-    let mut app = with_instances(&service.id, &version.spec, version.scale);
+pub(crate) fn definition(
+    context: Context<'_>,
+    service: &Service,
+    version: &Version,
+    visibility: Visibility,
+) -> Value {
+    let mut app =
+        with_instances(&service.id, &context.shown(&service.id, &version.spec), version.scale);
     if version.scale == Scale::PerAgent {
         app.set("instances", service.instances.values().filter(|it| it.stopping.is_none()).count());
     }
@@ -64,7 +70,7 @@ pub(crate) fn definition(service: &Service, version: &Version, visibility: Visib
 
 /// Renders the current version of an app with its status.
 pub(crate) fn app(context: Context<'_>, service: &Service, embed: Embed) -> Value {
-    let mut app = definition(service, &service.current, embed.visibility);
+    let mut app = definition(context, service, &service.current, embed.visibility);
     let instances = || service.instances.values().map(AsRef::as_ref);
     let counts = context.counts(instances());
     app.set("tasksStaged", counts.staged);

@@ -67,7 +67,9 @@ pub(crate) fn entry(
         "processedOffersSummary": summary,
     });
     match current.spec.kind {
-        Kind::App => entry.set("app", apps::definition(service, current, embed.visibility)),
+        Kind::App => {
+            entry.set("app", apps::definition(context, service, current, embed.visibility));
+        }
         Kind::Pod => entry.set("pod", pods::definition(&service.id, current, embed.visibility)),
     }
     entry.set("role", (!is_basic).then_some(&*current.spec.needs.role));
