@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 use super::attachment::{Attachment, Mapped};
 use super::config::{Network, maps_ports};
 use super::plugin::PluginError;
+use super::records::{attachments, lock};
 use super::remap::PAUSE;
-use super::{LOOPBACK, Networks, attachments, bridge, lock};
+use super::{LOOPBACK, Networks, bridge};
 use crate::container::namespaces;
 
 /// After this many retries the delay doubles, up to about five minutes.

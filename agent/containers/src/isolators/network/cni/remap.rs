@@ -3,8 +3,9 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use super::Networks;
 use super::attachment::{Attachment, Mapped};
-use super::{Networks, attachments, lock, persist};
+use super::records::{attachments, lock, persist};
 
 /// Delay before failed plugin calls are retried.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
