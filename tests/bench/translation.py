@@ -34,6 +34,11 @@ OVERSIZED = {
     # The project is just within its limit, but each service is too large.
     "100 aliases of 150 kB": f"x-big: &big {'a' * 150_000}\n" + services(100, "environment: {A: *big}"),
 }
+# These are accepted, and so cost the most.
+LARGEST = {
+    "1,000 services": services(1000),
+    "100 aliases of 50 kB": f"x-big: &big {'a' * 50_000}\n" + services(100, "environment: {A: *big}"),
+}
 
 
 def dry_run(caller: Caller, namespace: str, file: str) -> tuple[int, str]:
@@ -89,22 +94,22 @@ def measure_oversized(site: Site) -> None:
     master, callers = site.host.daemon("master"), [Caller(site, "bob", site.bob.token) for _ in range(CONCURRENT_REQUESTS)]
     print(f"another team's list and dry run, alone: {statistics.median(other_team_ms(site) for _ in range(5)):.0f} ms")
 
-    def rejected_at(caller: Caller, file: str) -> float:
+    def completed_at(caller: Caller, file: str) -> float:
         status, text = dry_run(caller, "blog", file)
-        assert 400 <= status < 500, (status, text[:200])
+        assert status == 200 if file in LARGEST.values() else 400 <= status < 500, (status, text[:200])
         return time.monotonic()
 
     with memory_limit(master), ThreadPoolExecutor(CONCURRENT_REQUESTS) as pool:
-        for name, file in OVERSIZED.items():
+        for name, file in (OVERSIZED | LARGEST).items():
             began = time.monotonic()
-            pending = [pool.submit(rejected_at, caller, file) for caller in callers]
+            pending = [pool.submit(completed_at, caller, file) for caller in callers]
             other = [other_team_ms(site)]
             while not all(request.done() for request in pending):
                 time.sleep(0.2)
                 other.append(other_team_ms(site))
             seconds = max(request.result() for request in pending) - began
             peak = int(Path(f"/proc/{master}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
-            print(f"{name}: all rejected in {seconds:.2f} s; the other team took at most {max(other):.0f} ms; peak {peak} MB", flush=True)
+            print(f"{name}: all completed in {seconds:.2f} s; the other team took at most {max(other):.0f} ms; peak {peak} MB", flush=True)
 
 
 if __name__ == "__main__":

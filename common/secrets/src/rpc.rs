@@ -61,9 +61,9 @@ pub struct Layout {
     /// Identifies the client's directory that a group volume's files come from.
     #[prost(string, tag = "3")]
     pub checkout: String,
-    /// Whether the merge deletes the missing files of every earlier upload.
-    #[prost(bool, tag = "4")]
-    pub prunes: bool,
+    /// The patterns of the missing files that the merge deletes, whichever upload had them.
+    #[prost(string, repeated, tag = "4")]
+    pub prunes: Vec<String>,
 }
 
 /// A secret or a file.

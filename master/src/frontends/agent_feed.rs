@@ -49,7 +49,7 @@ fn open(
     let agent = agent.ok_or_else(|| Status::unavailable("the agent is not registered"))?;
     let mut published = master.feed.published.subscribe();
     published.mark_changed();
-    let (number, reports) = (master.feed.open(agent), request.into_inner());
+    let (number, reports) = (master.feed.open(agent, dialect), request.into_inner());
     let assignments = master.feed.assignments.subscribe();
     let probes = master.feed.probes.subscribe();
     let feed = OpenFeed {

@@ -183,7 +183,13 @@ pub(crate) async fn change(
     pending: PendingChange,
 ) -> Changed {
     for _ in 0..ATTEMPTS_MAX {
+        let of_team = master
+            .builtin
+            .translations
+            .enter_change(&pending.permissions, pending.body.len())
+            .await;
         let Ok(permit) = master.builtin.preparers.clone().acquire_owned().await else { break };
+        let permit = (permit, of_team);
         let (own, PendingChange { api, request, body, key, permissions }) =
             (master.clone(), pending.clone());
         // The thread keeps the permit if the client disconnects.

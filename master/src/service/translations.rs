@@ -12,6 +12,8 @@ const CONCURRENT_REQUESTS: usize = 2;
 /// The number of pending requests of one team, and of all. Each has a body of up to 1 MiB.
 const TEAM_REQUESTS_MAX: usize = 16;
 const REQUESTS_MAX: usize = 64;
+/// A smaller change is prepared too quickly to delay another.
+const LARGE_CHANGE_BYTES: usize = 16 << 10;
 
 /// Serves the requests of each team one at a time, and the teams in the order of their arrival.
 #[derive(Debug)]
@@ -19,6 +21,8 @@ pub(crate) struct Translations {
     running: Arc<Semaphore>,
     /// Each pending request holds one reference.
     teams: Mutex<HashMap<Team, Weak<Semaphore>>>,
+    /// The queues of large changes, by namespace. The CLI sends those with files that it has translated itself.
+    changes: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -32,7 +36,11 @@ pub(crate) type Permit = Arc<[OwnedSemaphorePermit; 2]>;
 
 impl Default for Translations {
     fn default() -> Self {
-        Self { running: Arc::new(Semaphore::new(CONCURRENT_REQUESTS)), teams: Mutex::default() }
+        Self {
+            running: Arc::new(Semaphore::new(CONCURRENT_REQUESTS)),
+            teams: Mutex::default(),
+            changes: Mutex::default(),
+        }
     }
 }
 
@@ -49,6 +57,29 @@ impl Translations {
             )
         };
         self.wait(team).await.ok_or_else(full)
+    }
+
+    /// Waits until no other large change of a member's team is being prepared. Other changes need no permit.
+    pub(crate) async fn enter_change(
+        &self,
+        permissions: &Rights,
+        bytes: usize,
+    ) -> Option<OwnedSemaphorePermit> {
+        let (name, _) = permissions
+            .namespaces()
+            .find(|(_, is_operator)| *is_operator)
+            .filter(|_| bytes >= LARGE_CHANGE_BYTES)?;
+        let queue = {
+            let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+            changes.retain(|_, queue| queue.strong_count() > 0);
+            let queue = changes
+                .get(name)
+                .and_then(Weak::upgrade)
+                .unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+            changes.insert(name.into(), Arc::downgrade(&queue));
+            queue
+        };
+        queue.acquire_owned().await.ok()
     }
 
     async fn wait(&self, team: Team) -> Option<Permit> {
@@ -76,6 +107,21 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn a_team_prepares_one_large_change_at_a_time() {
+        let translations = Translations::default();
+        let enter = |name: &str, bytes| {
+            let member =
+                Rights::new(None, Some("ann".into())).with_namespaces([(name.into(), true)]);
+            translations.enter_change(&member, bytes).now_or_never()
+        };
+        let first = enter("a", LARGE_CHANGE_BYTES).flatten().expect("a permit");
+        assert!(enter("a", LARGE_CHANGE_BYTES).is_none());
+        assert!(enter("a", 1).is_some() && enter("b", LARGE_CHANGE_BYTES).is_some());
+        drop(first);
+        assert!(enter("a", LARGE_CHANGE_BYTES).is_some());
+    }
 
     #[test]
     fn a_full_queue_of_one_team_delays_no_other() {

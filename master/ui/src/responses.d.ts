@@ -240,7 +240,7 @@ export type GroupVolume = {
   name: string;
   noCopy?: boolean;
   origin?: string | null;
-  prunes?: boolean;
+  prunes?: Array<string>;
   seed?: Record<string, File>;
   size: number;
   subpath?: string | null;
@@ -513,6 +513,7 @@ export type Network = "host"
   | { cluster: ClusterNetwork; };
 export type NetworkOverview = {
   encryption: boolean;
+  hasOlderHosts?: boolean | null;
   hosts: Array<HostOverview>;
   isAvailable: boolean;
   isDefault: boolean;

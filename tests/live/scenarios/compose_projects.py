@@ -170,15 +170,16 @@ def check_ordinary_file(hosts: Hosts, environment: dict[str, str]) -> None:
 
 def check_local_paths(hosts: Hosts, environment: dict[str, str]) -> None:
     first, fresh = Checkout(hosts, environment, "pages"), Checkout(hosts, environment, "pages", "fresh")
-    first.write({"html/index": "1", "html/old": "1", "html/logo": "\0"})
+    first.write({"html/index": "1", "html/old": "1", "html/logo": "\0", "html/uploads/photo": "seeded"})
     fresh.write({"html/index": "1"})
     for checkout in (first, fresh):
         checkout.define({"web": {"volumes": ["./html:/w"]}})
     first.compose("up", "--wait")
     first.shell("web", "echo >/w/rows")
     assert "--delete-missing" in fresh.compose("up", "--wait")
-    fresh.compose("up", "--wait", "--delete-missing")
-    assert fresh.shell("web", "ls /w") == ["index", "rows"]
+    assert "such as uploads" in fresh.compose("up", "--wait", "--delete-missing", "html", status=1)
+    assert "/w/uploads/photo" in fresh.compose("up", "--wait", "--delete-missing", "html/*")
+    assert fresh.shell("web", "ls /w; cat /w/uploads/photo") == ["index", "rows", "uploads", "seeded"]
     assert "no changes" in fresh.compose("up", "-d")
     (fresh.directory / "html").rename(fresh.directory / "public")
     fresh.define({"web": {"volumes": ["./public:/w"]}})

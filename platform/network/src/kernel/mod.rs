@@ -8,6 +8,7 @@ pub mod guard;
 pub mod links;
 pub mod netlink;
 pub(crate) mod nft;
+mod older_hosts;
 mod reset;
 mod rules;
 mod ruleset;

@@ -20,8 +20,9 @@ pub(super) enum Term {
     Address(Ipv4Addr),
     Number(u32),
     Numbered(Ipv4Addr, u32),
-    /// An address as both source and destination.
-    Twice(Ipv4Addr),
+    /// A source and a destination.
+    Pair(Ipv4Addr, Ipv4Addr),
+    Socket(Ipv4Addr, HostPort),
     /// A container's interface with its address.
     Source(Ipv4Addr),
     Port(HostPort),
@@ -51,7 +52,8 @@ impl fmt::Display for Term {
             Self::Address(address) => address.fmt(f),
             Self::Number(number) => number.fmt(f),
             Self::Numbered(address, number) => write!(f, "{address} . {number}"),
-            Self::Twice(address) => write!(f, "{address} . {address}"),
+            Self::Pair(from, to) => write!(f, "{from} . {to}"),
+            Self::Socket(address, port) => write!(f, "{address} . {}", Self::Port(port)),
             Self::Source(address) => write!(f, "\"{}\" . {address}", veth::name(address)),
             Self::Port(port) => write!(f, "{} . {}", port.protocol(), port.number),
             Self::Pick(_) | Self::Forward(_) | Self::Reject => write!(f, "goto {}", self.chain()),

@@ -17,7 +17,7 @@ use self::fixture::{Cluster, Namespace, Node, PORT, echo, wait_for};
 use super::guard::Guard;
 use super::*;
 use crate::directory::Directory;
-use crate::model::{Host, HostPort, Instance, Published, Settings, Workload, gateway};
+use crate::model::{Boundary, Host, HostPort, Instance, Published, Settings, Workload, gateway};
 use crate::testing::{texts, workload};
 
 const REFUSED: Result<String, ErrorKind> = Err(ErrorKind::ConnectionRefused);
@@ -93,6 +93,30 @@ fn the_policy_isolates_namespaces_segments_and_hosts() {
         assert_eq!(web.reach(host.address, PORT), REFUSED);
         assert_eq!(web.reach(gateway(host.subnet), PORT), REFUSED);
     }
+}
+
+#[test]
+fn the_receiving_host_closes_a_private_network_to_an_older_host() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    cluster.directory.hosts.get_mut("1").expect("a host").ignores_boundaries = true;
+    let db = cluster
+        .define(Workload { boundary: Some(Boundary::Private), ..workload("/prod/db", None) });
+    let [own, other] = ["/prod/web", "/preview/web"].map(|path| {
+        cluster.define(workload(path, None));
+        cluster.start(path, 0, "web").0
+    });
+    let (_db, instance) = cluster.start("/prod/db", 1, "db");
+    for address in [db, instance] {
+        assert_eq!(
+            (own.reach(address, PORT), other.reach(address, PORT)),
+            (Ok("db".into()), REFUSED)
+        );
+    }
+    let port = HostPort { number: 8080, is_udp: false };
+    cluster.service("/prod/db").published =
+        vec![Published { port, target: PORT, is_loopback: false }];
+    cluster.apply();
+    assert_eq!(other.reach(cluster.nodes[0].host.address, port.number), Ok("db".into()));
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Reader<'_> {
         } else if namespace.is_some() && id.segments().count() == 1 {
             Err(format!("is a namespace; use an id such as {id}/web"))
         } else if is_cut {
-            Err("must be at most 63 bytes long in a namespace, apart from the first slash".into())
+            Err("must be at most 63 bytes long in a namespace, apart from the first slash; shorten its name or its project's".into())
         } else if namespaces.namespace_of_label(&label) != namespace {
             Err(format!("its DNS name '{label}' belongs to another namespace; choose another id"))
         } else {

@@ -19,8 +19,8 @@ pub struct Target {
     pub existing: Existing,
     /// Whether the `external` volumes that do not exist are created.
     pub creates_external: bool,
-    /// Whether the volumes of local paths lose the deployed files that those paths lack.
-    pub deletes_missing: bool,
+    /// The absolute patterns of the deployed files that volumes lose if their local paths lack them.
+    pub deletes_missing: Vec<std::path::PathBuf>,
 }
 
 /// A copy of a service that runs once.
@@ -79,8 +79,8 @@ pub struct Upload {
     /// Whether it is a bind mount, whose files keep their metadata.
     pub is_bind: bool,
     pub is_writable: bool,
-    /// Whether its volume loses the deployed files that it lacks.
-    pub prunes: bool,
+    /// The relative patterns of the deployed files that its volume loses if it lacks them.
+    pub prunes: Vec<String>,
     /// The files of secrets in it, which are uploaded without their content.
     pub secrets: Vec<String>,
     pub place: Place,

@@ -55,7 +55,7 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         mode: None,
         is_bind: true,
         is_writable: !(mount.is_set("read_only") || context.target.existing.has_older_masters),
-        prunes: context.target.deletes_missing,
+        prunes: deletions(context, source),
         secrets: Vec::new(),
         place: mount.place.clone(),
     };
@@ -79,6 +79,16 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         return per_agent(context, draft, mount, &name);
     }
     mount_volume(context, draft, mount, upload, name, kept);
+}
+
+/// Selects the patterns of deletions that are in a local directory, relative to it.
+fn deletions(context: &Context<'_>, source: &str) -> Vec<String> {
+    let inside = context
+        .target
+        .deletes_missing
+        .iter()
+        .filter_map(|pattern| pattern.strip_prefix(source).ok()?.to_str());
+    inside.filter(|rest| !rest.is_empty()).map(Into::into).collect()
 }
 
 /// Formats a local path relative to the project.

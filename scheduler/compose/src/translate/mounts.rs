@@ -98,7 +98,7 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     mode,
                     is_bind: false,
                     is_writable: false,
-                    prunes: false,
+                    prunes: Vec::new(),
                     secrets: Vec::new(),
                     place: mount.place.clone(),
                 }));

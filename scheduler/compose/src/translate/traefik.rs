@@ -77,7 +77,7 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, mount:
         mode: None,
         is_bind: false,
         is_writable: false,
-        prunes: false,
+        prunes: Vec::new(),
         secrets: Vec::new(),
         place: mount.place.clone(),
     });

@@ -91,9 +91,6 @@ fn mount_secrets(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node)
             }
             continue;
         }
-        let is_local = !context.project.is_self_contained;
-        let resolve =
-            |path: &Path| if is_local { path.canonicalize() } else { Ok(path.to_owned()) };
         // Release 0.4.0 has uploaded an unused secret, and an unchanged file must restart nothing.
         let deployed =
             context.deployed(draft.name).filter(|deployed| deployed.mount(&path).is_none());
@@ -112,8 +109,8 @@ fn mount_secrets(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node)
             );
             continue;
         }
-        let Ok(resolved) = resolve(Path::new(&file)) else { continue };
-        if !resolve(directory).is_ok_and(|directory| directory.join(rest) == resolved) {
+        let Ok(resolved) = Path::new(&file).canonicalize() else { continue };
+        if !directory.canonicalize().is_ok_and(|directory| directory.join(rest) == resolved) {
             context.error(
                 mount,
                 format!("a symlink in it leads to the secret '{key}'; name the secret's real file"),

@@ -86,7 +86,7 @@ pub(super) fn set_seed(
         {
             volume.seed.clone_from(&deployed.seed);
             volume.checkout.clone_from(&deployed.checkout);
-            volume.prunes = deployed.prunes;
+            volume.prunes.clone_from(&deployed.prunes);
         }
     } else if starts_empty && !context.target.existing.has_older_masters {
         volume.seed = empty_directory();

@@ -126,7 +126,7 @@ impl Template {
     /// Returns whether its network or its group volumes have a setting that needs feature level 7.
     pub fn has_project_settings(&self) -> bool {
         self.network.cluster().is_some_and(|network| network.private || !network.shared.is_empty())
-            || self.group_volumes().any(|volume| volume.kind.is_some() || volume.prunes)
+            || self.group_volumes().any(|volume| volume.kind.is_some() || !volume.prunes.is_empty())
     }
 
     /// Returns whether it has hooks, or joins the network namespace of a service.

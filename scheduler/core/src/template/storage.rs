@@ -125,9 +125,10 @@ pub struct GroupVolume {
     /// the same value had.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checkout: Option<String>,
-    /// Whether a merge deletes all files that an earlier seed had and `seed` lacks, unless a container has changed them.
+    /// Patterns such as `*.html` or `docs/**`. A merge deletes the matching files that an earlier seed had and `seed` lacks, unless a
+    /// container has changed them.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub prunes: bool,
+    pub prunes: Vec<String>,
     /// What a new volume is for. The list of volumes returns it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: Option<VolumeKind>,

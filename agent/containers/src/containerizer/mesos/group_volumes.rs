@@ -76,7 +76,7 @@ impl Components {
                     workload: container.message.workload.as_deref().unwrap_or_default(),
                     is_job: container.message.is_job,
                     checkout: &checkout,
-                    prunes,
+                    prunes: &prunes,
                 };
                 skipped = merge((&directory, &opened), (&record, None), upload)?;
             } else if let Some(image) =

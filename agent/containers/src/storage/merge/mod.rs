@@ -3,6 +3,7 @@
 //! Containers may change the volume meanwhile. So no symlink in it is followed, and each file is written beside the
 //! volume and then moved. The next merge accounts for the edits of one that was interrupted.
 
+mod pattern;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -48,8 +49,8 @@ pub(crate) struct Upload<'a> {
     pub(crate) is_job: bool,
     /// Identifies the client's directory.
     pub(crate) checkout: &'a str,
-    /// Whether the client has stated that each file that it lacks is meant to be deleted.
-    pub(crate) prunes: bool,
+    /// The patterns of the files that the client means to delete if it lacks them.
+    pub(crate) prunes: &'a [String],
 }
 
 /// An edit that a volume has not received.
@@ -119,7 +120,7 @@ pub(crate) fn merge(
 fn select(
     edits: Vec<Edit>,
     new: &BTreeMap<String, Version>,
-    prunes: bool,
+    prunes: &[String],
     was_uploaded: impl Fn(&str) -> bool,
 ) -> (Vec<Edit>, Vec<String>) {
     // The binary files of a database are valid only together.
@@ -141,7 +142,7 @@ fn select(
         let may_be_data = !was_uploaded(&edit.path)
             || edit.is_binary()
             || Path::new(&edit.path).ancestors().any(is_placeholder);
-        is_mixed || may_be_data && !prunes
+        is_mixed || may_be_data && !prunes.iter().any(|named| pattern::matches(named, &edit.path))
     };
     let (held, safe): (Vec<Edit>, Vec<Edit>) =
         edits.into_iter().partition(|it| it.is_conflict() || !it.is_present() && is_unsafe(it));

@@ -51,7 +51,7 @@ impl Fixture {
             workload,
             is_job: workload == "job",
             checkout,
-            prunes: checkout == "pruning",
+            prunes: &Vec::from_iter(checkout.strip_prefix("pruning ").map(str::to_owned)),
         };
         self.merge(None, upload).expect("merged")
     }
@@ -152,12 +152,14 @@ fn a_fresh_checkout_deletes_no_ignored_data() {
 }
 
 #[test]
-fn pruning_applies_skipped_deletions_and_keeps_what_a_service_wrote() {
+fn pruning_applies_only_the_named_deletions_and_keeps_what_a_service_wrote() {
     let volume = Fixture::new("code=1 edited=1 logo=\0 media media/a=1 page=1");
     volume.write("edited", "own");
     volume.write("media/new", "own");
     assert_eq!(volume.start_from("second", "web", "code=1 media"), "edited logo media/a page");
-    assert_eq!(volume.start_from("pruning", "web", "code=1 media"), "edited");
+    assert_eq!(volume.start_from("pruning *", "web", "code=1"), "edited media/a");
+    assert_eq!(volume.read("logo media/a page"), "- 1 -");
+    assert_eq!(volume.start_from("pruning **", "web", "code=1 media"), "edited");
     assert_eq!(volume.read("code edited logo media/a media/new page"), "1 own - - own -");
 }
 

@@ -24,8 +24,9 @@ pub(super) async fn warn_of_skipped_edits(
         for summary in &service.skipped_edits {
             is_stale |= service.has_stale_files.unwrap_or_else(|| legacy::has_stale_files(summary));
             let (name, summary) = (&it.name, plain(summary));
-            let can_prune = it.seeds.iter().any(|seed| !seed.prunes);
-            let other = if can_prune { "; `up --delete-missing` applies deletions" } else { "" };
+            let can_prune = !it.seeds.is_empty();
+            let other =
+                if can_prune { "; `up --delete-missing FILE` applies a deletion" } else { "" };
             say(&format!(
                 "warning: {name}: {summary}; to deploy one, delete its file in the container and restart{other}"
             ));

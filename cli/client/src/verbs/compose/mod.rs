@@ -4,6 +4,7 @@ mod attach;
 mod config;
 mod control;
 mod copy;
+mod deletions;
 mod down;
 mod earlier_logs;
 mod exec;

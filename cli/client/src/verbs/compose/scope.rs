@@ -1,22 +1,24 @@
 //! The flags of `mesolith compose up` for pipelines and previews.
 
+use std::path::PathBuf;
+
 use anyhow::Context;
 use clap::Args;
-use compose::Names;
+use compose::{Names, Workload};
 use routes::types::ChangeProject;
 
 use crate::client::Leader;
 use crate::say::say;
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct ScopeFlags {
     /// Reject connections to and from other projects, until an `up --isolate=false`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     isolate: Option<bool>,
 
-    /// Delete the deployed files that a mounted directory now lacks, unless a service has changed them
-    #[arg(long)]
-    pub(super) delete_missing: bool,
+    /// Delete these deployed files if the project now lacks them and no service has changed them, such as `html/*.html` or `dist/**`
+    #[arg(long, value_name = "PATTERN")]
+    delete_missing: Vec<String>,
 
     /// Accepted for Docker Compose's scripts; replaced instances get their `stop_grace_period`
     #[arg(long = "timeout", short = 't', value_name = "SECONDS", value_parser = crate::times::seconds)]
@@ -24,15 +26,30 @@ pub(super) struct ScopeFlags {
 }
 
 impl ScopeFlags {
+    /// Returns the absolute patterns of `--delete-missing`.
+    pub(super) fn deletions(&self, directory: &str) -> anyhow::Result<Vec<PathBuf>> {
+        self.delete_missing
+            .iter()
+            .map(|pattern| super::deletions::resolve(directory, pattern))
+            .collect()
+    }
+
     /// Changes the project's isolation. It is called before the release, so that no new instance starts outside it.
     pub(super) async fn apply(
-        self,
+        &self,
         leader: &Leader,
         names: &Names,
+        workloads: &[Workload],
         is_dry_run: bool,
     ) -> anyhow::Result<()> {
         if self.stop_timeout.is_some() {
             say("warning: --timeout is ignored; replaced instances get their `stop_grace_period`");
+        }
+        let mut networks =
+            workloads.iter().filter_map(|workload| workload.template().network.cluster());
+        if self.isolate == Some(true) || networks.any(|network| network.private || network.internal)
+        {
+            crate::verbs::network::warn_of_older_hosts(leader).await;
         }
         let Some(is_isolated) = self.isolate else { return Ok(()) };
         let group = names.group();

@@ -127,9 +127,11 @@ fn add_seeds(
                 if tree != volume.seed {
                     let is_merged = !existing.has_older_masters && volume.subpath.is_none();
                     (volume.seed, volume.checkout) = (tree, checkout(path).filter(|_| is_merged));
-                    volume.prunes = false;
+                    volume.prunes.clear();
                 }
-                volume.prunes |= seed.prunes && volume.subpath.is_none();
+                if !seed.prunes.is_empty() && volume.subpath.is_none() {
+                    volume.prunes.clone_from(&seed.prunes);
+                }
                 files.append(own);
             }
             Err(error) if exists => {
