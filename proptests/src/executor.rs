@@ -1,8 +1,8 @@
 //! A deterministic executor whose tasks belong to processes that can be paused and killed.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -34,28 +34,41 @@ pub struct HostFaults {
     pub sync_ms: u64,
 }
 
-type TaskId = (Node, u64);
+/// A task's master, and its position among all tasks.
+type TaskId = (Node, usize);
+
+struct Task {
+    future: LocalBoxFuture<'static, ()>,
+    state: Arc<TaskWaker>,
+    waker: Waker,
+}
 
 /// Runs the tasks of all masters on the current thread.
 pub struct Executor {
     start: Instant,
     now_ms: Cell<u64>,
     current: Cell<Node>,
-    spawned: Cell<u64>,
-    tasks: RefCell<BTreeMap<TaskId, (LocalBoxFuture<'static, ()>, Waker)>>,
-    /// Ordered by id, because tokio's `watch` channel wakes its receivers in random order.
-    ready: Arc<Mutex<BTreeSet<TaskId>>>,
+    /// In the order of their creation. A task is absent while it is polled, and once it has ended.
+    tasks: RefCell<Vec<Option<Task>>>,
+    /// They run in the order of their ids, because tokio's `watch` channel wakes its receivers in random order.
+    ready: Arc<Mutex<Vec<TaskId>>>,
     timers: RefCell<EventQueue<oneshot::Sender<()>>>,
-    faults: RefCell<BTreeMap<Node, HostFaults>>,
+    faults: RefCell<Vec<HostFaults>>,
     rng: RefCell<Rng>,
     bug: Option<Bug>,
 }
 
-struct TaskWaker(TaskId, Arc<Mutex<BTreeSet<TaskId>>>);
+struct TaskWaker {
+    id: TaskId,
+    is_ready: AtomicBool,
+    ready: Arc<Mutex<Vec<TaskId>>>,
+}
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        lock(&self.1).insert(self.0);
+        if !self.is_ready.swap(true, Ordering::Relaxed) {
+            lock(&self.ready).push(self.id);
+        }
     }
 }
 
@@ -66,11 +79,10 @@ impl Executor {
             start: Instant::now(),
             now_ms: Cell::default(),
             current: Cell::default(),
-            spawned: Cell::default(),
             tasks: RefCell::default(),
             ready: Arc::default(),
             timers: RefCell::default(),
-            faults: RefCell::default(),
+            faults: RefCell::new(vec![HostFaults::default(); usize::from(Node::MAX) + 1]),
             rng: RefCell::new(Rng::new(!seed)),
             bug,
         }
@@ -78,7 +90,7 @@ impl Executor {
 
     /// Returns the timing faults of a master, for reading or changing.
     pub fn faults(&self, node: Node) -> RefMut<'_, HostFaults> {
-        RefMut::map(self.faults.borrow_mut(), |all| all.entry(node).or_default())
+        RefMut::map(self.faults.borrow_mut(), |all| &mut all[usize::from(node)])
     }
 
     /// Adds a task to a master's process.
@@ -90,8 +102,12 @@ impl Executor {
     /// Drops every task of a master's process.
     pub fn kill(&self, node: Node) {
         self.current.set(node);
-        let (killed, others) = self.tasks.take().into_iter().partition(|(id, _)| id.0 == node);
-        self.tasks.replace(others);
+        let killed: Vec<_> = self
+            .tasks
+            .borrow_mut()
+            .iter_mut()
+            .filter_map(|slot| slot.take_if(|task| task.state.id.0 == node))
+            .collect();
         drop(killed);
     }
 
@@ -113,18 +129,25 @@ impl Executor {
     /// # Panics
     /// On a livelock.
     pub fn run(&self) {
+        let (mut round, mut paused) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS_MAX {
-            let is_running = |id: &TaskId| self.faults(id.0).paused_until <= self.now_ms.get();
-            let round: Vec<_> = lock(&self.ready).iter().copied().filter(is_running).collect();
-            if round.is_empty() {
-                return;
+            let mut ready = lock(&self.ready);
+            if ready.is_empty() {
+                return ready.append(&mut paused);
             }
-            for id in round {
-                lock(&self.ready).remove(&id);
-                let Some((mut task, waker)) = self.tasks.borrow_mut().remove(&id) else { continue };
-                self.current.set(id.0);
-                if task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-                    self.tasks.borrow_mut().insert(id, (task, waker));
+            std::mem::swap(&mut round, &mut ready);
+            drop(ready);
+            round.sort_unstable_by(|one, other| other.cmp(one));
+            while let Some(id @ (node, position)) = round.pop() {
+                if self.faults(node).paused_until > self.now_ms.get() {
+                    paused.push(id);
+                    continue;
+                }
+                let Some(mut task) = self.tasks.borrow_mut()[position].take() else { continue };
+                task.state.is_ready.store(false, Ordering::Relaxed);
+                self.current.set(node);
+                if task.future.as_mut().poll(&mut Context::from_waker(&task.waker)).is_pending() {
+                    self.tasks.borrow_mut()[position] = Some(task);
                 }
             }
         }
@@ -147,11 +170,16 @@ impl Simulator for Executor {
         self.rng.borrow_mut().next_u64()
     }
 
-    fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
-        let id = (self.current.get(), self.spawned.replace(self.spawned.get() + 1));
-        let waker = Waker::from(Arc::new(TaskWaker(id, self.ready.clone())));
+    fn spawn(&self, future: LocalBoxFuture<'static, ()>) {
+        let mut tasks = self.tasks.borrow_mut();
+        let state = Arc::new(TaskWaker {
+            id: (self.current.get(), tasks.len()),
+            is_ready: AtomicBool::new(false),
+            ready: self.ready.clone(),
+        });
+        let waker = Waker::from(state.clone());
         waker.wake_by_ref();
-        self.tasks.borrow_mut().insert(id, (task, waker));
+        tasks.push(Some(Task { future, state, waker }));
     }
 
     fn timer(&self, duration: Duration) -> oneshot::Receiver<()> {

@@ -35,6 +35,20 @@ pub struct Caught {
     pub took: Duration,
 }
 
+impl Bug {
+    /// Returns the seed with which a search starts, because it last exposed the bug.
+    pub fn first_seed(self) -> u64 {
+        match self {
+            Self::UntrackedUpdateIgnored => 1,
+            Self::ReturningInstanceKilled => 2,
+            Self::TurnsForgotten | Self::GangTakesUnusableOffers => 3,
+            Self::ReplicaDataLeftBehind => 7,
+            Self::RoundsMixed => 12,
+            _ => 0,
+        }
+    }
+}
+
 impl Hunt {
     /// Returns the first seed that violates an expected invariant, or else the first that violates any.
     pub fn catch(self) -> Option<Caught> {

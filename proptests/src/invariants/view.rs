@@ -14,7 +14,11 @@ const COMPARE_EVERY: usize = 8;
 
 /// The state that a reader of the released events has.
 #[derive(Debug, Default)]
-pub(super) struct ReleasedView(scheduler::State);
+pub(super) struct ReleasedView {
+    released: scheduler::State,
+    /// Both states at their last comparison.
+    compared: (State, scheduler::State),
+}
 
 impl ReleasedView {
     /// Checks the records of an entry, and the live state after them.
@@ -32,7 +36,7 @@ impl ReleasedView {
         };
         let released = view::records(records).map_err(failed)?;
         for event in released.iter().flat_map(|it| &it.events) {
-            scheduler::apply(&mut self.0, at, event);
+            scheduler::apply(&mut self.released, at, event);
         }
         if level <= FeatureLevel::SCHEDULER {
             let kept = view::live_records(&released);
@@ -46,8 +50,10 @@ impl ReleasedView {
         if records.is_empty() || !index.is_multiple_of(COMPARE_EVERY) {
             return Ok(());
         }
-        let expected = view::state(live).map_err(failed)?;
-        let actual = self.with_prerequisites(live, &expected);
+        let (changed, actual) = self.without_compared(live);
+        self.compared = (live.clone(), self.released.clone());
+        let expected = view::state(&changed).map_err(failed)?;
+        let actual = Self::with_prerequisites(actual, live, &expected);
         require(expected == actual, AGREES, || {
             let (expected, actual) = (format!("{expected:?}"), format!("{actual:?}"));
             let same = expected.chars().zip(actual.chars()).take_while(|(a, b)| a == b).count();
@@ -62,9 +68,51 @@ impl ReleasedView {
         })
     }
 
+    /// Returns both states without the deployments and versions that have changed in neither since their comparison.
+    fn without_compared(&self, live: &State) -> (State, scheduler::State) {
+        let (mut changed, mut released, (old_live, old_released)) =
+            (live.clone(), self.released.clone(), &self.compared);
+        for (own, viewed) in old_live.finished.iter().zip(&old_released.finished) {
+            if changed.finished.front() == Some(own) && released.finished.front() == Some(viewed) {
+                changed.finished.pop_front();
+                released.finished.pop_front();
+            }
+        }
+        for (id, own) in &old_live.deployments {
+            if live.deployments.get(id) == Some(own)
+                && released.deployments.get(id) == old_released.deployments.get(id)
+            {
+                changed.deployments.remove(id);
+                released.deployments.remove(id);
+            }
+        }
+        for (old_own, old_viewed) in old_live.services.values().zip(old_released.services.values())
+        {
+            let Some((own, viewed)) = changed
+                .services
+                .get_mut(&old_own.id)
+                .zip(released.services.get_mut(&old_viewed.id))
+            else {
+                continue;
+            };
+            for (at, version) in &old_own.versions {
+                if own.versions.get(at) == Some(version)
+                    && viewed.versions.get(at) == old_viewed.versions.get(at)
+                {
+                    Arc::make_mut(own).versions.remove(at);
+                    Arc::make_mut(viewed).versions.remove(at);
+                }
+            }
+        }
+        (changed, released)
+    }
+
     /// Copies when the rollouts of services with prerequisites have started, which no released event can express.
-    fn with_prerequisites(&self, live: &State, expected: &scheduler::State) -> scheduler::State {
-        let mut actual = self.0.clone();
+    fn with_prerequisites(
+        mut actual: scheduler::State,
+        live: &State,
+        expected: &scheduler::State,
+    ) -> scheduler::State {
         for (service, (id, viewed)) in live.services.values().zip(&expected.services) {
             if !service.current.spec.lifecycle.waits_for.is_empty()
                 && let Some(own) = actual.services.get_mut(id).map(Arc::make_mut)

@@ -1,8 +1,8 @@
 //! Plans that once failed. To add one, copy the file that a failing run leaves behind.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::{iter, thread};
 
 use proptests::{Plan, run};
 
@@ -14,15 +14,20 @@ fn regression_plans_violate_no_invariant() {
     paths.sort();
     assert!(!paths.is_empty(), "{}", folder.display());
     let next = AtomicUsize::new(0);
-    let work = || {
-        while let Some(path) = paths.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let plan = Plan::read(path).expect("a plan");
-            assert_eq!(run(&plan, None, false).violation, None, "{}", path.display());
-        }
+    let violation = |path: &PathBuf| {
+        let violation = run(&Plan::read(path).expect("a plan"), None, false).violation?;
+        Some(format!("{}: {violation}", path.display()))
     };
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(work);
-        }
+    let work = || {
+        iter::from_fn(|| paths.get(next.fetch_add(1, Ordering::Relaxed)))
+            .filter_map(violation)
+            .collect::<Vec<_>>()
+    };
+    let violations: Vec<_> = thread::scope(|scope| {
+        let workers: Vec<_> = (0..thread::available_parallelism().map_or(1, usize::from))
+            .map(|_| scope.spawn(work))
+            .collect();
+        workers.into_iter().flat_map(|worker| worker.join().expect("the plans are valid")).collect()
     });
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
