@@ -52,6 +52,8 @@ pub struct Environment {
     pub healed: bool,
     /// Whether schedulers decline for only a second, which provokes starvation but multiplies the cost of a run.
     pub short_filters: bool,
+    /// Whether agents have bandwidth and report their use, and masters have a hook.
+    pub is_metered: bool,
     /// The existing masters, in order. All clients know them.
     pub masters: Vec<Node>,
     /// The number of agents.
@@ -78,6 +80,7 @@ impl Environment {
             bug,
             healed: false,
             short_filters: plan.seed & SHORT_FILTER_SEEDS == SHORT_FILTER_SEEDS,
+            is_metered: plan.is_metered(),
             masters: Vec::new(),
             agents: plan.shape.agents,
             generations: std::collections::BTreeMap::new(),

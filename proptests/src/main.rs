@@ -1,6 +1,7 @@
 //! Command line of the simulation: runs seeds, a saved plan, or the mutation tests.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a tool for the terminal")]
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -45,6 +46,9 @@ struct Options {
     /// Also deploy and change services and jobs with the built-in scheduler.
     #[arg(long, conflicts_with_all = ["bugs", "plan"])]
     services: bool,
+    /// Also run workloads with measured memory, bandwidth limits, a launch hook and lent capacity.
+    #[arg(long, conflicts_with_all = ["bugs", "plan", "shares", "lending", "volumes", "spread", "openb"])]
+    sharing: bool,
     /// Compare the shares of competing tenants with a model of DRF: in known mixes, with and without a planted bug,
     /// and in one mix for each seed.
     #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "hours", "write"])]
@@ -144,7 +148,11 @@ fn hunt(options: &Options) -> u64 {
     let bugs = Bug::ALL.iter().filter(|bug| options.bug.is_none_or(|wanted| wanted == **bug));
     let bugs: Vec<_> = bugs.collect();
     for bug in &bugs {
-        let hunt = Hunt { bug: **bug, seed: options.seed.unwrap_or(0), seeds: options.seeds };
+        let hunt = Hunt {
+            bug: **bug,
+            seed: options.seed.unwrap_or(bug.first_seed()),
+            seeds: options.seeds,
+        };
         let name = format!("{bug:?}");
         let Some(caught) = hunt.catch() else {
             missed += 1;
@@ -248,12 +256,14 @@ fn run_transfers(options: &Options) -> u64 {
 
 /// Returns the number of planted bugs that their invariants do not detect.
 fn hunt_in_transfers(options: &Options) -> u64 {
-    let mut missed = 0;
+    let (mut missed, mut passes) = (0, BTreeMap::new());
     for (bug, invariant) in volumes::BUGS {
         let mut seeds = (0..options.seeds).map(|more| options.seed.unwrap_or(0).wrapping_add(more));
         let found = seeds.find(|seed| {
             volumes::run(*seed, Some(bug)).violation.is_some_and(|it| it.invariant == invariant)
-                && volumes::run(*seed, None).violation.is_none()
+                && *passes
+                    .entry(*seed)
+                    .or_insert_with(|| volumes::run(*seed, None).violation.is_none())
         });
         missed += u64::from(found.is_none());
         let result =
@@ -334,7 +344,8 @@ fn run_seeds(options: &Options) -> Result<u64, PlanError> {
     };
     let generate = |seed| {
         let plan = Plan::generate(seed, shape);
-        if options.services { plan.with_services() } else { plan }
+        let plan = if options.services { plan.with_services() } else { plan };
+        if options.sharing { plan.with_sharing() } else { plan }
     };
     if let Some(path) = &options.write {
         return generate(first).write(path).map(|()| 0);

@@ -121,7 +121,12 @@ fn simulate(world: &mut World, end_ms: u64) -> Option<()> {
         world.env.oracle.fail("nothing is left when all frameworks are removed", text);
     }
     let mismatch = |world: &World| {
-        conditions::mismatch(world.env.oracle.services.state(), world.env.oracle.state())
+        let env = &world.env;
+        conditions::mismatch(
+            env.oracle.services.state(),
+            env.oracle.state(),
+            env.storage.hangs_verification(),
+        )
     };
     phase(world, CLEAR_MS, &|world| mismatch(world).is_none())?;
     if let Some(text) = mismatch(world) {
@@ -228,6 +233,7 @@ fn is_empty(world: &World) -> bool {
     state.tasks.is_empty()
         && world.env.oracle.services.state().services.is_empty()
         && world.env.oracle.services.state().jobs.is_empty()
+        && world.env.oracle.services.state().platform.usage.agents.is_empty()
         && !reservations(state).any(is_of_service)
         && state.executors.is_empty()
         && state.offers.is_empty()
@@ -247,12 +253,13 @@ fn left_over(world: &World) -> String {
     });
     let agents: Vec<_> = agents.collect();
     format!(
-        "{} services, {} tasks, {} executors, {} offers; {}; reservations: {:?}",
+        "{} services, {} tasks, {} executors, {} offers; {}; overuse: {:?}; reservations: {:?}",
         world.env.oracle.services.state().services.len(),
         state.tasks.len(),
         state.executors.len(),
         state.offers.len(),
         agents.join("; "),
+        world.env.oracle.services.state().platform.usage.agents,
         reservations(state).filter(|it| is_of_service(it)).collect::<Vec<_>>()
     )
 }

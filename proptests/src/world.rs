@@ -5,6 +5,7 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
+use crate::client::metered_file::{HOST_MB, LINK_MBITS};
 use crate::client::site::Site;
 use crate::client::{
     Agent, Deployer, Operator, Project, QuorumOperator, Scheduler, administrator, job_owner,
@@ -48,7 +49,12 @@ impl World {
         let shape = plan.shape;
         let agents = (0..shape.agents).map(|number| {
             let (cpus, mem) = (env.rng.between(3, 8), env.rng.between(1024, 4096));
-            Agent::new(number, &format!("cpus:{cpus};mem:{mem};disk:1000;ports:[31000-31100]"))
+            let scarce = if env.is_metered {
+                format!("mem:{HOST_MB};network_bandwidth:{LINK_MBITS}")
+            } else {
+                format!("mem:{mem}")
+            };
+            Agent::new(number, &format!("cpus:{cpus};{scarce};disk:1000;ports:[31000-31100]"))
         });
         let agents = agents.collect();
         let schedulers = (0..shape.schedulers)

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use controllers::{Adapter, Controller};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use journal::{Journal, runtime};
 use protocol::access::Rights;
 use protocol::agents::HealthFault;
 use protocol::rpc::ConnectOptions;
+use protocol::v1::{AgentInfo, FrameworkInfo, TaskInfo};
 use scheduler_api::{Api, Call, Context, HeldPorts, Request, Transaction};
 use scheduler_core::View;
 use statemachine::cluster::FeatureLevel;
@@ -23,6 +25,10 @@ pub use crate::quorum::features::SimulatedPeers;
 use crate::quorum::leadership::{LeaderStatus, LeadershipWatch};
 use crate::quorum::replica::Reader;
 use crate::wire::builtin::WIRE;
+use crate::wire::hooks::Decorator;
+
+/// Stands for the `MasterLaunchTask` of all hook modules.
+pub type LaunchHook = fn(TaskInfo, FrameworkInfo, AgentInfo) -> BoxFuture<'static, TaskInfo>;
 
 /// What a released decision is delivered as.
 #[derive(Debug)]
@@ -47,12 +53,14 @@ pub struct LeaderLoop {
 
 impl LeaderLoop {
     /// Starts the loop. `deliver` receives each release, and `None` when leadership ends.
+    #[expect(clippy::too_many_arguments, reason = "each replaces one part of a real master")]
     pub fn start(
         journal: Journal,
         committed: Reader,
         settings: Arc<Settings>,
         max_level: FeatureLevel,
         peers: Arc<dyn SimulatedPeers>,
+        hook: Option<LaunchHook>,
         deliver: impl Fn(Option<Release<Ticket>>) + Send + 'static,
     ) -> Self {
         let (inbox, requests) = inbox();
@@ -81,7 +89,7 @@ impl LeaderLoop {
             outgoing,
             meter: Arc::default(),
             allocator: None,
-            hooks: None,
+            hooks: hook.map(|decorate| Decorator(Arc::new(decorate))),
             scheduler: scheduler_core::Options::default(),
             led: None,
             public: None,

@@ -261,6 +261,21 @@ bugs! {
     GangOutlivesFailure: "no gang runs in part";
     /// A task slot gets its first indexes without a commit.
     SlotAssignedUncommitted: "an index starts after its commit";
+    // the built-in scheduler: sharing
+    /// A preemptible job takes capacity that is held for another job.
+    BorrowerIgnoresHolds: "backfill delays nothing" | "no satisfiable work starves";
+    /// A guarantee is lent while its framework accepts offers.
+    UsedGuaranteeLent: "a guarantee in use is not lent";
+    /// Jobs are placed into the memory that services use above their reservations.
+    OverusePlacedInto: "measured memory is neither";
+    /// A new leader clears the overuse of the agents that have not reported yet.
+    OveruseFallsAtOnce: "measured memory outlasts";
+    /// A task is launched without its bandwidth.
+    BandwidthIgnored: "a container has the bandwidth";
+    /// A task that its host evicts uses a retry.
+    PreemptionUsesRetry: "an evicted task uses no retry";
+    /// A replica moves without an inspection of its container.
+    MoveDeletesFiles: "only stateless instances move";
     // backups and pushed images
     /// Snapshots are deleted before their expiry is committed.
     SnapshotDeletedUncommitted: "a listed backup is in the repository";

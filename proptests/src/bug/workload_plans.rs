@@ -1,7 +1,7 @@
 //! The plan in which each planted bug of the built-in scheduler is searched for.
 
 use super::Bug;
-use crate::client::job_owner::{QUEUE_PICKS, RIVAL_PICK};
+use crate::client::job_owner::{QUEUE_PICKS, RIVAL_PICK, SPARE_PICKS};
 use crate::plan::{
     Action, Definition, JobChange, Kind, Plan, Release, ServiceChange, Shape, Step, Subject,
 };
@@ -29,6 +29,7 @@ pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
         .or_else(|| data_steps(bug))
         .or_else(|| scaling_steps(bug))
         .or_else(|| release_steps(bug))
+        .or_else(|| sharing_steps(bug))
         .or_else(|| job_steps(bug))?;
     let steps = steps.into_iter().map(|(after_ms, action)| Step { after_ms, action }).collect();
     if bug == Bug::GangTakesUnusableOffers {
@@ -44,6 +45,9 @@ pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
         Bug::BackfillIgnoresLimit,
         Bug::LargerRoleUnbound,
         Bug::GangLaunchedInPart,
+        Bug::BorrowerIgnoresHolds,
+        Bug::UsedGuaranteeLent,
+        Bug::OverusePlacedInto,
     ];
     let agents = if crowded.contains(&bug) { 1 } else { SHAPE.agents };
     Some(Plan { seed, shape: Shape { agents, ..SHAPE }, steps })
@@ -68,6 +72,49 @@ fn scaling_steps(bug: Bug) -> Option<Steps> {
     };
     matches!(bug, Bug::MissingLoadCountsAsIdle | Bug::DeploymentResetsCount)
         .then(|| vec![up(2 * SETTLE_MS), up(6 * SETTLE_MS), wait(SETTLE_MS)])
+}
+
+fn sharing_steps(bug: Bug) -> Option<Steps> {
+    let project = |change| (2 * SETTLE_MS, Action::ChangeProject { change });
+    let run = |after_ms, pick| (after_ms, Action::ChangeJob { pick, change: JobChange::Run });
+    let up = project(crate::plan::ProjectChange::UpMetered(3));
+    let guarantee = |pick| {
+        (
+            1_000,
+            Action::SetQuota { pick, guaranteed: 2, limited: None, force: true, for_ms: 20_000 },
+        )
+    };
+    Some(match bug {
+        Bug::BorrowerIgnoresHolds => {
+            vec![run(SETTLE_MS, ARRAY), run(500, GANG), run(500, SPARE_PICKS), wait(15_000)]
+        }
+        Bug::UsedGuaranteeLent => vec![
+            guarantee(0),
+            guarantee(1),
+            guarantee(2),
+            run(SETTLE_MS, SPARE_PICKS),
+            wait(10_000),
+        ],
+        Bug::OverusePlacedInto | Bug::BandwidthIgnored | Bug::PreemptionUsesRetry => {
+            vec![up, project(crate::plan::ProjectChange::RunMetered(0)), wait(SETTLE_MS)]
+        }
+        // Both replicas start on the only connected agent.
+        Bug::MoveDeletesFiles => {
+            let crash = |pick| (2_000, Action::CrashAgent { pick, down_ms: 14_000 });
+            let down = project(crate::plan::ProjectChange::Down);
+            vec![
+                crash(1),
+                crash(2),
+                project(crate::plan::ProjectChange::UpCache),
+                wait(60_000),
+                down,
+            ]
+        }
+        Bug::OveruseFallsAtOnce => {
+            vec![up, (20_000, Action::CrashMasters { down_ms: 50 }), wait(2 * SETTLE_MS)]
+        }
+        _ => return None,
+    })
 }
 
 fn release_steps(bug: Bug) -> Option<Steps> {

@@ -20,7 +20,7 @@ pub const QUEUE_PICKS: u8 = 140;
 /// The pick of a large job in a role of its own, whose holds bind the other jobs only by their share.
 pub const RIVAL_PICK: u8 = 252;
 /// From this pick on, a preemptible array replaces the one with the long time limit.
-const SPARE_PICKS: u8 = 200;
+pub const SPARE_PICKS: u8 = 202;
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
 /// The job whose indexes are short enough for task slots.
@@ -74,10 +74,8 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
             it.cause == scheduler_core::model::RunCause::Manual
         };
         // Services and reservations can leave no agent for the large ones.
-        let may_fit = !["large", "rival", GANG].contains(&&*job.name)
+        let may_fit = !["large", "rival", "spare", GANG].contains(&&*job.name)
             || is_satisfiable(scheduler, cluster, &job.spec);
-        // Frameworks and their guarantees can leave nothing to borrow. The `lending` simulation checks that progress.
-        let may_fit = may_fit && !job.spec.policy.is_preemptible;
         job.next.is_some_and(|it| it.after_ms(LATE_MS) < cluster.cluster.now)
             || has_agents && job.active.values().any(is_manual) && may_fit
     });

@@ -9,6 +9,8 @@ pub mod definition;
 mod deployer;
 mod elastic;
 pub mod job_owner;
+mod metered;
+pub mod metered_file;
 mod operator;
 mod pipeline;
 mod program;

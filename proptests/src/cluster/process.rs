@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use journal::{ChangeError, Committed, Config, Journal, Member, runtime};
 use master::leader::Release;
-use master::testing::leader::LeaderLoop;
+use master::testing::leader::{LaunchHook, LeaderLoop};
 use master::{CommittedState, Reader, Replica};
 use protocol::quorum::Identity;
 use statemachine::Settings;
@@ -65,6 +65,8 @@ pub(super) struct Process {
     pub(super) config: Config,
     pub(super) founders: Option<BTreeMap<u64, Member>>,
     pub(super) max_level: FeatureLevel,
+    /// See [`crate::Plan::is_metered`].
+    pub(super) is_metered: bool,
     pub(super) disk: SimulatedDisk,
     pub(super) link: Link,
     pub(super) reporter: Reporter,
@@ -72,7 +74,7 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) async fn run(self, settings: Arc<Settings>) {
-        let Self { config, founders, max_level, disk, link, reporter } = self;
+        let Self { config, founders, max_level, is_metered, disk, link, reporter } = self;
         let (replica, reader) = Replica::new();
         let machine =
             ObservedReplica { replica, reader: reader.clone(), reporter: reporter.clone() };
@@ -98,10 +100,14 @@ impl Process {
             settings,
             max_level,
             Arc::new(link),
+            is_metered.then_some(super::hook::decorate as LaunchHook),
             deliver,
         );
         leader.control(super::load::LoadReports);
         leader.control(super::conditions::QuorumReports(leader.clone()));
+        if is_metered {
+            leader.control(super::overuse::OveruseReports::default());
+        }
         reporter.send(Report::Opened(Box::new(Services {
             journal: journal.clone(),
             reader,

@@ -106,6 +106,7 @@ impl Quorum {
             config,
             founders: None,
             max_level: FeatureLevel::LATEST,
+            is_metered: env.is_metered,
             disk: SimulatedDisk::default(),
             link: Link::new(self.network.clone(), id),
             reporter: Reporter(id, self.sender.clone()),

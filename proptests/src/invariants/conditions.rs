@@ -48,11 +48,22 @@ impl Damping {
     }
 }
 
-/// Describes a condition that is wrongly open or missing, in a cluster without faults and workloads.
-pub fn mismatch(state: &scheduler_core::State, cluster: &statemachine::State) -> Option<String> {
+/// Describes a condition that is wrongly open or missing, in a cluster without faults and workloads, except that its
+/// verifications may still hang.
+pub fn mismatch(
+    state: &scheduler_core::State,
+    cluster: &statemachine::State,
+    hangs_verification: bool,
+) -> Option<String> {
     let (platform, open) = (&state.platform, &state.platform.conditions.open);
     // An agent that was replaced leaves its former id behind.
     let absent = || cluster.agents.values().filter(|agent| agent.session().is_none());
+    let verified_at = platform.backups.verified_at;
+    let is_overdue = platform.backups.policy.as_ref().is_some_and(|policy| {
+        verified_at.0 > 0 && cluster.cluster.now.since_ms(verified_at) >= 2 * policy.interval_ms
+    });
+    let unverified =
+        (hangs_verification && is_overdue).then(|| Code::BACKUP_OVERDUE.key("(verification)"));
     let may_remain = |problem: &Problem| match &*problem.kind {
         "host" => absent().any(|agent| {
             agent.description.hostname == problem.object
@@ -60,6 +71,7 @@ pub fn mismatch(state: &scheduler_core::State, cluster: &statemachine::State) ->
                     == (*problem.code == *Code::AGENT_UNREACHABLE.name)
         }),
         "cluster" => state.is_restore_unconfirmed,
+        "backup" if Some(problem.key()) == unverified => true,
         "group" | "backup" => absent().next().is_some() || !platform.backups.failures.is_empty(),
         "certificate" => {
             platform.ingress.failures.contains_key(&problem.object)
@@ -72,6 +84,7 @@ pub fn mismatch(state: &scheduler_core::State, cluster: &statemachine::State) ->
     }
     let mut expected = absent()
         .filter(|agent| agent.unreachable_since.is_some())
-        .map(|agent| Code::AGENT_UNREACHABLE.key(&agent.description.hostname));
+        .map(|agent| Code::AGENT_UNREACHABLE.key(&agent.description.hostname))
+        .chain(unverified);
     expected.find(|key| !open.contains_key(key)).map(|key| format!("{key} is not open"))
 }

@@ -37,7 +37,7 @@ impl Evictions {
     fn evicted(&mut self, state: &State, eviction: &Eviction) -> Result<(), Violation> {
         let claimant = &eviction.claimant;
         let tasks = eviction.victims.iter().map(|it| &it.task);
-        // The task that replaces a borrower is none itself, so that cannot repeat.
+        // Two jobs may evict each other's borrowers. `loans` checks that neither that nor a recall can repeat.
         let own =
             tasks.filter(|it| Some(it.framework) == state.framework && !state.is_borrower(it));
         let mut is_mutual = false;

@@ -40,8 +40,7 @@ impl Fairness {
                 let until = until.or_insert(it.until);
                 *until = it.until.max(*until);
             }
-            // A loan is launched in the same entry, and so takes no client's turn.
-            Event::OffersMade(made) if transition.cause != scheduler_core::LEND_CAUSE => {
+            Event::OffersMade(made) => {
                 // Revocable resources are offered separately, and not to every framework.
                 let is_own = |it: &&OfferSpec| it.resources.iter().all(|it| !it.revocable);
                 for offer in made.offers.iter().filter(is_own) {

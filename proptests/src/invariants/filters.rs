@@ -46,8 +46,7 @@ impl Filters {
                     declined.offers.iter().filter_map(|id| transition.before.offers.get(id));
                 self.declined.extend(offers.map(|offer| (offer.id, filter_key(offer))));
             }
-            // The built-in scheduler requests a loan itself.
-            Event::OffersMade(made) if transition.cause != scheduler_core::LEND_CAUSE => {
+            Event::OffersMade(made) => {
                 for offer in &made.offers {
                     let filter_key = (offer.framework, offer.role.clone(), offer.agent);
                     self.offered(&filter_key, &offer.resources, transition.at)?;

@@ -1,7 +1,9 @@
 //! Every slot of a schedule runs once or is recorded as skipped, and every eviction is allowed and makes room.
 
 use scheduler_core::jobs::COUNTED_SLOTS_MAX;
-use scheduler_core::model::{Eviction, Job, Recurrence, RunCause, Schedule, Trigger};
+use scheduler_core::model::{
+    EndCause, Eviction, Job, Owner, Recurrence, RunCause, Schedule, Trigger, Verdict, Workload,
+};
 use scheduler_core::{Event, State};
 use statemachine::Time;
 use statemachine::resources::Quantities;
@@ -29,6 +31,16 @@ pub(super) fn event(
                         < it.parallelism.unwrap_or(job.spec_of(it).parallelism) as usize
             });
             require(is_free, "an index has one attempt at a time", || format!("{attempt:?}"))
+        }
+        (Event::AttemptEnded { run, end, .. }, Some(job))
+            if end.cause == Some(EndCause::Reclaimed) =>
+        {
+            let is_stopping = job.active.get(run).is_some_and(|own| own.stopping.is_some());
+            require(
+                end.verdict == Verdict::Displaced || is_stopping,
+                "an evicted task uses no retry",
+                || format!("{event:?}"),
+            )
         }
         (Event::TaskBorrowed { task, .. }, _) => {
             let has_agreed = state.find_attempt(task).is_some_and(|(_, spec)| {
@@ -76,6 +88,15 @@ fn slots(
     })
 }
 
+/// Returns whether a claimant is a service that is past its first deployment.
+fn is_replacement(state: &State, claimant: &Workload) -> bool {
+    let Workload::Service(id) = claimant else { return false };
+    state
+        .services
+        .get(id)
+        .is_some_and(|service| service.rollout.is_none() || service.stable.is_some())
+}
+
 fn evicted(
     state: &State,
     cluster: &statemachine::State,
@@ -83,13 +104,9 @@ fn evicted(
 ) -> Result<(), Violation> {
     let has_guarantee = cluster.quotas.keys().any(|it| eviction.role.is_within(it));
     let is_allowed = eviction.victims.iter().all(|it| {
-        let yields_to_service =
-            matches!(eviction.claimant, scheduler_core::model::Workload::Service(_))
-                && matches!(
-                    state.owners.get(&it.task.task),
-                    Some(scheduler_core::model::Owner::Attempt(..))
-                )
-                && it.priority == eviction.priority;
+        let yields_to_service = is_replacement(state, &eviction.claimant)
+            && matches!(state.owners.get(&it.task.task), Some(Owner::Attempt(..)))
+            && it.priority == eviction.priority;
         state.is_borrower(&it.task)
             || state.preemptible_priority(&it.role).is_some()
                 && (it.priority < eviction.priority || has_guarantee || yields_to_service)

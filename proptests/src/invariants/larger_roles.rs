@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler_core::model::{Amounts, CapacityHold, Workload};
+use scheduler_core::model::{Amounts, BANDWIDTH, CapacityHold, Workload};
 use statemachine::resources::{Name, Resources};
 use statemachine::task::Task;
 use statemachine::{AgentId, Role, State, Time};
@@ -34,7 +34,9 @@ impl LargerRoles {
                 let least =
                     share(cluster, own, &tasks.map(|task| &task.resources).collect::<Vec<_>>());
                 let rivals = allocations(cluster).into_iter();
-                let rivals = rivals.filter(|(role, all)| share(cluster, role, all) > least);
+                let rivals = rivals.filter(|(role, all)| {
+                    share_with(cluster, role, all, overuse(scheduler, role)) > least
+                });
                 larger.extend(rivals.map(|(role, _)| role.to_owned()));
             }
             for agent in hold.agents.keys() {
@@ -50,6 +52,7 @@ impl LargerRoles {
 /// tasks give it a larger share than the holder's role. The held tasks count too, unless the holder `is_overdue` or its
 /// role has nothing.
 pub(super) fn must_bind(
+    scheduler: &scheduler_core::State,
     hold: &CapacityHold,
     is_overdue: bool,
     role: &Role,
@@ -75,12 +78,18 @@ pub(super) fn must_bind(
         .chain(executors.map(|executor| &executor.resources))
         .collect();
     let held_tasks = if is_overdue || most.is_empty() { 0 } else { hold.tasks };
-    let Amounts { cpus, mem, disk, gpus, .. } = hold.amounts;
-    let awaited = [cpus, mem, disk, gpus].map(|amount| amount.0 * i64::from(held_tasks));
+    let awaited = overuse(scheduler, &hold.role).plus(held_tasks.into(), hold.amounts);
     clusters.iter().all(|cluster| {
         cluster.quotas.get(role).is_none_or(|quota| quota.guarantees.is_empty())
             && share(cluster, role, &least) > share_with(cluster, &hold.role, &most, awaited)
     })
+}
+
+/// Returns what a role's services use above their reservations.
+fn overuse(scheduler: &scheduler_core::State, role: &str) -> Amounts {
+    let measured =
+        scheduler.platform.usage.roles.get(&Role::from(role)).copied().unwrap_or_default();
+    Amounts { cpus: measured.cpus(), mem: measured.memory(), ..Amounts::default() }
 }
 
 /// Returns the first component of a role.
@@ -102,19 +111,19 @@ fn allocations(state: &State) -> BTreeMap<&str, Vec<&Resources>> {
 }
 
 fn share(state: &State, role: &str, allocated: &[&Resources]) -> f64 {
-    share_with(state, role, allocated, [0; 4])
+    share_with(state, role, allocated, Amounts::default())
 }
 
-/// Returns the share with `more` CPUs, memory, disk space and GPUs, in thousandths.
-fn share_with(state: &State, role: &str, allocated: &[&Resources], more: [i64; 4]) -> f64 {
+/// Returns the share with `more` resources.
+fn share_with(state: &State, role: &str, allocated: &[&Resources], more: Amounts) -> f64 {
     let agents = || state.agents.values().filter(|agent| agent.unreachable_since.is_none());
-    let fractions = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].into_iter().zip(more).map(
-        |(name, more)| {
+    let fractions = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus, BANDWIDTH.clone()]
+        .into_iter()
+        .map(|name| {
             let total: i64 = agents().map(|agent| agent.total.scalar(&name).0).sum();
             let used: i64 = allocated.iter().map(|resources| resources.scalar(&name).0).sum();
-            if total > 0 { (used + more) as f64 / total as f64 } else { 0.0 }
-        },
-    );
+            if total > 0 { (used + more.get(&name).0) as f64 / total as f64 } else { 0.0 }
+        });
     let weight = state.weights.get(&Role::from(role)).copied().unwrap_or(1000);
     fractions.fold(0.0, f64::max) / weight as f64
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::v1::{Label, TaskInfo};
 use statemachine::resources::Scalar;
 
 use super::{Violation, require};
@@ -43,5 +44,24 @@ pub fn alone<'a>(task: &str, running: impl Iterator<Item = &'a String>) -> Resul
 pub fn fits(agent: u8, runs: Scalar, has: Scalar) -> Result<(), Violation> {
     require(runs <= has, "no agent runs more than it has", || {
         format!("tasks with cpus:{runs} on agent {agent}, which has cpus:{has}")
+    })
+}
+
+/// Returns the label that the masters' hook adds to a task.
+pub fn hook_label(task: &TaskInfo, hostname: &str) -> Label {
+    Label { key: "hooked".into(), value: Some(format!("{} on {hostname}", task.task_id.value)) }
+}
+
+/// Checks that a task of a service or job starts with the hook's response to its own launch.
+pub fn hooked(task: &TaskInfo, hostname: &str) -> Result<(), Violation> {
+    let expected = hook_label(task, hostname);
+    let added: Vec<_> = task
+        .labels
+        .iter()
+        .flat_map(|all| &all.labels)
+        .filter(|label| label.key == expected.key)
+        .collect();
+    require(added == [&expected], "a hook decorates every launch once", || {
+        format!("{added:?} instead of {expected:?}")
     })
 }

@@ -41,7 +41,7 @@ pub(super) fn allow_some(state: &State, role: &Role, resources: &Resources) -> b
 
 /// Returns the consumption of a role and its descendants in thousandths: reservations, used or not, and allocated
 /// unreserved resources.
-fn consumed(state: &State, role: &Role, name: &Name) -> i64 {
+pub(super) fn consumed(state: &State, role: &Role, name: &Name) -> i64 {
     let reserved = |it: &&Resource| it.role().is_some_and(|of| of.is_within(role));
     let unreserved = |it: &&Resource| it.reservations.is_empty() && !it.revocable;
     let agents = state.agents.values().filter(|agent| agent.unreachable_since.is_none());

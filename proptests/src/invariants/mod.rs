@@ -3,6 +3,7 @@
 
 pub mod accounted;
 mod agreement;
+pub mod bandwidth;
 mod check;
 pub mod conditions;
 mod conserved;
@@ -16,8 +17,10 @@ mod larger_roles;
 pub mod launches;
 mod limits;
 mod lineage;
-mod moves;
+mod loans;
+pub mod moves;
 mod operator_settings;
+pub mod overuse;
 pub mod platform;
 pub mod queue;
 pub mod reads;
@@ -86,6 +89,8 @@ pub struct Oracle {
     acknowledged: platform::Acknowledged,
     removals: removals::Removals,
     fairness: fairness::Fairness,
+    loans: loans::Loans,
+    memory: overuse::MeasuredMemory,
     agreement: agreement::Agreement,
     deadlines: deadlines::Deadlines,
 }
@@ -249,16 +254,21 @@ impl Oracle {
                 let transition = Transition { at, cause, event, before: &before, after: &after };
                 self.event(&transition, index);
             }
+            self.loans.decided(&record.cause);
             self.record(limits::decided(&record.cause, &decided_on, &after));
         }
         for event in decoded.scheduler.iter().flat_map(|record| &record.events) {
             self.newest.push(event.name());
             let damped = self.damping.event(event);
-            self.record(damped);
+            let lent = self.loans.event(self.services.state(), &after, event);
+            let measured = self.memory.event(self.services.state(), [&initial, &after], event);
+            self.record(damped.and(lent).and(measured));
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
             self.record(finding.and(workloads::secrets::set(self.services.state(), event)));
             self.record(platform::deleted(self.services.state(), event));
         }
+        let finding = self.loans.entry(&after).and(self.memory.entry(&initial, batch.at));
+        self.record(finding);
         if !decoded.scheduler.is_empty() {
             let finding = self.services.entry(&after);
             self.record(finding);
@@ -299,6 +309,7 @@ impl Oracle {
         {
             self.updates.confirmed(it.update);
         }
+        self.memory.transition(self.services.state(), transition);
         let findings = [
             forward::event(transition),
             self.updates.journaled(transition),
@@ -310,6 +321,7 @@ impl Oracle {
             self.suppression.event(transition, self.events),
             self.removals.event(transition),
             self.fairness.event(transition),
+            self.loans.transition(transition),
             self.accounted.event(transition),
         ];
         for finding in findings {

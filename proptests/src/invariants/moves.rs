@@ -2,8 +2,18 @@
 
 use scheduler_core::model::{Scale, StopCause};
 use scheduler_core::{Event, State};
+use task_preparation::replica::Contents;
 
 use super::{Violation, require};
+
+/// Returns what the replica with this id really has outside its volumes.
+pub fn contents_of(replica: &str) -> Contents {
+    match replica.bytes().fold(0, u8::wrapping_add) % 4 {
+        0 => Contents::Files,
+        1 => Contents::Listener,
+        _ => Contents::Empty,
+    }
+}
 
 /// Checks an event against the scheduler's state before it, and the cluster's states around its entry.
 pub(super) fn event(
@@ -19,8 +29,12 @@ pub(super) fn event(
     let (moving, detail) =
         (state.moves.get(&service.id), || format!("{event:?} with {serving} of {count} serving"));
     match event {
-        Event::MoveStarted { .. } => {
-            let has_data = service.current.spec.template.has_group_volumes()
+        Event::MoveStarted { instance, .. } => {
+            // No simulated replica has a route, which would let a listener move.
+            let replica = service.instances.get(instance).and_then(|moved| moved.replica);
+            let has_data = replica
+                .is_some_and(|own| contents_of(&own.id.to_string()) != Contents::Empty)
+                || service.current.spec.template.has_group_volumes()
                 || service
                     .instances
                     .values()

@@ -1,17 +1,18 @@
 //! No satisfiable work starves, backfill delays nothing, and no gang runs in part.
 //!
-//! The checks count CPUs themselves, and do not use the scheduler's placement code.
+//! The checks count resources themselves, and do not use the scheduler's placement code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use scheduler_core::model::{
-    Attempt, CapacityHold, Job, JobName, JobSpec, JobTask, Owner, Run, Verdict, Workload,
+    Amounts, Attempt, CapacityHold, Job, JobName, JobSpec, JobTask, Owner, Run, Verdict, Workload,
 };
 use scheduler_core::{Event, State};
 use statemachine::agent::Agent;
 use statemachine::cluster::FeatureLevel;
-use statemachine::resources::{Name, Resources, amount_of};
+use statemachine::resources::{Name, Resources, Scalar, amount_of};
 use statemachine::{AgentId, TaskState, Time};
+use task_preparation::Policy;
 
 use super::larger_roles::must_bind;
 use super::{Violation, require};
@@ -64,7 +65,7 @@ impl Queue {
                 if !self.released.contains(&Workload::Job(job.clone())) {
                     backfilled((state, clusters), at, (job, spec), attempt, &self.changed_at)?;
                 }
-                return self.overtook((state, clusters), at, (job, spec), attempt.agent);
+                return self.overtook((state, clusters), at, (job, spec), attempt);
             }
             _ => {}
         }
@@ -88,14 +89,12 @@ impl Queue {
         (state, clusters): (&State, Clusters<'_>),
         at: Time,
         (name, launched): (&JobName, &JobSpec),
-        agent: AgentId,
+        attempt: &Attempt,
     ) -> Result<(), Violation> {
-        let cluster = clusters[1];
+        let (cluster, agent) = (clusters[1], attempt.agent);
         // Backfill and the small tasks that fit beside a hold delay nothing. The allocator enforces guarantees.
-        // A preemptible task is evicted when other work needs it, and has no claim to capacity itself.
         if launched.time_limit_ms.is_some()
-            || launched.policy.is_preemptible
-            || cpus_of(launched) < 1000
+            || taken(state, cluster, launched, attempt).cpus.0 < 1000
             || !cluster.quotas.is_empty()
             || clusters[0].cluster.feature_level < FeatureLevel::WORKLOADS
         {
@@ -114,12 +113,15 @@ impl Queue {
             let may_overshoot = spec.task.needs.role != launched.task.needs.role
                 && cpus_in_use(job) > 0
                 && changed_at.is_some_and(|changed| at.since_ms(*changed) < OVERSHOOT_DELAY_MS);
+            // A preemptible job has agreed to wait for all other jobs.
+            let competes = cpus_of(spec) > 0
+                && (launched.policy.is_preemptible || !spec.policy.is_preemptible);
             if spec.task.priority < launched.task.priority
                 || spec.task.priority == launched.task.priority
                     && cpus_in_use(job) > state.jobs.get(name).map_or(0, |it| cpus_in_use(it))
                 || !places.contains_key(&agent)
                 || !is_satisfiable
-                || spec.policy.is_preemptible
+                || !competes
                 || may_overshoot
                 || at.since_ms(run.due) < PATIENCE_MS && holds_another(state, job, agent)
             {
@@ -191,7 +193,12 @@ fn cpus_in_use(job: &Job) -> i64 {
 }
 
 fn unreserved_cpus(resources: &Resources) -> i64 {
-    amount_of(resources.iter().filter(|it| !it.revocable && it.role().is_none()), &Name::Cpus).0
+    unreserved(resources, &Name::Cpus)
+}
+
+/// Sums the thousandths of a resource that are neither reserved nor revocable.
+pub(super) fn unreserved(resources: &Resources, name: &Name) -> i64 {
+    amount_of(resources.iter().filter(|it| !it.revocable && it.role().is_none()), name).0
 }
 
 /// Counts the tasks of a definition that fit on each usable agent beside everything but the tasks of jobs.
@@ -200,6 +207,8 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
         let agent = cluster.agents.get(id).filter(|it| {
             it.is_active()
                 && it.connection.is_connected()
+                && (!spec.policy.is_preemptible
+                    || Policy(it.description.capabilities.0).reads_level_7())
                 && !state.faults.contains_key(id)
                 && cluster.unavailability(*id).is_none()
         })?;
@@ -215,7 +224,7 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
     clusters[1].agents.keys().filter_map(both).filter(|(_, it)| *it > 0).collect()
 }
 
-/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs. It computes from the
+/// Checks that a task on a held agent ends before the holder starts, or leaves it enough resources. It computes from the
 /// tasks whether the hold binds another role, and ignores the hold's own list.
 fn backfilled(
     (state, clusters): (&State, Clusters<'_>),
@@ -225,12 +234,6 @@ fn backfilled(
     changed_at: &BTreeMap<Workload, Time>,
 ) -> Result<(), Violation> {
     let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
-    if state
-        .task(clusters[1], &attempt.task)
-        .is_some_and(|task| task.resources.iter().any(|it| it.revocable))
-    {
-        return Ok(());
-    }
     for (holder, hold) in &state.holds {
         let Some(tasks) = hold.agents.get(&agent.id) else { continue };
         let role = &spec.task.needs.role;
@@ -245,24 +248,43 @@ fn backfilled(
         let is_unbound = *role != hold.role
             && !hold.urgency.is_replacement
             && !hold.is_restart
-            && (holds_earlier || !must_bind(hold, is_overdue, role, clusters));
-        if *holder == Workload::Job(name.clone())
-            || is_unbound
-            || spec.task.priority > hold.urgency.priority
-            || ends_in_time(spec, at, hold)
+            && (holds_earlier || !must_bind(state, hold, is_overdue, role, clusters));
+        // Every hold binds a preemptible job.
+        let has_precedence = !spec.policy.is_preemptible
+            && (is_unbound || spec.task.priority > hold.urgency.priority);
+        if *holder == Workload::Job(name.clone()) || has_precedence || ends_in_time(spec, at, hold)
         {
             continue;
         }
-        let left =
-            unreserved_cpus(&agent.total) - staying((state, clusters), agent, hold) - cpus_of(spec);
-        require(left >= hold.amounts.cpus.0 * i64::from(*tasks), BACKFILL, || {
-            format!(
-                "{} leaves {left} thousandths of a CPU for {holder}, with {hold:?}",
-                attempt.task
-            )
-        })?;
+        for (resource, amount) in taken(state, clusters[1], spec, attempt).named() {
+            let left = unreserved(&agent.total, &resource)
+                - staying((state, clusters), agent, hold, &resource)
+                - amount.0;
+            require(left >= hold.amounts.get(&resource).0 * i64::from(*tasks), BACKFILL, || {
+                format!(
+                    "{} leaves {left} thousandths of {resource} for {holder}, with {hold:?}",
+                    attempt.task
+                )
+            })?;
+        }
     }
     Ok(())
+}
+
+/// Returns the resources of an attempt that other work could have used. No waiting job or hold counts on revocable CPUs.
+fn taken(
+    state: &State,
+    cluster: &statemachine::State,
+    spec: &JobSpec,
+    attempt: &Attempt,
+) -> Amounts {
+    let needed = spec.task.needs.total();
+    // A rejected launch leaves no task, and takes nothing.
+    let is_revocable = spec.policy.is_preemptible
+        && state
+            .task(cluster, &attempt.task)
+            .is_none_or(|task| task.resources.iter().any(|resource| resource.revocable));
+    if is_revocable { Amounts { cpus: Scalar(0), ..needed } } else { needed }
 }
 
 fn ends_in_time(spec: &JobSpec, launched_at: Time, hold: &CapacityHold) -> bool {
@@ -271,8 +293,13 @@ fn ends_in_time(spec: &JobSpec, launched_at: Time, hold: &CapacityHold) -> bool 
         .is_some_and(|(limit, start)| launched_at.after_ms(limit) <= start)
 }
 
-/// Sums the CPUs of an agent's tasks that may still run at the start of a hold.
-fn staying((state, clusters): (&State, Clusters<'_>), agent: &Agent, hold: &CapacityHold) -> i64 {
+/// Sums a resource of an agent's tasks that may still run at the start of a hold.
+fn staying(
+    (state, clusters): (&State, Clusters<'_>),
+    agent: &Agent,
+    hold: &CapacityHold,
+    name: &Name,
+) -> i64 {
     let tasks = agent.tasks.iter().filter_map(|it| clusters[1].tasks.get(it));
     let staying = tasks.filter(|task| task.holds()).filter(|task| {
         let is_own = Some(task.key.framework) == state.framework;
@@ -284,7 +311,7 @@ fn staying((state, clusters): (&State, Clusters<'_>), agent: &Agent, hold: &Capa
             _ => clusters[0].tasks.contains_key(&task.key),
         }
     });
-    staying.map(|it| unreserved_cpus(&it.resources)).sum()
+    staying.map(|it| unreserved(&it.resources, name)).sum()
 }
 
 /// Checks that all tasks of a gang were launched together, and that all are killed once one has failed.

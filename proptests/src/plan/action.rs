@@ -49,6 +49,10 @@ pub enum ProjectChange {
     UpSite(u8, super::Release),
     /// Releases a service that scales itself, under a load that needs this many instances.
     UpElastic(u8),
+    /// Releases a service with a bandwidth, which uses up to three steps of memory above its reservation.
+    UpMetered(u8),
+    /// Runs a job that fills the hosts' memory, or with an odd number their bandwidth.
+    RunMetered(u8),
 }
 
 /// A request of Chronos's API.

@@ -8,6 +8,7 @@ mod generate;
 mod platform;
 mod project;
 mod services;
+mod sharing;
 
 use serde::{Deserialize, Serialize};
 

@@ -69,7 +69,11 @@ impl Plan {
         }
     }
 
-    fn insert_at(&mut self, mut after_ms: u64, change: ProjectChange) {
+    pub(super) fn insert_at(&mut self, at_ms: u64, change: ProjectChange) {
+        self.insert_action(at_ms, Action::ChangeProject { change });
+    }
+
+    pub(super) fn insert_action(&mut self, mut after_ms: u64, action: Action) {
         let mut index = 0;
         for step in &mut self.steps {
             if step.after_ms > after_ms {
@@ -79,7 +83,7 @@ impl Plan {
             after_ms -= step.after_ms;
             index += 1;
         }
-        self.steps.insert(index, Step { after_ms, action: Action::ChangeProject { change } });
+        self.steps.insert(index, Step { after_ms, action });
     }
 }
 

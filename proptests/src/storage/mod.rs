@@ -50,6 +50,11 @@ impl Storage {
             .or_else(|| model.blobs.unfinished(&state.platform))
     }
 
+    /// Returns whether no verification ever ends, which is the only fault that outlasts the others.
+    pub fn hangs_verification(&self) -> bool {
+        lock(&self.0).repository.hangs_verification
+    }
+
     fn changes(&self) -> BoxStream<'static, ()> {
         let (sender, receiver) = mpsc::channel(0);
         lock(&self.0).listeners.push(sender);

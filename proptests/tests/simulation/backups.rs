@@ -48,3 +48,16 @@ fn a_verification_that_never_ends_blocks_no_backup() {
     ]);
     assert!(trace.matches("BackupTaken").count() >= 6 && !trace.contains("BackupsVerified"));
 }
+
+#[test]
+fn a_verification_that_hangs_after_a_success_becomes_overdue() {
+    let trace = trace(&[
+        (10_000, backups(BackupChange::HangVerification)),
+        (125_000, backups(BackupChange::Request)),
+    ]);
+    assert!(
+        trace
+            .lines()
+            .any(|line| line.contains("ConditionOpened") && line.contains("(verification)"))
+    );
+}

@@ -10,6 +10,7 @@ mod project;
 mod regressions;
 mod seeds;
 mod services;
+mod sharing;
 mod spread;
 
 use proptests::bug::SHAPE;

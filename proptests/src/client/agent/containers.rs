@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::decide::{ExecutorCall, ExecutorRequest, Input};
-use agent_model::exit::{Exit, KillReason};
+use agent_model::exit::{Exit, KillReason, Limitation, LimitedResource};
 use agent_model::keys::ExecutorKey;
 use agent_model::launch::{ContainerLaunch, LaunchFailure, Process};
 use futures::channel::oneshot;
@@ -18,10 +18,11 @@ use super::settings::NullOutlet;
 use crate::client::compose_file::STEP;
 use crate::client::container::{Awaited, SERVICE};
 use crate::client::job_owner::SHORT_ARRAY;
+use crate::client::metered_file::JOBS;
 use crate::client::site_file::MONITOR_MS;
 use crate::client::{Container, ContainerEvent, ProcessState, Program};
 use crate::environment::Environment;
-use crate::invariants::launches;
+use crate::invariants::{bandwidth, launches};
 use crate::sim_event::SimEvent;
 
 pub(super) const PROCESS: Process = Process { pid: 2, start_time_ticks: 1 };
@@ -30,6 +31,8 @@ const STEP_MS_MAX: u64 = 3_000;
 const CRASH_MS_MAX: u64 = 300;
 /// How often a kill cancels a launch in progress. The other launches have reached their shim, and start first.
 const CANCEL_PERMILLE: u64 = 700;
+/// How often a host evicts the task of a job because a service needs its memory.
+const RECLAIM_PERMILLE: u64 = 150;
 
 impl Agent {
     /// Kills one of its custom executors.
@@ -228,10 +231,28 @@ impl Agent {
             }
         } else if program.as_ref().is_some_and(|program| program.workload == STEP) {
             self.schedule(id, STEP_MS_MAX, exit(0, None), env);
+        } else if program.as_ref().is_some_and(|program| program.workload == JOBS[0])
+            && env.rng.chance(RECLAIM_PERMILLE)
+        {
+            env.oracle.workloads.reclaimed(task_id);
+            self.schedule(id, TASK_MS_MAX, eviction(), env);
         } else if !program.as_ref().map_or(task.name.ends_with(SERVICE), Program::is_service) {
             self.schedule(id, TASK_MS_MAX, end, env);
         }
         if let Some(program) = program {
+            let running = self
+                .containers
+                .all
+                .values()
+                .filter(|other| other.process_state == ProcessState::Running);
+            env.oracle.record(bandwidth::started(
+                task,
+                &program,
+                running.filter_map(|other| other.command.as_ref()),
+            ));
+            if env.is_metered {
+                env.oracle.record(launches::hooked(task, &self.info.hostname));
+            }
             self.run_program(id, task, program, env);
         }
         let used = self.containers.all.values().flat_map(|it| it.cpus.values()).sum();
@@ -296,6 +317,14 @@ fn executor_call(container: &Container, request: ExecutorRequest) -> Input {
 
 fn exit(status: i32, killed: Option<KillReason>) -> ContainerEvent {
     ContainerEvent::Exit(Exit { status: Some(status), killed, ..Exit::default() })
+}
+
+fn eviction() -> ContainerEvent {
+    let limitation = Limitation {
+        resource: LimitedResource::Borrowed,
+        message: "the host is short of memory".into(),
+    };
+    ContainerEvent::Exit(Exit { status: Some(9), limitation: Some(limitation), ..Exit::default() })
 }
 
 /// Sums the non-revocable CPUs, in thousandths.

@@ -90,6 +90,9 @@ impl Agent {
             Effect::AdoptReplica(executor, id, replica) => {
                 self.report_replica(executor, &id, Some(*replica), env);
             }
+            Effect::InspectReplica { executor, container_id, .. } => {
+                self.inspect_replica(executor, container_id);
+            }
             Effect::RetainReplicas { framework, ids } => self.report_unclaimed(framework, &ids),
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
             Effect::AssignSlot { container_id, assignment } => {

@@ -15,6 +15,7 @@ use task_preparation::replica::{ReplicaLaunch, Unclaimed};
 use super::Agent;
 use crate::client::{ContainerEvent, Program};
 use crate::environment::Environment;
+use crate::invariants::moves::contents_of;
 use crate::invariants::workloads::Start;
 use crate::plan::Release;
 use crate::sim_event::{Generation, SimEvent};
@@ -114,6 +115,19 @@ impl Agent {
             let is_early = is_asked || env.rng.chance(700);
             self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, is_early));
         }
+    }
+
+    /// Reports what a replica has outside its volumes.
+    pub(super) fn inspect_replica(&mut self, executor: ExecutorKey, id: String) {
+        let task = self.containers.all.get(&id).and_then(|container| container.command.as_ref());
+        let Some(launch) = task.and_then(|task| LaunchMessage::of(task, None).ok()?.replica) else {
+            return;
+        };
+        let mut status = launch.status;
+        status.has_data |= self.written_replicas.contains_key(&status.id);
+        status.has_volumes = status.has_data || status.container % 2 == 0;
+        status.contents = Some(contents_of(&status.id));
+        self.inputs.push_back(Input::Replica(executor, id, status, true));
     }
 
     /// Reports the data of the replicas other than `kept` that neither a container nor a volume has.

@@ -99,6 +99,9 @@ impl Oracle {
                 all.retries.reset(service.as_str());
             }
         }
+        if self.newest.contains(&"MachinesDowned") {
+            all.retries.maintained(&self.scheduled.1);
+        }
         all.root.observe(states.cluster);
         let mut exact = Ok(());
         for process in all.processes.values_mut() {
@@ -123,7 +126,12 @@ impl Oracle {
             exact,
             secrets::deployed(all, states, &self.scheduled.1),
             self.acknowledged.check(states.scheduler),
-            all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
+            all.outages.entry(
+                self.scheduled.0,
+                is_election,
+                &self.scheduled.1,
+                &all.updates.crashed(&self.scheduled.1),
+            ),
             all.updates.entry(states.scheduler, self.scheduled.0, &self.scheduled.1),
             all.retries.evicted(&self.scheduled.1),
             all.indexes.entry(&self.scheduled.1),

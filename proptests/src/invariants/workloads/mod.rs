@@ -74,6 +74,11 @@ impl Workloads {
         }
     }
 
+    /// Records that a host evicts a job's task, which is no failure of that task.
+    pub fn reclaimed(&mut self, task: &str) {
+        self.retries.displaced.insert(task.to_owned());
+    }
+
     /// Records the latest time that a restored master can know of, from its clock or its backup.
     pub(crate) fn resumed_at(&mut self, time: Time) {
         self.runs.forget_after(time);

@@ -9,7 +9,6 @@ use statemachine::Time;
 use crate::client::PULL_FAILURE;
 use crate::client::compose_file::STEP;
 use crate::client::definition::DEADLINE_MS;
-use crate::client::site_file::SERVERS;
 use crate::invariants::{Violation, require};
 
 /// The journal does not record exactly when its leader was lost.
@@ -39,6 +38,7 @@ impl Outages {
         at: Time,
         is_election: bool,
         events: &[Event],
+        crashed: &[Uuid],
     ) -> Result<(), Violation> {
         let gap_ms = at.since_ms(std::mem::replace(&mut self.last, at));
         if let Some((first, last)) = self.leaderless.take().filter(|_| is_election) {
@@ -54,9 +54,8 @@ impl Outages {
                 Event::ServiceDefined { service, deployment, .. } if service.as_str() == STEP => {
                     self.started.remove(deployment);
                 }
-                // The crash of a monitored server does not wait for its deadline.
-                Event::DeploymentEnded { outcome: Outcome::Failed { service, .. }, .. }
-                    if SERVERS.contains(&service.as_str()) && events.iter().any(is_crash) => {}
+                // The crash of a deployment's own monitored instance does not wait for the deadline.
+                Event::DeploymentEnded { deployment, .. } if crashed.contains(deployment) => {}
                 // An agent's rejection does not wait for the deadline.
                 Event::DeploymentEnded { outcome: Outcome::Failed { cause, .. }, .. }
                     if cause.contains(PULL_FAILURE) => {}
@@ -74,8 +73,4 @@ impl Outages {
         }
         Ok(())
     }
-}
-
-fn is_crash(event: &Event) -> bool {
-    matches!(event, Event::FailureRecorded { failure, .. } if failure.state.is_terminal())
 }

@@ -1,10 +1,10 @@
 //! Every retry backs off, and a failing service does not keep evicting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use scheduler_core::Event;
 use scheduler_core::model::Workload;
-use statemachine::Time;
+use statemachine::{TaskState, Time};
 
 use super::process::{End, Process};
 use super::runs::index_of;
@@ -23,6 +23,8 @@ pub(super) struct Retries {
     evictions: BTreeMap<String, usize>,
     /// When the masters learned of the last failure of each index of a run.
     failed_at: BTreeMap<String, Time>,
+    /// The tasks that their host has evicted, or that maintenance ended before any result of theirs had reached the masters.
+    pub(super) displaced: BTreeSet<String>,
 }
 
 impl Retries {
@@ -63,10 +65,22 @@ impl Retries {
         })
     }
 
+    /// Records the events of an entry that starts maintenance. The tasks that it ends are requeued, which is no retry.
+    pub(super) fn maintained(&mut self, events: &[Event]) {
+        self.displaced.extend(events.iter().filter_map(|event| match event {
+            Event::AttemptEnded { task, end, .. } if end.state == TaskState::Lost => {
+                Some(task.to_string())
+            }
+            _ => None,
+        }));
+    }
+
     /// Records a process that has ended, also for the masters.
     pub(super) fn ended(&mut self, process: &Process) {
-        let has_failed =
-            process.end == Some(End::Failure) && !process.is_condemned && !process.is_signalled;
+        let has_failed = !self.displaced.remove(&process.task)
+            && process.end == Some(End::Failure)
+            && !process.is_condemned
+            && !process.is_signalled;
         if let Some((index, at)) =
             index_of(&process.task).zip(process.concluded_at).filter(|_| has_failed)
         {

@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use scheduler_core::model::{EndCause, Path, Service};
+use scheduler_core::model::{EndCause, Path, Service, Uuid};
 use scheduler_core::{Event, State};
-use statemachine::{TaskState, Time};
+use statemachine::{Reason, TaskState, Time};
 
 use crate::client::Program;
 use crate::client::site_file::{MONITOR_MS, SERVERS, WRITER, program};
 use crate::invariants::{Violation, require};
+
+/// `REASON_CONTAINER_LAUNCH_FAILED`.
+const LAUNCH_FAILED: Reason = Reason(21);
 
 /// What the site's servers have done on their hosts.
 #[derive(Debug, Default)]
@@ -42,6 +45,23 @@ impl Updates {
         *self = Self { opened: std::mem::take(&mut self.opened), ..Self::default() };
     }
 
+    /// Lists the deployments whose own release crashes or fails to launch in the next entry. A lost host or a kill is neither.
+    pub(super) fn crashed(&self, events: &[Event]) -> Vec<Uuid> {
+        let deployment_of = |event: &Event| {
+            let Event::FailureRecorded { failure, .. } = event else { return None };
+            let service = self.before.get(event.service()?)?;
+            let instance = service
+                .instances
+                .values()
+                .find(|instance| instance.tasks.iter().any(|task| task.id == failure.task))?;
+            let is_crash = failure.state == TaskState::Failed
+                && (failure.cause() == EndCause::Exited || failure.reason == Some(LAUNCH_FAILED));
+            (is_crash && program(service.version_of(instance)) == program(&service.current))
+                .then_some(service.rollout?.deployment)
+        };
+        events.iter().filter_map(deployment_of).collect()
+    }
+
     pub(super) fn entry(
         &mut self,
         state: &State,
@@ -63,6 +83,8 @@ impl Updates {
             (before.stable_version().and_then(program), program(&before.current)?);
         let is_update = stable.as_ref().is_some_and(|stable| *stable != current)
             && after.current.at == before.current.at;
+        let is_first =
+            stable.is_none() && !before.is_removed && after.current.at == before.current.at;
         Some(match event {
             Event::PortsProbed { instance, ports, .. }
                 if ports.values().any(|is_open| *is_open) =>
@@ -84,7 +106,7 @@ impl Updates {
                     || task.to_string(),
                 )
             }
-            Event::RolloutFinished { .. } if is_update => {
+            Event::RolloutFinished { .. } if is_update || is_first => {
                 let mut times = after.instances.values().filter_map(|instance| instance.ready_at);
                 let is_proven =
                     times.any(|ready_at| ready_at > at || at.since_ms(ready_at) >= MONITOR_MS);
