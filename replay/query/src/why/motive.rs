@@ -15,6 +15,8 @@ pub(super) struct Motive {
     /// The latest change of the count, if autoscaling has lowered it.
     step: Option<scheduler_core::model::ScaleStep>,
     is_moving: bool,
+    /// Whether a replica of its service has saved files in a move, and no instance was launched since.
+    is_undoing: bool,
     pub(super) text: Option<String>,
 }
 
@@ -74,6 +76,14 @@ impl Motive {
             {
                 self.count = None;
             }
+            Event::ReplicaChanged { service, replica, .. }
+                if replica.is_rescued && task.starts_with(&service.task_prefix()) =>
+            {
+                self.is_undoing = true;
+            }
+            Event::InstanceLaunched { service, .. } if self.is_undoing => {
+                self.is_undoing = !task.starts_with(&service.task_prefix());
+            }
             Event::MoveStarted { instance, .. } | Event::MoveEnded { instance, .. }
                 if task.contains(&instance.to_string()) =>
             {
@@ -112,6 +122,9 @@ impl Motive {
             }
             (StopCause::Surplus, None) => "its service had more instances than it requires".into(),
             (StopCause::Unhealthy, _) => "its health checks failed".into(),
+            (StopCause::Evacuated, _) if self.is_undoing => {
+                "its move was undone, because its predecessor saved files".into()
+            }
             (StopCause::Evacuated, _) if self.is_moving => {
                 "it was replaced on another host to restore the spread".into()
             }

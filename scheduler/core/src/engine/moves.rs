@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use statemachine::agent::Agent;
 use statemachine::{AgentId, Time};
@@ -194,8 +195,13 @@ impl Step<'_> {
                 && (!predates_moves || agent.registered_at > view.cluster.cluster.elected_at)
         });
         let (gate, scorer) = (Gate { state, view, contacts }, Scorer::new(state));
+        // Memory is measured by role, so this is the most that the instance uses if its peers use the same.
+        let mut measured = demand.clone();
+        let overuse = state.platform.usage.get(instance.agent, &demand.needs.role).memory();
+        Arc::make_mut(&mut measured.needs).tasks.first_mut()?.mem.0 +=
+            overuse.0 / (i64::from(present.agent) + 1);
         let mut ranked: Vec<_> =
-            better.map(|agent| (scorer.score((state, view), &demand, agent), agent)).collect();
+            better.map(|agent| (scorer.score((state, view), &measured, agent), agent)).collect();
         ranked.sort_by(|first, second| first.0.cmp(&second.0));
         let (_, agent) = ranked
             .into_iter()

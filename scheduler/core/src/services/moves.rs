@@ -29,7 +29,8 @@ fn is_stateless(service: &Service, version: &Version) -> bool {
         && service.replicas().all(|(_, replica)| !replica.has_volumes)
         && mounts.all(|mount| match &mount.source {
             MountSource::Host(path) => mount.read_only || !path.starts_with('/'),
-            MountSource::Group(_) => false,
+            // The volume of a driver can be local to its agent.
+            MountSource::Group(_) | MountSource::External(_) => false,
             _ => true,
         })
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use platform_state::conditions::{self, Code, Problem};
+use platform_state::usage;
 use statemachine::agent::{Deactivate, Reactivate};
 use statemachine::agent_capability::RELOCATES;
 use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
@@ -162,6 +163,21 @@ fn instances_with_data_or_without_a_surge_never_move() {
         let mut harness = Harness::new(&[AGENT]);
         harness.deploy("web", definition, Scale::Count(2));
         harness.add_agent(AGENT, &[]);
+        pass_minutes(&mut harness, 2);
+        assert_eq!(layout(&harness), expected);
+    }
+}
+
+#[test]
+fn a_move_needs_room_for_the_memory_that_the_instance_really_uses() {
+    for (other, expected) in [("cpus:4;mem:1024", [2, 0]), (HOST, [1, 1])] {
+        let mut harness = Harness::new(&[HOST]);
+        harness.deploy("web", spec(1), Scale::Count(2));
+        let (role, overuse) =
+            (spec(1).needs.role.clone(), usage::Overuse { millicpus: 0, memory_mb: 3072 });
+        let measured = usage::Command::RecordOveruse { agent: AgentId(0), role, overuse };
+        harness.request(&Command::Platform(measured.into())).expect("accepted");
+        harness.add_agent(other, &[]);
         pass_minutes(&mut harness, 2);
         assert_eq!(layout(&harness), expected);
     }
