@@ -241,12 +241,16 @@ impl Draft {
             }
             _ => None,
         });
+        self.incident.principal = self.incident.principal.take().or_else(|| author(record, event));
         match (event, secret) {
             (Scheduled::ServiceDefined { .. } | Scheduled::JobDefined { .. }, Some(name)) => {
                 self.set("updated", &format!("was given a new value of the secret {name}"));
             }
             (Scheduled::ServiceDefined { service, deployment, spec, scale, .. }, _) => {
                 match (action(record, *deployment, service), spec, scale) {
+                    (Some((_, true)), Some(spec), _) if spec.lifecycle.stopped => {
+                        self.set("rolled-back", "was stopped for a rollback");
+                    }
                     (Some((_, true)), ..) => self.set("rolled-back", "was rolled back"),
                     (Some((ActionKind::Start, _)), ..) => self.set("created", "was created"),
                     (Some((ActionKind::Restart, _)), None, _) => {
@@ -312,6 +316,23 @@ pub(super) fn stalled_task(event: &Scheduled) -> Option<&Failure> {
     let Scheduled::FailureRecorded { failure, .. } = event else { return None };
     matches!(failure.state, TaskState::Staging | TaskState::Starting | TaskState::Running)
         .then_some(&**failure)
+}
+
+/// Returns the author of the deployment that changes a service. The later stages of a release have no client.
+fn author(record: &Record, event: &Scheduled) -> Option<String> {
+    let (Scheduled::ServiceDefined { service, .. } | Scheduled::ServiceDeleted { service, .. }) =
+        event
+    else {
+        return None;
+    };
+    record.events.iter().find_map(|event| match event {
+        Scheduled::DeploymentStarted { steps, author, .. }
+            if steps.iter().flatten().any(|action| action.service == *service) =>
+        {
+            author.as_ref().map(ToString::to_string)
+        }
+        _ => None,
+    })
 }
 
 /// Returns what a deployment does to a service, and whether it is a rollback.
