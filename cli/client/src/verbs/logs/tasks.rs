@@ -84,6 +84,22 @@ impl TaskOutput {
         Ok(result)
     }
 
+    /// Prints the last lines of a task that has failed. The store returns them in one request, whereas a sandbox needs dozens,
+    /// and may be deleted meanwhile.
+    pub(crate) async fn print_end(
+        leader: &Leader,
+        framework: &str,
+        id: String,
+        lines: u64,
+    ) -> anyhow::Result<()> {
+        let mut stored = Self { prefers_store: true, ..Self::new(Some(lines), false) };
+        if !Box::pin(stored.print_without_sandbox(leader, &id)).await? {
+            let task = Listed { id, has_ended: true, agent: None };
+            Box::pin(Self::print_once(leader, framework, &[task], Some(lines))).await?;
+        }
+        Ok(())
+    }
+
     /// Prints the new output of these tasks, and the rest of those that the previous call named.
     pub(crate) async fn print(
         &mut self,

@@ -18,7 +18,7 @@ use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::plain::plain;
 use crate::say::say;
-use crate::verbs::logs::{Listed, TaskOutput};
+use crate::verbs::logs::TaskOutput;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval grows to this while a deployment lasts.
@@ -222,8 +222,7 @@ async fn failed_task(
 async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
     let print = async {
         if let Some((framework, id)) = failed_task(leader, id, deployment).await? {
-            let task = Listed { id, has_ended: true, agent: None };
-            TaskOutput::print_once(leader, &framework, &[task], Some(OUTPUT_LINES)).await?;
+            TaskOutput::print_end(leader, &framework, id, OUTPUT_LINES).await?;
         }
         anyhow::Ok(())
     };
