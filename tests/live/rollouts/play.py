@@ -70,6 +70,8 @@ class Project:
         self.routes = [Entrance(host.ip, 80, f"{self.name}.test") for host in team.hosts]
         self.ports = [Entrance(host.ip, self.port, self.name) for host in team.hosts]
         self.serving: Release | None = None
+        # A missing log fails the sequence only at its end, so that it hides no worse fault.
+        self.without_log: list[int] = []
         self.counts = Counter()
 
     def start(self, log: object, *words: str) -> subprocess.Popen:
@@ -156,7 +158,8 @@ class Project:
         output = self.output(release.number)
         assert status == (0 if release.is_good else 1), f"release {release.number} has the status {status}"
         expected = self.program.symptom if release.behavior == "broken" else f"starting release-{release.number}"
-        assert release.is_good or expected in output, f"the error of release {release.number} lacks its log"
+        if not release.is_good and expected not in output:
+            self.without_log.append(release.number)
         warns = re.search(f"/{release.name} accepts no connections .* check the number", output)
         assert bool(warns) == bool(release.is_good and self.program.unused_port and not release.is_checked)
 
@@ -219,4 +222,5 @@ class Project:
             if release.incident != "overlaps":
                 self.update(overlapping)
                 overlapping = []
+        assert not self.without_log, f"the errors of the releases {self.without_log} lack their logs"
         self.run(*DOWN)
