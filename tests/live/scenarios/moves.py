@@ -48,7 +48,7 @@ def run(mesolith: str, _: random.Random) -> None:
         assert [layout(site, f"site/{name}") for name in ("writer", "cache", "saver")] == [[2, 0]] * 3
         assert "has written data outside volumes" in why("writer") and "data in memory" in why("cache"), why("writer") + why("cache")
         assert in_savers("busybox hostname") == containers
-        print(why("saver"), flush=True)
+        assert why("saver").startswith("No incidents"), why("saver")
 
         services["saver"]["scale"] = 3
         services["writer"]["x-mesolith"] = {"scratch": True}

@@ -183,11 +183,7 @@ fn collect(
     let mut moved = BTreeSet::new();
     for index in entries {
         let entry = search.entry(index)?;
-        for event in entry.scheduled.iter().flat_map(|record| &record.events) {
-            if let Event::MoveEnded { instance, failure: None, .. } = event {
-                moved.insert(*instance);
-            }
-        }
+        moved.extend(placements::moved_instances(&entry.scheduled));
         for note in entry.notes() {
             let is_selected = match &note.object {
                 Object::Workload(name) => {

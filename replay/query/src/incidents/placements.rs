@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use event_log::incidents::{Incident, Report};
 use history::IndexKey;
-use scheduler_core::model::Service;
+use scheduler_core::model::{Service, Uuid};
 use scheduler_core::services::container_data::{is_spare, obstacle, rescued};
+use scheduler_core::{Event, Record};
 use statemachine::{AgentId, TaskId, Time};
 
 use super::search::{Found, Search};
@@ -91,4 +92,22 @@ fn staying(service: &Service, at: u64) -> Option<Incident> {
         cause: Some(format!("{obstacle}{}", kept.unwrap_or_default())),
         ..Incident::of_workload(service.id.as_str(), at)
     })
+}
+
+/// Lists the instances that an entry withdraws to complete a move, or to undo one. Neither is an incident.
+pub(super) fn moved_instances(records: &[Record]) -> Vec<Uuid> {
+    let (mut moved, mut undone) = (Vec::new(), BTreeSet::new());
+    for event in records.iter().flat_map(|record| &record.events) {
+        match event {
+            Event::MoveEnded { instance, failure: None, .. } => moved.push(*instance),
+            Event::ReplicaChanged { service, replica, .. } if replica.is_rescued => {
+                undone.insert(service);
+            }
+            Event::InstanceWithdrawn { service, instance, .. } if undone.contains(service) => {
+                moved.push(*instance)
+            }
+            _ => {}
+        }
+    }
+    moved
 }
