@@ -104,7 +104,7 @@ pub(super) fn moved_instances(records: &[Record]) -> Vec<Uuid> {
                 undone.insert(service);
             }
             Event::InstanceWithdrawn { service, instance, .. } if undone.contains(service) => {
-                moved.push(*instance)
+                moved.push(*instance);
             }
             _ => {}
         }
