@@ -57,7 +57,7 @@ pub(super) struct Agenda {
     /// Whether an offer has ended since `gangs` and the borrowers were checked.
     pub(super) has_free_offers: bool,
     pub(super) lending: Lending,
-    pub(super) postponed: super::hooks::Postponed,
+    pub(super) postponed: super::postponed::Postponed,
     pub(super) offer_ages: OfferAges,
     /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
     pub(super) unrelocatable: BTreeSet<statemachine::Role>,

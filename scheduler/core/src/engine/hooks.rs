@@ -3,34 +3,13 @@
 //! Nothing is recorded for a postponed launch. The scheduler keeps its offer, and later decides again with the same
 //! random values, so that it arrives at the task that the hook has seen.
 
-use std::collections::BTreeMap;
-
-use statemachine::{AgentId, Time};
+use statemachine::AgentId;
 
 use super::Step;
 use super::matcher::Match;
-use crate::model::{JobName, Path, Workload};
+use super::postponed::{POLL_MS, Postponed};
+use crate::model::{JobName, Workload};
 use crate::placement::Allocation;
-
-const POLL_MS: u64 = 10;
-
-/// What a postponed launch needs for its repetition.
-#[derive(Debug, Default)]
-pub(super) struct Postponed {
-    /// Set while placement waits.
-    pub(super) poll_at: Option<Time>,
-    /// Replaces the random values of placement until the next launch.
-    pub(super) seed: Option<u64>,
-    /// What the id of each service's next instance is derived from.
-    pub(super) identities: BTreeMap<Path, (u64, Time)>,
-}
-
-impl Postponed {
-    /// Returns whether placement waits. It does not after the clock was set back.
-    pub(super) fn is_paused(&self, now: Time) -> bool {
-        self.poll_at.is_some_and(|at| at.since_ms(now) <= POLL_MS)
-    }
-}
 
 impl Step<'_> {
     pub(super) fn awaits_hooks(&self) -> bool {

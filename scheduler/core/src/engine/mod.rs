@@ -27,6 +27,7 @@ mod offers;
 mod overdue;
 mod overuse;
 mod ownership;
+mod postponed;
 mod preparation;
 mod queue;
 mod ranking;
