@@ -70,7 +70,7 @@ def check_protection(guest: Guest) -> None:
     cache = compose(guest, "cache", services={"app": {"image": "busybox", "command": ["sh", "-c", script], "stop_grace_period": "0s"}})
     cache += " --namespace team"
     guest.run(f"mesolith namespace create team; {cache} up -d")
-    group = "/sys/fs/cgroup" + guest.run("cut -d: -f3 /proc/$(pgrep -xf 'sleep 999')/cgroup").strip()
+    group = "/sys/fs/cgroup" + wait("its start", lambda: guest.attempt("cut -d: -f3 /proc/$(pgrep -xf 'sleep 999')/cgroup").stdout.strip())
     assert int(guest.run(f"cat {group}/cpu.weight")) == 100
     wait("its memory", lambda: int(guest.run(f"cat {group}/memory.current")) >= 100 * MB)
     guest.run(f"echo 80M >{group}/memory.reclaim")

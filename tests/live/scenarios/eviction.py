@@ -158,7 +158,7 @@ def check_results(site: Site) -> None:
     def job(*words: str, status: int = 0) -> subprocess.CompletedProcess:
         return site.ann.run("job", *words, status=status, cwd=site.directory)
 
-    script = "head -c 2000000 /dev/zero > $MESOS_SANDBOX/result; sleep 0.1"
+    script = "cd $MESOS_SANDBOX; head -c 2000000 /dev/zero > data; echo done > result; sleep 0.1"
     job("run", "zebra.sweep", "--image=plain", "--count=100", "--parallelism=1", "--retries=0", "--max-failures=1", "--", script, status=1)
     attempts = job("attempts", "zebra.sweep", "--json").stdout
     done = site.ann.workloads("GET", "runs/zebra.sweep/1")["succeeded"]
@@ -177,6 +177,8 @@ def check_results(site: Site) -> None:
     wait("the shortage", is_host_short)
     ballast.unlink()
     assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
+    kept = site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*/runs/*/result")
+    assert {result.with_name("data").stat().st_size for result in kept} == {2_000_000}
     job("remove", "zebra.sweep")
     wait("the removal", lambda: not list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*")))
 

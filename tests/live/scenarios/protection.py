@@ -29,7 +29,8 @@ def setting(directory: Path, *names: str) -> Path:
 def groups(site: Site, controller: str, task: str) -> list[Path]:
     """Returns the cgroups of the running tasks whose ids contain a text."""
     runs = site.host.work_dir.glob(f"agent/slaves/*/frameworks/*/executors/*{task}*/runs/latest")
-    return [group for run in runs for group in cgroup(site.host, controller).glob(f"*/{run.resolve().name}")]
+    patterns = [f"{parent}/{run.resolve().name}" for run in runs for parent in ("*", "*/.idle")]
+    return [group for pattern in patterns for group in cgroup(site.host, controller).glob(pattern)]
 
 
 def weights(site: Site, task: str) -> list[float]:
@@ -72,7 +73,7 @@ def fill(site: Site, *flags: str) -> None:
 
 
 def run(mesolith: str, _: random.Random) -> None:
-    with database_site(mesolith) as (site, _database):
+    with database_site(mesolith) as (site, database):
         fill(site)
         reason = site.bob.run("queue").stdout
         assert "services use above their reservations" in reason and "unknown" in reason, reason
@@ -81,6 +82,11 @@ def run(mesolith: str, _: random.Random) -> None:
         for group in groups(site, "memory", "blog.fill"):
             swap = setting(group, "memory.swap.max", "memory.memsw.limit_in_bytes")
             assert int(swap.read_text()) == (0 if swap.name == "memory.swap.max" else 282 << 20)
+        (database.sandboxes()[0] / "grow").touch()
+        wait("the preemption", lambda: site.bob.workloads("GET", "runs/blog.fill/1")["running"] < 2)
+        assert "jobs yield to services" in site.bob.run("job", "attempts", "blog.fill", "--json").stdout
+        wait("the measurement", lambda: max(steps(site)) >= 640)
+        assert site.bob.workloads("GET", "runs/blog.fill/1")["failed"] == 0
 
 
 def check_disguised_batch(site: Site) -> None:
@@ -139,6 +145,29 @@ def check_outside_use(site: Site) -> None:
     assert not project.evictions(), project.evictions()
 
 
+def check_newcomer(site: Site) -> None:
+    """A service that starts after another team's job cannot take more than an equal share of the host from it."""
+    site.bob.run("job", "run", "blog.first", "--detach", "--image=plain", "--mem=64", "--", f"{hold(50)} {IDLE}")
+    wait("the job", lambda: groups(site, "memory", "blog.first"))
+    Project(site, "late", f"for i in $(seq 16); do {hold(25)} sleep 0.2; done; {IDLE}").check_evicted("the host ran out of memory")
+    assert site.host.log().count("evicting a task") == 1
+    site.bob.run("job", "stop", "blog.first")
+    wait("its end", lambda: not groups(site, "memory", "blog.first"))
+
+
+def run_density(mesolith: str, _: random.Random) -> None:
+    """250 idle containers run on a host that offers two CPUs, and a job still fits beside them."""
+    with Hosts(mesolith, 1) as hosts:
+        site = Site(mesolith, hosts, "cpus:2;mem:3072;disk:4096")
+        file, service = site.directory / "idle.yaml", {"image": "plain", "command": ["sleep", "3600"], "deploy": {"replicas": 250}}
+        file.write_text(json.dumps({"services": {"app": service}}))
+        site.ann.run("compose", "--namespace=zebra", "-p", "idle", "-f", file, "up", "-d")
+        site.healthy("zebra/idle/app")
+        wait("their weights", lambda: time.sleep(2) or weights(site, "zebra_idle") == [1] * 250)
+        site.bob.run("job", "run", "blog.beside", "--image=plain", "--cpus=0.75", "--mem=1024", "--", "true")
+        assert not any(steps(site)), steps(site)
+
+
 def run_long(mesolith: str, _: random.Random) -> None:
     with database_site(mesolith) as (site, database):
         check_disguised_batch(site)
@@ -146,4 +175,5 @@ def run_long(mesolith: str, _: random.Random) -> None:
     with database_site(mesolith) as (site, database):
         check_borrowers_first(site, database)
     with small_site(mesolith, 1) as site:
+        check_newcomer(site)
         check_outside_use(site)
