@@ -7,11 +7,10 @@ from pathlib import Path
 from contained import private_hosts
 
 from colocated import experiment, latency
-from colocated.testbed import CLIENT_CORE, NICENESS, build_image
+from colocated.testbed import CLIENT_CORE, build_image
 
 mesolith, directory, name = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
 os.sched_setaffinity(0, {CLIENT_CORE})
-os.nice(NICENESS)
 with private_hosts(mesolith, directory, 3 if name == "static" else 1) as hosts:
     build_image(hosts)
     if name == "latency":

@@ -16,14 +16,11 @@ from daemons import TIMEOUT, cli, wait
 from docker_run.images import add, build_layer, save
 from managed import Hosts
 from scenarios.eviction import cgroup
-from scenarios.protection import setting
 from tenants.site import Site
 
 CLIENT_CORE, HOST_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 SCALE = float(os.environ.get("COLOCATION_SCALE", "1"))
 PORT = 8080
-# The clients, daemons and containers all get 35 times their usual weight, so that other programs leave them the cores.
-NICENESS, WEIGHT = -16, 35
 
 
 def build_image(hosts: Hosts) -> None:
@@ -43,15 +40,9 @@ def on_host_core() -> Iterator[None]:
     os.sched_setaffinity(0, {CLIENT_CORE})
 
 
-def prefer(group: Path) -> None:
-    file = setting(group, "cpu.shares", "cpu.weight")
-    file.write_text(str(int(file.read_text()) * WEIGHT))
-
-
 def confine(hosts: Hosts) -> None:
     """Gives the hosts' containers the core of their daemons."""
     for host in hosts:
-        prefer(cgroup(host, "cpu"))
         for file in sorted(cgroup(host, "cpuset").glob("**/cpuset.cpus"), key=lambda file: -len(file.parts)):
             file.write_text(str(HOST_CORE))
 
