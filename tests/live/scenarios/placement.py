@@ -85,6 +85,7 @@ def check_packing(site: Site) -> None:
     report = site.bob.run("why", "blog.small").stdout
     assert "a tighter fit" in report, report
     site.bob.run("job", "stop", "blog.small")
+    eventually("its CPUs", lambda: site.bob.workloads("GET", "runs/blog.small/1")["running"] == 0)
 
 
 def check_maintenance(site: Site, host: Host) -> None:
