@@ -3,11 +3,12 @@
 import json
 import os
 import signal
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from random import Random
 from time import sleep
 
-from cluster import kill
+from cluster import is_running, kill
 from daemons import require, wait
 from data_loss.gate import Gate
 from managed import Hosts
@@ -44,7 +45,7 @@ def check_stalled_first_backup(hosts: Hosts, gate: Gate, repository: Path) -> No
         names = wait("the condition", overdue, TIMEOUT)
         status = hosts.cli("backup", "status", "--json", check=False)
         assert status.returncode == 1
-        assert names == {subject["name"] for subject in json.loads(status.stdout)["subjects"] if subject["is_overdue"]}
+        assert names == {subject["name"] for subject in json.loads(status.stdout)["subjects"] if subject["isOverdue"]}
 
 
 def check_killed_deletion(hosts: Hosts, gate: Gate, repository: Path) -> None:
@@ -56,15 +57,30 @@ def check_killed_deletion(hosts: Hosts, gate: Gate, repository: Path) -> None:
 
     def start_deletion() -> int:
         """Returns the pid of a restic that has its lock, and is blocked by a named pipe."""
-        [held] = wait("the deletion", gate.held, TIMEOUT)
-        os.mkfifo(obstacle)
-        held.unlink()
-        wait("the lock", locks)
-        sleep(2)
-        assert locks()
-        return int(held.stem)
+        # A repeated deletion has nothing to prune, so it does not open the pipe.
+        for _ in range(8):
+            [held] = wait("the deletion", gate.held, TIMEOUT)
+            if f"RESTIC_REPOSITORY={repository}" not in Path(f"/proc/{held.stem}/environ").read_text():
+                held.unlink()
+                continue
+            os.mkfifo(obstacle)
+            held.unlink()
+            if is_blocked(int(held.stem)):
+                return int(held.stem)
+            obstacle.unlink()
+        raise AssertionError("no deletion has kept its lock")
 
-    with gate.closed(" forget "):
+    def is_blocked(pid: int) -> bool:
+        def opens_pipe() -> bool:
+            with suppress(OSError):
+                pipes.callback(os.close, os.open(obstacle, os.O_WRONLY | os.O_NONBLOCK))
+                return True
+            return False
+
+        wait("restic to block or exit", lambda: not is_running(pid) or locks() and opens_pipe())
+        return is_running(pid)
+
+    with ExitStack() as pipes, gate.closed(" forget "):
         start_deletion()
         master.kill_master()
         master.stop(signal.SIGKILL)
@@ -78,6 +94,8 @@ def check_killed_deletion(hosts: Hosts, gate: Gate, repository: Path) -> None:
         kill(restic)
         kill(daemon)
         master.stop(signal.SIGKILL)
+        # This process inherits orphans, and restic counts a zombie as alive.
+        os.waitpid(restic, 0)
         obstacle.unlink()
         assert locks()
     with gate.closed(r" forget \| backup "):
