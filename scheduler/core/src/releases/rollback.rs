@@ -83,8 +83,34 @@ pub fn roll_back(
         undoes: Some(undone.unwrap_or_else(|| Uuid::new(0, now))),
         ..restoration(state, project, &history, target)
     };
+    check_writers(state, project, &request)?;
     let kind = Kind::Rollback { to: target.number, data_of: saved.map(|release| release.number) };
     Ok(Some(Proposal { project: project.clone(), kind, request, source: None, force: true }))
+}
+
+/// Rejects the return of an exclusive volume's writer beside another that no release has, and that would keep running.
+fn check_writers(state: &State, project: &Path, request: &Request) -> Result<(), String> {
+    let is_named = |id: &Path| {
+        request.removed.contains(id) || request.services.iter().any(|own| own.id == *id)
+    };
+    for other in state.project_services(project).filter(|other| !is_named(&other.id)) {
+        for restored in &request.services {
+            let contested = restored.spec.template.written_volumes().find(|volume| {
+                let writes =
+                    |service: &Service| service.current.spec.template.is_exclusive_on(volume);
+                volume.exclusive
+                    && writes(other)
+                    && !state.service(&restored.id).is_some_and(|own| writes(own))
+            });
+            if let Some(volume) = contested {
+                return Err(format!(
+                    "{} belongs to no release, and writes to the volume '{}' of {}; run `mesolith service remove {}` first",
+                    other.id, volume.name, restored.id, other.id
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn restores_data(release: &Release) -> bool {
