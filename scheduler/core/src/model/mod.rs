@@ -6,6 +6,7 @@
 mod amounts;
 mod deployment;
 mod end_cause;
+mod equivalence;
 mod eviction;
 mod exits;
 mod fault;
