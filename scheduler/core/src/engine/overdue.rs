@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::offer::Offer;
-use statemachine::{FrameworkId, OfferId, Time};
+use statemachine::{FrameworkId, OfferId, Role, Time};
 
 use super::{Scheduler, Step};
 use crate::host::View;
@@ -33,6 +33,13 @@ impl OfferAges {
         }
         self.next = self.next.or(newest.map(|id| (id, now)));
         self.unresponsive.retain(|id, earlier| responses(view, *id) == Some(*earlier));
+    }
+
+    /// Returns whether an unresponsive framework has a role. Its new offers are then as good as overdue.
+    pub(super) fn keeps_offers(&self, view: View<'_>, role: &Role) -> bool {
+        let mut frameworks =
+            self.unresponsive.keys().filter_map(|id| view.cluster.frameworks.get(id));
+        frameworks.any(|framework| framework.description.roles.contains(role))
     }
 
     fn is_overdue(&self, offer: OfferId) -> bool {

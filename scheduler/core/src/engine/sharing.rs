@@ -196,6 +196,9 @@ impl Step<'_> {
         };
         let rivals = queue.roles().filter(|role| competes(role)).chain(foreign);
         let larger = rivals.filter(|role| {
+            let keeps_offers =
+                self.scheduler.agenda.offer_ages.keeps_offers(self.host.view(), role);
+            let shares = if keeps_offers { &*whole } else { shares };
             shares.compare(own, more, role).is_lt() && !shares.is_guaranteed(role, own)
                 || crate::planted("HoldsIgnoreShares") && demand.duration_ms.is_some()
         });
