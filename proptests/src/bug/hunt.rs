@@ -43,7 +43,7 @@ impl Bug {
             Self::ReturningInstanceKilled => 2,
             Self::TurnsForgotten | Self::GangTakesUnusableOffers => 3,
             Self::ReplicaDataLeftBehind => 7,
-            Self::RoundsMixed => 12,
+            Self::RoundsMixed => 21,
             _ => 0,
         }
     }

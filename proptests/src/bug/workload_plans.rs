@@ -101,13 +101,14 @@ fn sharing_steps(bug: Bug) -> Option<Steps> {
         // Both replicas start on the only connected agent.
         Bug::MoveDeletesFiles => {
             let crash = |pick| (2_000, Action::CrashAgent { pick, down_ms: 14_000 });
-            let down = project(crate::plan::ProjectChange::Down);
+            // Only the user of a whole project removes its volumes at the end.
+            let rest = project(crate::plan::ProjectChange::Up(crate::plan::Revision::default()));
             vec![
                 crash(1),
                 crash(2),
                 project(crate::plan::ProjectChange::UpCache),
-                wait(60_000),
-                down,
+                (60_000, up.1),
+                rest,
             ]
         }
         Bug::OveruseFallsAtOnce => {

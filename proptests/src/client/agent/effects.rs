@@ -91,7 +91,7 @@ impl Agent {
                 self.report_replica(executor, &id, Some(*replica), env);
             }
             Effect::InspectReplica { executor, container_id, .. } => {
-                self.inspect_replica(executor, container_id);
+                self.inspect_replica(executor, container_id, env);
             }
             Effect::RetainReplicas { framework, ids } => self.report_unclaimed(framework, &ids),
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),

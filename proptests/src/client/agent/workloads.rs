@@ -102,13 +102,14 @@ impl Agent {
         let is_asked = adoption.is_some();
         let Some(launch) = own.or(adoption) else { return };
         let mut status = launch.status.clone();
-        if env.rng.chance(WRITE_PERMILLE) {
+        // Only replicas without volumes move, so the metered plans have none.
+        if !env.is_metered && env.rng.chance(WRITE_PERMILLE) {
             env.oracle.workloads.data.wrote_to_replica(&status.id);
             self.written_replicas.insert(status.id.clone(), launch);
         }
         status.has_data |= self.written_replicas.contains_key(&status.id);
         // The others stand for containers with only scratch volumes.
-        status.has_volumes = status.has_data || status.container % 2 == 0;
+        status.has_volumes = status.has_data || !env.is_metered && status.container % 2 == 0;
         if status.has_volumes && !status.has_data && !is_asked {
             self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, true));
         } else if status.has_data || is_asked {
@@ -118,14 +119,14 @@ impl Agent {
     }
 
     /// Reports what a replica has outside its volumes.
-    pub(super) fn inspect_replica(&mut self, executor: ExecutorKey, id: String) {
+    pub(super) fn inspect_replica(&mut self, executor: ExecutorKey, id: String, env: &Environment) {
         let task = self.containers.all.get(&id).and_then(|container| container.command.as_ref());
         let Some(launch) = task.and_then(|task| LaunchMessage::of(task, None).ok()?.replica) else {
             return;
         };
         let mut status = launch.status;
         status.has_data |= self.written_replicas.contains_key(&status.id);
-        status.has_volumes = status.has_data || status.container % 2 == 0;
+        status.has_volumes = status.has_data || !env.is_metered && status.container % 2 == 0;
         status.contents = Some(contents_of(&status.id));
         self.inputs.push_back(Input::Replica(executor, id, status, true));
     }
