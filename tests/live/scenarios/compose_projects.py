@@ -48,7 +48,10 @@ class Checkout:
             (self.directory / name).write_text(text)
 
     def define(self, services: dict[str, dict], **sections: Any) -> None:
-        services = {name: COMMON | keys | {"x-mesolith": FAST | keys.get("x-mesolith", {})} for name, keys in services.items()}
+        def extension(own: dict) -> dict:
+            return own if "schedule" in own else FAST | own
+
+        services = {name: COMMON | keys | {"x-mesolith": extension(keys.get("x-mesolith", {}))} for name, keys in services.items()}
         self.write({"compose.yaml": json.dumps({"services": services} | sections, indent=1)})
 
     def run(self, *words: str, status: int = 0) -> str:

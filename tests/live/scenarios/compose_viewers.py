@@ -71,9 +71,9 @@ def run(mesolith: str, _: Random) -> None:
         for version in (1, 2):
             operator.write(dict.fromkeys([".env", "data/.env"], f"KEY={PRIVATE}{version}"))
             operator.compose("up", "--wait")
-        hosts.request("POST", "/api/workloads/jobs/team.shop.report/runs", {})
+        assert (started := hosts.request("POST", "/api/workloads/jobs/team.shop.report/start", {}))[0] < 300, started
         operator.shell("web", "echo >/sick")
-        wait("the failed run", lambda: "job-failed" in hosts.request("GET", "/api/conditions")[1])
+        wait("the failed task", lambda: "TASK_FAILED" in hosts.request("GET", "/tasks")[1])
         shown = read_all(operator)
         assert not (masked := [path for path in REVEALING.split() if PRIVATE not in shown[path]]), masked
         leaks = {path: text.split(PRIVATE)[0][-80:] for path, text in read_all(viewer).items() if PRIVATE in text}

@@ -64,7 +64,7 @@ fn a_viewer_reads_no_free_text_of_a_compose_file() {
     let job =
         web(&format!("{keys}, x-mesolith: {{schedule: '0 3 * * *'}}").replace("TEXT", "hunter3"));
     client.apply("PUT jobs?origin=compose", json!({"jobs": job["services"]}));
-    client.apply("POST jobs/shop.site.web/runs", json!({}));
+    client.apply("POST jobs/shop.site.web/start", json!({}));
     let first = client.get("services/shop/site/web")["versions"][1]["version"].text().to_owned();
     for (api, paths) in [
         (Api::Workloads, "services/shop/site/web jobs/shop.site.web runs/shop.site.web/1".into()),
