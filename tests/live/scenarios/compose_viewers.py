@@ -78,3 +78,6 @@ def run(mesolith: str, _: Random) -> None:
         assert not (masked := [path for path in REVEALING.split() if PRIVATE not in shown[path]]), masked
         leaks = {path: text.split(PRIVATE)[0][-80:] for path, text in read_all(viewer).items() if PRIVATE in text}
         assert not leaks, leaks
+        latest = json.loads(viewer.run("service", "show", "team/shop/web", "--json"))["versions"][0]
+        assert {"path": "environment.KEY", "from": "***", "to": "***"} in latest["changes"], latest
+        assert json.loads(hosts.request("GET", f"/v2/apps?label=login=={PRIVATE}2", token=token)[1]) == {"apps": []}
