@@ -195,10 +195,17 @@ impl Step<'_> {
             role != own && classes.any(|class| !class.shape.is_preemptible)
         };
         let rivals = queue.roles().filter(|role| competes(role)).chain(foreign);
+        // What an unresponsive framework keeps is due to the waiting role with the smallest share.
+        let is_first = || {
+            queue
+                .roles()
+                .filter(|role| competes(role))
+                .all(|role| shares.compare(own, none, role).is_le())
+        };
         let larger = rivals.filter(|role| {
             let keeps_offers =
                 self.scheduler.agenda.offer_ages.keeps_offers(self.host.view(), role);
-            let shares = if keeps_offers { &*whole } else { shares };
+            let shares = if keeps_offers && is_first() { &*whole } else { shares };
             shares.compare(own, more, role).is_lt() && !shares.is_guaranteed(role, own)
                 || crate::planted("HoldsIgnoreShares") && demand.duration_ms.is_some()
         });
