@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -62,6 +63,10 @@ pub(crate) struct LaunchHooks {
     sequence: Arc<tokio::sync::Mutex<()>>,
     calls: Mutex<Calls>,
 }
+
+// The released `Core` has these traits. A call runs in a task of its own, and `sequence` guards no data.
+impl UnwindSafe for LaunchHooks {}
+impl RefUnwindSafe for LaunchHooks {}
 
 #[derive(Debug, Default)]
 struct Calls {
