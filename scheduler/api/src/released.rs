@@ -73,9 +73,11 @@ const OF_LEVEL_7: &[&str] = &[
 
 /// Returns whether a request has the headers of either CLI. Later ones, like nearly all clients, send `User-Agent`.
 pub(crate) fn is_older_cli(request: &Request) -> bool {
+    // A follower replaces the value of `Accept` when it forwards a request.
+    let is_forwarded = request.header("via") == "1.1 mesolith";
     request.header("content-type") == "application/json"
         && request.header("user-agent").is_empty()
-        && matches!(request.header("accept"), "" | PROBLEM_JSON)
+        && (is_forwarded || matches!(request.header("accept"), "" | PROBLEM_JSON))
 }
 
 fn is_cli_of_0_3(request: &Request) -> bool {

@@ -70,6 +70,15 @@ fn only_a_docker_job_prints_its_digest_and_older_clis_see_no_such_key() {
         client.become_older_cli(accept);
         assert!(!client.get("jobs/pull").to_string().contains("printsDigest"));
     }
+    client.become_older_cli("application/json");
+    for (header, is_shown) in [("x-other", true), ("via", false), ("user-agent", true)] {
+        client.headers.push((header, "1.1 mesolith".into()));
+        assert_eq!(
+            client.get("jobs/pull").to_string().contains("printsDigest"),
+            is_shown,
+            "{header}"
+        );
+    }
 }
 
 #[test]
