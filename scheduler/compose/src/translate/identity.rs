@@ -60,15 +60,28 @@ pub(super) fn find_named(
     }
     // Release 0.3.0 knew a volume by its key, which is now that or a part of its name.
     let former = name.strip_prefix(&format!("{}_", project.name)).map(volume_name);
-    [own].into_iter().chain(former).find(|it| existing.volumes.get(it).is_some_and(Option::is_none))
+    // A restore of the masters can lose the origin.
+    let renamed = unreserved(&own);
+    let mut names = [own, renamed].into_iter().chain(former);
+    names.find(|it| existing.volumes.get(it).is_some_and(Option::is_none))
+}
+
+/// Extends a name whose end states another kind. Agents and restored masters have only a volume's id.
+fn unreserved(name: &str) -> String {
+    let is_reserved = VolumeKind::of_unrecorded(name, None) != VolumeKind::Named;
+    if is_reserved { volume_name(&format!("{name}.named")) } else { name.into() }
 }
 
 /// Chooses the name on the cluster for a new volume with this `name` in the files.
 pub(super) fn new_name(project: &Project, existing: &Existing, name: &str) -> String {
     let first = project.model.entries_of("volumes").find(|(_, it)| it.str_of("name") == name);
     let key = first.map_or(name, |(key, _)| key);
-    let own = volume_name(key);
-    if existing.volumes.contains_key(&own) { volume_name(&format!("{key}.{name}")) } else { own }
+    let name_of = |text: &str| {
+        let name = volume_name(text);
+        if existing.has_older_masters { name } else { unreserved(&name) }
+    };
+    let own = name_of(key);
+    if existing.volumes.contains_key(&own) { name_of(&format!("{key}.{name}")) } else { own }
 }
 
 impl Existing {

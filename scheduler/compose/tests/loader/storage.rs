@@ -1,7 +1,7 @@
 //! Which existing volume a mount gets, and which ones `down -v` destroys.
 
 use compose::{Definition, Existing, Home, Project, Target};
-use scheduler_core::template::Template;
+use scheduler_core::template::{Template, VolumeKind};
 
 use crate::translation::translate;
 
@@ -17,6 +17,20 @@ fn file(source: &str, volumes: &str) -> String {
 fn volume(text: &str, target: &Target) -> Result<String, String> {
     let workload = translate(text, target)?.workloads.remove(0);
     Ok(workload.template().group_volumes().map(|it| it.name.as_str()).collect())
+}
+
+#[test]
+fn a_named_volume_gets_no_name_of_another_kind() {
+    for key in ["data.anonymous", "data.bind", "data--file.bind", "host-paths.bind"] {
+        let (text, origin) = (file(key, &format!("{key}: ")), format!("shop_{key}"));
+        let name = volume(&text, &Target::default()).expect(key);
+        assert_eq!(VolumeKind::of_unrecorded(&name, None), VolumeKind::Named, "{name}");
+        for existing in [&name, key] {
+            for origin in [Some(&*origin), None] {
+                assert_eq!(volume(&text, &having(existing, origin)).as_deref(), Ok(existing));
+            }
+        }
+    }
 }
 
 #[test]
