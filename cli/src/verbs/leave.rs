@@ -94,13 +94,12 @@ impl Leave {
                 Err(error) => break error,
             }
         };
-        match error {
-            _ if self.force => say(&format!(
-                "warning: the cluster has not removed this node ({error}); if it still exists, use `mesolith node remove`"
-            )),
-            ClientError::Rejected(cause) if cause.contains("--force") => bail!(cause),
-            _ => bail!("{error}; to clean up this host anyway, pass --force"),
+        if !self.force {
+            bail!("{error}; to clean up this host anyway, pass --force");
         }
+        say(&format!(
+            "warning: the cluster has not removed this node ({error}); if it still exists, use `mesolith node remove`"
+        ));
         Ok(false)
     }
 }
