@@ -13,6 +13,7 @@
 mod checkpoint;
 mod compat;
 mod http;
+mod leases;
 mod run;
 mod runtime;
 #[cfg(test)]

@@ -31,6 +31,8 @@ pub enum KillReason {
     MaxCompletionTime,
     /// The host rebooted or is shutting down.
     Reboot,
+    /// The lease on its volumes ended.
+    LeaseEnded,
 }
 
 /// A container was killed for exceeding a limit.

@@ -11,6 +11,7 @@ pub mod executable;
 pub mod fork_server;
 pub mod huge_pages;
 mod inherited;
+pub mod lease;
 pub mod memory_directory;
 mod meter;
 pub mod progress_file;

@@ -18,6 +18,7 @@ use task_slots::Usage;
 use crate::container::process_tree;
 use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
+use crate::lease::Watch;
 use crate::meter::Meter;
 use crate::recording::Copier;
 use crate::runtime_directory::RuntimeDirectory;
@@ -32,6 +33,9 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a session's background processes may keep its output open, as in Docker.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The cause of an exit with [`KillReason::LeaseEnded`].
+const LEASE_ENDED: &str =
+    "the lease on its volumes has ended, because neither the leader nor the successor renewed it";
 
 /// A shim that is ready to start its container.
 pub(crate) struct Supervisor {
@@ -61,6 +65,7 @@ pub(crate) struct Running {
     has_exited: bool,
     /// The parent container's init process, until it has exited.
     parent: Option<Parent>,
+    lease: Option<Watch>,
 }
 
 /// The init process of a parent container.
@@ -105,6 +110,9 @@ impl Supervisor {
     /// Starts the container.
     pub(crate) fn start(mut self, directory: &RuntimeDirectory) -> io::Result<Running> {
         self.spec.find_sandbox();
+        // A container that joins its parent ends with it.
+        let lease = self.spec.lease.as_deref().filter(|_| self.spec.joined_parent.is_none());
+        let lease = lease.map(Watch::open).transpose()?;
         let parent = self.spec.joined_parent.or(self.spec.ends_with.map(|parent| parent.first));
         let parent =
             parent.map(|process| process.open().map(|pidfd| Parent { process, pidfd })).transpose();
@@ -136,6 +144,7 @@ impl Supervisor {
             is_abandoned: false,
             has_exited: false,
             parent,
+            lease,
         })
     }
 
@@ -172,15 +181,20 @@ impl Running {
                     continue;
                 }
                 process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
+                self.lease = None;
+                let failure =
+                    (killed == Some(KillReason::LeaseEnded)).then(|| LEASE_ENDED.to_owned());
                 let position = self.slot.as_ref().map(|slot| slot.queue.position());
                 return self.deliver(Exit {
                     status: Some(status),
                     killed,
+                    failure,
                     position,
                     accounting,
                     ..Exit::default()
                 });
             }
+            self.enforce_lease();
             self.enforce_deadlines();
             if let Some(slot) = &mut self.slot {
                 slot.settle(&self.supervisor.spec, self.pid, &mut self.process);
@@ -329,6 +343,7 @@ impl Running {
         let own = [self.supervisor.signals.as_fd(), self.supervisor.control.as_fd()];
         let own =
             own.into_iter().chain(self.parent.iter().flat_map(|it| &it.pidfd).map(AsFd::as_fd));
+        let own = own.chain(self.lease.iter().map(Watch::timer));
         let mut descriptors: Vec<_> = own.map(|it| PollFd::new(it, PollFlags::POLLIN)).collect();
         descriptors.extend(self.switchboard.iter().flat_map(Switchboard::interests));
         match poll(&mut descriptors, timeout) {
@@ -341,6 +356,16 @@ impl Running {
         match self.killing {
             Some(killing) => killing.first.checked_add(killing.grace),
             None => self.completion_deadline,
+        }
+    }
+
+    /// Kills the container without a grace period once its lease has ended, even if it is frozen.
+    fn enforce_lease(&mut self) {
+        let Some(lease) = &mut self.lease else { return };
+        if !lease.is_valid() {
+            lease.stop();
+            process_tree::kill_all(self.supervisor.spec.tree.as_ref());
+            self.kill(KillReason::LeaseEnded, Duration::ZERO);
         }
     }
 

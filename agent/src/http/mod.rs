@@ -66,6 +66,7 @@ use self::access::{Caller, Realm};
 use self::metered::Meter;
 use self::reply::Reply;
 use self::request::Query;
+use crate::leases::{Leases, peer};
 use crate::runtime::event_loop::SharedData;
 use crate::runtime::gc;
 use crate::runtime::health::Health;
@@ -104,6 +105,7 @@ pub(crate) struct Api {
     /// The blobs of pushed images, and the session whose token signs the tickets for them.
     images: Option<(images::Node, task_secrets::Store)>,
     volumes: Option<Arc<crate::volumes::Host>>,
+    leases: Option<Arc<Leases>>,
 }
 
 impl Api {
@@ -128,6 +130,7 @@ impl Api {
             access: Access::default(),
             images: None,
             volumes: None,
+            leases: None,
         }
     }
 
@@ -144,6 +147,11 @@ impl Api {
     /// Serves volumes to the agents that they move to.
     pub(crate) fn with_volumes(self, host: Arc<crate::volumes::Host>) -> Self {
         Self { volumes: Some(host), ..self }
+    }
+
+    /// Renews the leases of the agents whose successor it is.
+    pub(crate) fn with_leases(self, leases: Arc<Leases>) -> Self {
+        Self { leases: Some(leases), ..self }
     }
 
     /// Serves the blobs of pushed images to the holders of tickets from the leader of `session`.
@@ -370,6 +378,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/port-forward") => Realm::ReadWrite,
         () if is("/images") => return Box::pin(serve_images(api, request)).await,
         () if is("/volumes/source") => return Box::pin(volumes::serve_move(api, request)).await,
+        () if is(peer::PATH) => return renew_lease(api, request.headers()),
         () if is("/health") => return reply::empty(),
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
@@ -417,6 +426,16 @@ async fn serve_images(api: &Api, request: Request<Incoming>) -> Reply {
     let Some((node, session)) = &api.images else { return reply::not_found() };
     let pending = request::pending_body(&request);
     node.serve(request, session.token().as_deref(), || pending.received()).await
+}
+
+/// Serves a request that the ticket of a lease's holder authorizes.
+fn renew_lease(api: &Api, headers: &http::HeaderMap) -> Reply {
+    let Some(epoch) = api.leases.as_ref().and_then(|leases| peer::respond(leases, headers)) else {
+        return reply::text(StatusCode::FORBIDDEN, "This agent does not renew that lease");
+    };
+    let mut reply = reply::empty();
+    reply.headers_mut().insert(peer::EPOCH_HEADER, epoch.into());
+    reply
 }
 
 /// Serves the read-only endpoints.

@@ -27,5 +27,6 @@ pub(super) const PREFIXES: &[&str] = &[
     "/version",
     "/volumes/export",
     "/volumes/import",
+    "/volumes/lease",
     "/volumes/source",
 ];

@@ -30,6 +30,7 @@ use protocol_server::daemon::{CancellationToken, run_until};
 use protocol_server::security::Security;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::error::RunError;
 use crate::http::{self, Access, Api};
@@ -84,6 +85,8 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = startup::volume_directories(&config, &state);
     let (feed, saving_feed) = agent_channel::Feed::open(config.work_dir.join(network::feed::FILE));
+    let leases = crate::leases::Leases::load(&config.work_dir, config.runtime_dir(), tls.clone());
+    let _renewals = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&leases).run(feed.clone())));
     let isolation =
         Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
     let (_resolver, known_masters) = cluster_dns::start(&config, &config.options.cluster_dns)?;
@@ -165,6 +168,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             .with_usage(Arc::clone(&recorder))
             .with_images(pushed, secret_store.clone())
             .with_volumes(volumes)
+            .with_leases(leases)
             .guarded_by(access);
     let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());

@@ -201,7 +201,8 @@ pub(super) fn containerizer(
         secrets,
         fetcher,
         images.with_node(node).with_mirrors(config.options.docker_registry_mirrors.clone()),
-    ))
+    )
+    .with_leases(work_dir.join(crate::leases::DIRECTORY)))
 }
 
 fn secrets(

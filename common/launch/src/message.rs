@@ -36,6 +36,9 @@ pub struct LaunchMessage {
     /// must run the same image. Only restored masters read it, and the legacy form lacks it.
     #[serde(skip_serializing_if = "is_default")]
     pub revision: Option<u64>,
+    /// The lease without which its container must not run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lease: Option<String>,
     /// Whether a job's task may run further indexes of its array.
     #[serde(skip_serializing_if = "is_default")]
     pub may_be_slot: bool,

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::agent_health;
 use super::transport::GrpcUpload;
-use crate::service::feed::{Assignments, Published};
+use crate::service::feed::{Assignments, LeaseOrders, Published};
 use crate::service::master::Master;
 
 /// How often an idle feed checks that its session is open.
@@ -52,6 +52,7 @@ fn open(
     let (number, reports) = (master.feed.open(agent, dialect), request.into_inner());
     let assignments = master.feed.assignments.subscribe();
     let probes = master.feed.probes.subscribe();
+    let leases = master.feed.leases.subscribe();
     let feed = OpenFeed {
         master,
         session,
@@ -61,7 +62,9 @@ fn open(
         published,
         assignments,
         probes,
+        leases,
         orders: None,
+        lease_orders: None,
         sent: None,
     };
     let messages = futures::stream::unfold(feed, move |mut feed| async move {
@@ -80,14 +83,22 @@ struct OpenFeed {
     published: watch::Receiver<Published>,
     assignments: watch::Receiver<Arc<Assignments>>,
     probes: watch::Receiver<BTreeMap<String, Probe>>,
+    leases: watch::Receiver<Arc<LeaseOrders>>,
     /// The orders that were sent last.
     orders: Option<Orders>,
+    lease_orders: Option<task_lease::Orders>,
     sent: Option<View>,
 }
 
 impl OpenFeed {
     fn current_orders(&self) -> Option<Orders> {
         let all = self.assignments.borrow();
+        (all.term == self.session.0 >> 32)
+            .then(|| all.orders.get(&self.agent).cloned().unwrap_or_default())
+    }
+
+    fn current_lease_orders(&self) -> Option<task_lease::Orders> {
+        let all = self.leases.borrow();
         (all.term == self.session.0 >> 32)
             .then(|| all.orders.get(&self.agent).cloned().unwrap_or_default())
     }
@@ -99,7 +110,10 @@ impl OpenFeed {
         let (change, orders) = (view.change_since(self.sent.as_ref()), self.current_orders());
         let volume_orders = orders.clone().filter(|_| orders != self.orders);
         (self.sent, self.orders) = (Some(view), orders);
-        Update { change, volume_orders }
+        let current = self.current_lease_orders();
+        let lease_orders = current.clone().filter(|_| current != self.lease_orders);
+        self.lease_orders = current;
+        Update { change, volume_orders, lease_orders }
     }
 
     /// Receives reports until there is a message to send. Returns `None` once the session has ended.
@@ -108,6 +122,7 @@ impl OpenFeed {
             let has_changed = tokio::select! {
                 changed = self.published.changed() => changed.ok().map(|()| true)?,
                 changed = self.assignments.changed() => changed.ok().map(|()| self.current_orders() != self.orders)?,
+                changed = self.leases.changed() => changed.ok().map(|()| self.current_lease_orders() != self.lease_orders)?,
                 changed = self.probes.changed() => changed.ok().map(|()| true)?,
                 reports = self.reports.message() => {
                     self.master.feed.receive(self.agent, self.number, reports.ok()??);

@@ -114,7 +114,11 @@ fn check_request(context: Context<'_>, path: &str) -> Result<(), ApiError> {
             .state
             .platform
             .backups
-            .check_allowance(path, context.view.now)
+            .check_allowance(
+                path,
+                context.view.now,
+                context.state.platform.failover.daily_backups(path),
+            )
             .map_err(ApiError::Conflict)?;
     }
     Ok(())

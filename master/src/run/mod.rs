@@ -372,6 +372,7 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         runner.spawn(crate::service::autoscale::LoadAdapter(master.clone())),
         runner.spawn(crate::service::webhooks::WebhookAdapter::new(master.clone())),
         runner.spawn(crate::service::backups::BackupAdapter(master.clone())),
+        runner.spawn(crate::service::failover::FailoverAdapter(master.clone())),
         crate::service::backups::stale_locks::spawn_removal(master.clone()),
     )
 }

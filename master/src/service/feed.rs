@@ -59,11 +59,20 @@ pub(crate) struct Assignments {
     pub(crate) stalled: BTreeSet<String>,
 }
 
+/// The orders about leases of one leadership, with its grants.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct LeaseOrders {
+    /// 0 until the leader has evaluated the state.
+    pub(crate) term: u64,
+    pub(crate) orders: BTreeMap<AgentId, task_lease::Orders>,
+}
+
 /// The published table, and the reports of the agents whose feed is open.
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
     pub(crate) published: watch::Sender<Published>,
     pub(crate) assignments: watch::Sender<Arc<Assignments>>,
+    pub(crate) leases: watch::Sender<Arc<LeaseOrders>>,
     /// The connection tests that clients wait for, by their ids.
     pub(crate) probes: watch::Sender<BTreeMap<String, network::model::Probe>>,
     /// The agents whose feed may be open, but that do not respond to probes.

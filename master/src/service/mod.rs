@@ -9,6 +9,7 @@ pub(crate) mod caller;
 pub(crate) mod conditions;
 pub(crate) mod documents;
 pub(crate) mod effects;
+pub(crate) mod failover;
 pub(crate) mod feed;
 pub(crate) mod feed_publisher;
 pub(crate) mod feed_source;

@@ -23,6 +23,7 @@ pub struct Feed {
     view: watch::Sender<View>,
     /// Orders contain credentials, so they are never written to disk.
     volume_orders: watch::Sender<Option<Orders>>,
+    lease_orders: watch::Sender<task_lease::Orders>,
     reports: watch::Sender<Reports>,
 }
 
@@ -51,8 +52,23 @@ impl Feed {
         self.volume_orders.subscribe()
     }
 
+    /// Returns a receiver of the orders about leases.
+    pub fn lease_orders(&self) -> watch::Receiver<task_lease::Orders> {
+        self.lease_orders.subscribe()
+    }
+
     /// Applies a message of the leader.
     pub fn receive(&self, update: Update) {
+        if let Some(orders) = update.lease_orders {
+            self.lease_orders.send_replace(orders);
+            // Renewals are frequent, and must not make the agent store and apply its configuration each time.
+            let mut view = self.view.borrow().clone();
+            view.apply(update.change.clone());
+            let is_renewal = update.volume_orders.is_none() && update.change.snapshot_for.is_none();
+            if is_renewal && view == *self.view.borrow() {
+                return;
+            }
+        }
         let mut view = self.view.borrow().clone();
         view.apply(update.change);
         self.view.send_replace(view);

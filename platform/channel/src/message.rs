@@ -30,6 +30,8 @@ pub struct Update {
     pub change: network::feed::Change,
     /// All current orders. With `None`, the agent keeps those that it has.
     pub volume_orders: Option<backup::orders::Orders>,
+    /// The current orders about leases, if they have changed.
+    pub lease_orders: Option<task_lease::Orders>,
 }
 
 /// A message is malformed. One of an unknown kind is not an error.

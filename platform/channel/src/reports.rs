@@ -40,6 +40,8 @@ reports! {
     ingress: ingress::report::Report,
     /// The status of each order about volumes.
     volumes: backup::orders::Report,
+    /// The leases that the agent holds or renews.
+    leases: task_lease::Report,
     /// The memory that each namespace uses.
     memory: task_usage::Report,
     /// The disk space that each namespace uses.

@@ -30,6 +30,10 @@ impl Event {
                 let cause = "granted ports and isolation require feature level 7; finish upgrading the masters";
                 return Err(Rejection::Conflict(cause.into()));
             }
+            Self::Failover(_) => {
+                let cause = "failover requires feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
             Self::Projects(_) => {
                 let cause =
                     "a project's record requires feature level 7; finish upgrading the masters";

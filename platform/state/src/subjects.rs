@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use crate::{
-    Facts, Rejection, audit, backups, conditions, images, ingress, logs, namespaces, network,
-    nodes, people, projects, secrets, usage, webhooks,
+    Facts, Rejection, audit, backups, conditions, failover, images, ingress, logs, namespaces,
+    network, nodes, people, projects, secrets, usage, webhooks,
 };
 
 macro_rules! subjects {
@@ -116,7 +116,8 @@ subjects! {
     Usage: usage,
     Webhooks: webhooks,
     Conditions: conditions,
-    Backups: backups
+    Backups: backups,
+    Failover: failover
 }
 
 impl State {
@@ -141,6 +142,12 @@ impl AsRef<backups::State> for State {
 impl AsRef<conditions::State> for State {
     fn as_ref(&self) -> &conditions::State {
         &self.conditions
+    }
+}
+
+impl AsRef<failover::State> for State {
+    fn as_ref(&self) -> &failover::State {
+        &self.failover
     }
 }
 

@@ -22,6 +22,7 @@ const SAMPLES: &str = concat!(
     include_str!("usage/golden.txt"),
     include_str!("webhooks/golden.txt"),
     include_str!("backups/golden.txt"),
+    include_str!("failover/golden.txt"),
 );
 
 fn samples() -> impl Iterator<Item = (&'static str, Vec<u8>, Event)> {

@@ -1,6 +1,6 @@
 //! Picks out of an entry the few events that people ask about: failures, clients' changes and access.
 
-use platform_state::{Event as Platform, audit, backups, namespaces};
+use platform_state::{Event as Platform, audit, backups, failover, namespaces};
 use scheduler_core::model::{EndCause, Outcome, StopCause, Verdict, Workload};
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState};
@@ -183,6 +183,15 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
             return paths
                 .iter()
                 .map(|it| (Object::Workload(it.to_string()), Category::Change))
+                .collect();
+        }
+        Scheduled::Platform(Platform::Failover(failover::Event::FailoverCompleted {
+            failover,
+            ..
+        })) => {
+            let services = failover.services.iter();
+            return services
+                .map(|id| (Object::Workload(id.to_string()), Category::Failure))
                 .collect();
         }
         Scheduled::ServiceDefined { .. }

@@ -9,7 +9,7 @@
 //! - [`definition`], `restate`: the typed definitions of services and jobs, and those of stored ones.
 //! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
 //! - [`launchable`]: the values that no agent can launch.
-//! - [`autoscale`]: the scaling settings that contradict each other.
+//! - [`autoscale`], [`failover`]: the settings that contradict each other, or the rest of a definition.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 //! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
@@ -24,6 +24,7 @@ mod context;
 pub mod data;
 pub mod definition;
 mod error;
+pub mod failover;
 pub mod harmless;
 mod http;
 pub mod images;

@@ -57,6 +57,7 @@ const OF_CREATION: [&str; 5] = ["origin", "host", "checkout", "kind", "prunes"];
 /// The keys of a definition that the CLI of 0.4.0 cannot parse. A path leads through every item of a list.
 const OF_LEVEL_7: &[&str] = &[
     "lifecycle.autoscale",
+    "lifecycle.failover",
     "lifecycle.monitor",
     "preemptible",
     "template.containers.mounts.source.group.kind",

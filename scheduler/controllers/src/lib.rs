@@ -11,6 +11,7 @@ pub mod authority;
 pub mod autoscale;
 pub mod backups;
 pub mod conditions;
+pub mod failover;
 mod framework;
 pub mod images;
 pub mod ingress;

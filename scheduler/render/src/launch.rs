@@ -68,6 +68,8 @@ pub fn instance(
         let probes_ports = cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
         message.checks = check_plan::plan(&shared, container, host, probes_ports);
         message.is_gated = instance.is_gated;
+        let lease = || task_lease::name(launch.service.as_str(), instance.index);
+        message.lease = shared.spec.lifecycle.failover.map(|_| lease());
         let has_revision =
             container.image.is_some() && cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
         message.revision = has_revision.then_some(launch.version.changed_at.0);

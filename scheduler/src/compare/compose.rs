@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// The fields whose values stay as they are, each with its key and its unit.
 #[rustfmt::skip]
-const KEYS: [(&str, &str, &str); 41] = [
+const KEYS: [(&str, &str, &str); 42] = [
     ("image.privileged", "privileged", ""), ("image.pullSecret", "pullSecret", ""), ("image.name", "image", ""),
     ("command.entrypoint", "command", ""), ("killGracePeriod", "stop_grace_period", "s"),
     ("instances", "deploy.replicas", ""), ("count", "deploy.replicas", ""), ("resources.gpus", "gpus", ""),
@@ -29,6 +29,7 @@ const KEYS: [(&str, &str, &str); 41] = [
     ("lifecycle.autoscale.min", "x-mesolith.autoscale.min", ""), ("lifecycle.autoscale.max", "x-mesolith.autoscale.max", ""),
     ("lifecycle.autoscale.cpus", "x-mesolith.autoscale.cpus", ""), ("lifecycle.autoscale.requests", "x-mesolith.autoscale.requests", ""),
     ("lifecycle.autoscale.scaleDownAfter", "x-mesolith.autoscale.scale_down_after", "s"),
+    ("lifecycle.failover.maxLoss", "x-mesolith.failover.max_loss", "s"),
     ("resources.networkBandwidth", "x-mesolith.bandwidth", ""),
     ("schedule.expression", "x-mesolith.schedule", ""), ("schedule.timeZone", "x-mesolith.time_zone", ""),
 ];

@@ -397,6 +397,7 @@ admin    GET    /files/read?path=/frameworks/$framework/executors/$task/runs/lat
 admin    GET    /files/download?path=/frameworks/$framework/executors/$task/runs/latest/stdout
 admin    GET    /volumes/export?role=zebra&id=$volume&live=true
 admin    POST   /volumes/import?role=zebra&id=$volume&replace=true
+admin    POST   /volumes/lease
 admin    POST   /volumes/source?volume=0&step=begin
 admin    POST   /logs {"query": {"workloads": ["/"]}}
 admin    POST   /port-forward?port=80

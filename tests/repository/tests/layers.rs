@@ -7,7 +7,7 @@ use crate::tree::{check, files, lines, root, shown};
 
 /// The top-level modules of each layered crate, lowest first.
 const LAYERS: &[(&str, &str)] = &[
-    ("agent", "checkpoint runtime volumes http run"),
+    ("agent", "checkpoint leases runtime volumes http run"),
     (
         "agent/containers",
         "download launcher storage fetcher images replicas volume_archive container checks isolators containerizer",
@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent/core", "idle_cpus outlet state history decide"),
     (
         "agent/shim",
-        "allocator huge_pages cgroups container executable memory_directory runtime_directory channel \
+        "allocator huge_pages lease cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited counters meter recording values switchboard slot exec_in_container fork_server supervisor entry",
     ),
     ("common/samples", "api recommendation frame table segments store"),
@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/marathon", "schema definition views api events"),
     (
         "scheduler/admission",
-        "json error schema http permissions context network definition autoscale restate rules launchable harmless confinement \
+        "json error schema http permissions context network definition autoscale failover restate rules launchable harmless confinement \
          reader intent membership access secrets images data",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),

@@ -73,6 +73,9 @@ pub(super) fn limit_exceeded(exit: &Exit, gone: v1::TaskState) -> Option<Termina
 pub(super) fn command_ended(exit: &Exit) -> StatusReport {
     let (state, reason) = match (exit.killed, exit.status) {
         (Some(KillReason::Reboot), _) => (v1::TaskState::TaskFailed, Some(Reason::AgentRestarted)),
+        (Some(KillReason::LeaseEnded), _) => {
+            (v1::TaskState::TaskFailed, Some(Reason::AgentDisconnected))
+        }
         (_, None) => (v1::TaskState::TaskFailed, Some(Reason::ExecutorTerminated)),
         (Some(KillReason::MaxCompletionTime), _) => {
             (v1::TaskState::TaskFailed, Some(Reason::MaxCompletionTimeReached))

@@ -135,6 +135,9 @@ pub struct Spec {
     pub limits: Vec<Limit>,
     /// The maximum run time, after which the container is killed with that reason.
     pub max_completion_ms: Option<u64>,
+    /// The [file](crate::lease) of the lease without which it is killed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease: Option<PathBuf>,
     /// The signal that stops its program. If unset, all its processes get SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<i32>,
@@ -162,6 +165,7 @@ impl Spec {
     /// PID namespace.
     pub fn leaves_shim_reusable(&self) -> bool {
         !self.has_own_pids
+            && self.lease.is_none()
             && self.joined_parent.is_none()
             && self.ends_with.is_none()
             && self.streams.is_none()

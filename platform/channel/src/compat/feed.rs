@@ -59,7 +59,7 @@ pub(crate) fn decode_update(message: Bytes) -> Result<Update, DecodeError> {
             None => change.removed.push(key),
         }
     }
-    Ok(Update { change, volume_orders })
+    Ok(Update { change, volume_orders, lease_orders: None })
 }
 
 /// Removes the orders from a table that an older agent has stored. Returns whether it had any.

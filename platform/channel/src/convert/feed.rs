@@ -8,7 +8,7 @@ use super::values::Convert;
 use crate::message::Update;
 use crate::proto;
 
-fields!(Update => Update { change, volume_orders });
+fields!(Update => Update { change, volume_orders, lease_orders });
 fields!(Change => Change { index, snapshot_for, set, removed, started_probes, ended_probes });
 fields!(network::model::Probe => Probe { from, to, port });
 

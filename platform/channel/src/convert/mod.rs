@@ -2,6 +2,7 @@
 //! variant that the other lacks.
 
 mod feed;
+mod leases;
 mod macros;
 pub(crate) mod reports;
 mod tasks;

@@ -27,6 +27,7 @@ kinds!(
     links,
     ingress,
     volumes,
+    leases,
     memory,
     disk,
     log_shipping,

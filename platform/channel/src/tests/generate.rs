@@ -214,6 +214,37 @@ impl Generator {
         Snapshot { id: self.text(), bytes: self.long(), delay_ms: self.long() }
     }
 
+    pub(super) fn lease_order(&mut self) -> task_lease::Order {
+        let epoch = self.long();
+        match self.below(3) {
+            0 => task_lease::Order::Hold {
+                epoch,
+                successor: self.maybe(|any| task_lease::Peer {
+                    address: any.text(),
+                    hostname: any.text(),
+                    uses_tls: any.flag(),
+                }),
+                granted: self.maybe(Self::long),
+            },
+            1 => task_lease::Order::Guarantee { epoch, ticket: self.text() },
+            _ => task_lease::Order::Release { epoch },
+        }
+    }
+
+    pub(super) fn lease_report(&mut self) -> task_lease::Report {
+        let leases = self.map(|any| {
+            let (epoch, quiet_ms) = (any.long(), any.long());
+            match any.below(3) {
+                0 => {
+                    task_lease::Status::Holding { epoch, is_valid: any.flag(), is_used: any.flag() }
+                }
+                1 => task_lease::Status::Guaranteeing { epoch, quiet_ms },
+                _ => task_lease::Status::Released { epoch, quiet_ms },
+            }
+        });
+        task_lease::Report { request: self.long(), ticket: self.text(), leases }
+    }
+
     pub(super) fn reports(&mut self) -> Reports {
         Reports {
             network: self.maybe(Self::network),

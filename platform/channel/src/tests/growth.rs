@@ -51,6 +51,7 @@ fn unknown_fields_orders_and_reports_leave_the_known_ones() {
         let update = Update {
             change: any.view().change_since(None),
             volume_orders: Some(any.map(Generator::volume_order)),
+            lease_orders: Some(any.map(Generator::lease_order)),
         };
         let message =
             [typed.encode_update(update.clone()), entry(&[2, 1], &later), later.clone()].concat();
@@ -58,6 +59,7 @@ fn unknown_fields_orders_and_reports_leave_the_known_ones() {
 
         let mut reports = any.reports();
         reports.volumes.get_or_insert_default();
+        reports.leases = Some(any.lease_report());
         let message =
             [typed.encode_reports(reports.clone()), entry(&[5, 1], &later), later.clone()].concat();
         assert_eq!(typed.decode_reports(message.into()).expect("valid"), reports);

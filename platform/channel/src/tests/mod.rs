@@ -49,7 +49,11 @@ fn a_feed_keeps_both_ends_equal_across_reconnections() {
             orders = volume_orders.clone().or(orders);
             agent.receive(deliver(
                 dialect,
-                Update { change: view.change_since(sent.as_ref()), volume_orders },
+                Update {
+                    change: view.change_since(sent.as_ref()),
+                    volume_orders,
+                    lease_orders: None,
+                },
             ));
             assert_eq!(*agent.subscribe().borrow(), view, "{dialect:?}");
             assert_eq!(*agent.volume_orders().borrow(), orders, "{dialect:?}");

@@ -37,7 +37,10 @@ async fn the_file_has_only_the_configuration() {
         let view: View = serde_json::from_str(CONFIGURATION).expect("a view");
         let order = Order::Serve { volumes: Vec::new(), ticket: "secret".into() };
         let volume_orders = Some([("a".into(), order)].into());
-        feed.receive(deliver(dialect, Update { change: view.change_since(None), volume_orders }));
+        feed.receive(deliver(
+            dialect,
+            Update { change: view.change_since(None), volume_orders, lease_orders: None },
+        ));
         assert!(feed.volume_orders().borrow().is_some());
         assert_eq!(saved(&path, "", saving).await, CONFIGURATION);
     }

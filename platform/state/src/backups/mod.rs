@@ -257,13 +257,14 @@ impl State {
         all.flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.at))).collect()
     }
 
-    /// Rejects a member's request for a backup of a path, if its namespace has had too many within a day.
-    pub fn check_allowance(&self, path: &str, now: Time) -> Result<(), String> {
+    /// Rejects a member's request for a backup of a path, if its namespace has had too many within a day, beyond
+    /// the `scheduled` ones.
+    pub fn check_allowance(&self, path: &str, now: Time, scheduled: usize) -> Result<(), String> {
         let is_own = |volume: &Volume| prefix_of(&volume.owner) == prefix_of(path);
         let recent =
             self.catalog.values().filter(|backup| now.since_ms(backup.at) < retention::DAY_MS);
         match recent.filter(|backup| backup.volumes().iter().any(is_own)).count() {
-            count @ DAILY_BACKUPS_MAX.. => Err(format!(
+            count if count >= DAILY_BACKUPS_MAX + scheduled => Err(format!(
                 "the namespace has had {count} backups within a day, which is the limit"
             )),
             _ => Ok(()),

@@ -52,6 +52,8 @@ codes! {
     UPDATE_FAILED = "update-failed", "service", Viewers, State;
     UPDATE_ROLLED_BACK = "update-rolled-back", "service", Viewers, State;
     SCALING_LIMITED = "scaling-limited", "service", Viewers, State;
+    FAILOVER_BLOCKED = "failover-blocked", "service", Viewers, State;
+    FAILED_OVER = "failed-over", "service", Viewers, State;
     JOB_FAILED = "job-failed", "job", Viewers, State;
     AGENT_DISCONNECTED = "agent-disconnected", "host", Everyone, State;
     AGENT_UNREACHABLE = "agent-unreachable", "host", Everyone, State;

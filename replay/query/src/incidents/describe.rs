@@ -3,7 +3,7 @@
 use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Note, Object, Recorded};
 use platform_state::audit::{Access, Event as Audit};
-use platform_state::{Event as Platform, backups, people, secrets};
+use platform_state::{Event as Platform, backups, failover, people, secrets};
 use protocol::redact::uri_passwords;
 use scheduler_core::model::{
     ActionKind, EndCause, Eviction, Failure, Outcome, Path, Scale, Uuid, messages,
@@ -188,6 +188,13 @@ impl Draft {
             Scheduled::AgentHealthChanged { fault: Some(fault), .. } => {
                 let kind = if &*fault.cause == "DISK_FULL" { "disk-full" } else { "host-fault" };
                 self.because(kind, "could not accept tasks", &fault.message);
+            }
+            Scheduled::Platform(Platform::Failover(failover::Event::FailoverCompleted {
+                failover,
+                ..
+            })) => {
+                self.agent = Some(failover.former);
+                self.set("failed-over", &failover.describe(|time| time_text(time.0)));
             }
             Scheduled::TasksPreempted { eviction } => self.read_eviction(search, eviction),
             _ => {}

@@ -11,6 +11,7 @@ use scheduler_core::template::{Container, Network, Seconds, Template};
 
 use super::{Reader, Source};
 use crate::definition::{Backoff, ServiceDefinition, Unreachable, Update};
+use crate::failover::cluster_obstacle;
 use crate::rules::Errors;
 
 /// The names that routes use after a service's id.
@@ -76,6 +77,7 @@ impl Reader<'_> {
             self.require(self.context.require_level_6("Keeping containers"))?;
         }
         self.check_scaling(&id, &given, &source)?;
+        let failover_field = self.check_failover(&id, &given, &source)?;
         // An older client must not undo it.
         given.lifecycle.keeps_containers |= self
             .context
@@ -99,6 +101,13 @@ impl Reader<'_> {
         if let Some(running) = running.filter(|it| is_marathon_api && it.template == spec.template)
         {
             spec.secrets.clone_from(&running.secrets);
+        }
+        // A cluster that has lost a host must still accept changes of a service that has the setting.
+        if spec.lifecycle.failover.is_some()
+            && running.is_none_or(|running| running.lifecycle.failover.is_none())
+            && let Some(cause) = cluster_obstacle(self.context.state, self.context.view, &spec)
+        {
+            self.report.error(failover_field, cause);
         }
         spec.origin = self.origin_of(&spec, running.map(AsRef::as_ref));
         let spec = identify(spec, existing.map(AsRef::as_ref));
@@ -130,6 +139,25 @@ impl Reader<'_> {
             .lifecycle
             .autoscale
             .map_or(Some(()), |_| self.require(self.context.require_level_7("Autoscaling")))
+    }
+
+    /// Returns the place of the setting in the source.
+    fn check_failover(
+        &mut self,
+        id: &Path,
+        given: &ServiceDefinition,
+        source: &Source<'_>,
+    ) -> Option<String> {
+        let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
+        crate::failover::check(given, &mut error);
+        let current = self.context.state.service(id).map(|service| &service.current.spec);
+        if self.is_older_cli && current.is_some_and(|spec| spec.lifecycle.failover.is_some()) {
+            error("id", "has `failover`, which this CLI would remove; upgrade `mesolith`");
+        }
+        if given.lifecycle.failover.is_some() {
+            self.require(self.context.require_level_7("Failover"))?;
+        }
+        Some((source.locate)(crate::failover::FIELD))
     }
 
     /// Gives each port on the host network a host port, and each port outside a pod a service port.
@@ -297,8 +325,12 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
     let keeps_targets = |other: &Spec| {
         !spec.is_compose() || spec.template.moved_ports(&other.template).next().is_none()
     };
+    // An instance restarts to gain or lose its lease.
+    let keeps_lease =
+        |other: &Spec| other.lifecycle.failover.is_some() == spec.lifecycle.failover.is_some();
     let is_alike = |other: &Spec| {
-        other.needs.runs_like(&spec.needs)
+        keeps_lease(other)
+            && other.needs.runs_like(&spec.needs)
             && keeps_targets(other)
             && other.template.unrouted() == spec.template.unrouted()
     };
@@ -319,7 +351,7 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
         it.spec.is_confined == spec.is_confined
             && it.spec.delivered_secrets().eq(spec.delivered_secrets())
     });
-    let kept = kept.filter(|it| it.is_confined == spec.is_confined);
+    let kept = kept.filter(|it| it.is_confined == spec.is_confined && keeps_lease(it));
     let alike = kept.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
     spec.fingerprint = alike.map_or_else(|| fingerprint(&spec), |it| it.fingerprint);
     // The origin decides whether containers are kept, so it changes only when they are replaced.
@@ -345,6 +377,7 @@ pub(super) fn restates(spec: &Spec, current: &Spec) -> bool {
 pub(super) fn fingerprint(spec: &Spec) -> u64 {
     let mut needs = serde_json::to_vec(&spec.needs).unwrap_or_default();
     needs.extend(spec.is_confined.then_some(1_u8));
+    needs.extend(spec.lifecycle.failover.map(|_| 2_u8));
     needs.extend(spec.delivered_secrets().flat_map(|(_, it)| it.0.to_le_bytes()));
     let hash = blake3::hash(&[spec.template.encode(), needs].concat());
     u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))

@@ -29,6 +29,7 @@ pub(crate) fn check_lifecycle(
         stopped,
         stop_timeout,
         autoscale: _,
+        failover: _,
     } = lifecycle;
     if *keeps_containers && template.pod.is_some() {
         error("lifecycle/keepsContainers", "is not supported in a pod");

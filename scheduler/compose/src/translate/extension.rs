@@ -7,13 +7,14 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
 use crate::node::Node;
 
-const OF_SERVICES: [&str; 12] = [
+const OF_SERVICES: [&str; 13] = [
     "allow",
     "autoscale",
     "bandwidth",
     "canaries",
     "constraints",
     "deadline",
+    "failover",
     "ingress",
     "job",
     "monitor",
@@ -77,6 +78,9 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.container.resources.bandwidth = bandwidth.unwrap_or_default();
     if let Some(settings) = extension.get("autoscale").filter(|_| draft.kind == Kind::Service) {
         super::autoscale::translate(context, draft, settings);
+    }
+    if let Some(settings) = extension.get("failover").filter(|_| draft.kind == Kind::Service) {
+        super::failover::translate(context, draft, settings);
     }
     for it in one_or_many(extension, "ingress") {
         super::route::translate(context, draft, it);

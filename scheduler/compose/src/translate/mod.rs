@@ -6,6 +6,7 @@ mod context;
 mod deploy;
 mod existing;
 mod extension;
+mod failover;
 mod host_paths;
 mod identity;
 mod image;
@@ -179,9 +180,10 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
         context.errors.push(workload.report(field, cause));
     });
     if let Definition::Service(service) = &workload.definition {
-        scheduler_admission::autoscale::check(service, &mut |field, cause| {
-            context.errors.push(workload.report(field, cause));
-        });
+        let mut error =
+            |field: &str, cause: &str| context.errors.push(workload.report(field, cause));
+        scheduler_admission::autoscale::check(service, &mut error);
+        scheduler_admission::failover::check(service, &mut error);
     }
     workload
 }

@@ -12,7 +12,7 @@ mod transfers;
 mod volumes;
 
 use scheduler_core::services::{Command, Rejection};
-use scheduler_core::volumes::driver;
+use scheduler_core::volumes::{driver, failover};
 
 use self::context::Context;
 pub use self::orders::{
@@ -55,6 +55,11 @@ impl Controller for Backups {
         self.maintenance.advance(&mut context, self.volumes.is_idle() && self.cluster.is_idle());
         if let Some(next) = context.state.next_due(context.now) {
             context.round.is_due(next);
+        }
+        for unit in reports.units.iter() {
+            if let Some(next) = failover::next_backup(context.round.state, unit) {
+                context.round.is_due(next);
+            }
         }
         Some(context.assignments)
     }

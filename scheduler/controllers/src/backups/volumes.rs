@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::backups::{Content, Transfer, Volume};
 use scheduler_core::model::Path;
 use scheduler_core::volumes::driver::UNCONFIRMED;
+use scheduler_core::volumes::failover::next_backup;
 use scheduler_core::volumes::units::Unit;
 use statemachine::{AgentId, Time};
 
@@ -117,7 +118,8 @@ fn due<'r>(context: &Context<'r, '_>) -> Vec<Due<'r>> {
         let requested = requests.map(|(_, at)| *at).max();
         let is_due = volumes
             .iter()
-            .any(|it| state.is_due(&it.key(), (saved_at(it), requested), context.now));
+            .any(|it| state.is_due(&it.key(), (saved_at(it), requested), context.now))
+            || next_backup(context.round.state, unit).is_some_and(|at| at <= context.now);
         // A first backup of a service that is still starting would protect nothing for a whole interval.
         is_due
             && (volumes.iter().any(|it| requested > saved_at(it)) || !is_rolling_out(context, unit))

@@ -4,6 +4,7 @@
 //! the recorded conditions, so that damping never hides a problem from them.
 
 mod backups;
+mod failover;
 mod findings;
 mod hosts;
 mod platform;

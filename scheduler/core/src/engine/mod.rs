@@ -40,6 +40,7 @@ mod search;
 mod sharing;
 mod shortlist;
 mod subscription;
+mod successors;
 mod supervise;
 mod survey;
 mod takeover;
@@ -106,6 +107,7 @@ pub struct Scheduler {
     move_pauses: BTreeMap<Path, moves::Pause>,
     reports: task_slots::Reports,
     preparations: preparation::Preparations,
+    successors: successors::Requests,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
@@ -124,6 +126,7 @@ impl Scheduler {
             move_pauses: BTreeMap::new(),
             reports: task_slots::Reports::new(),
             preparations: BTreeMap::new(),
+            successors: BTreeMap::new(),
             followers: BTreeMap::new(),
             state,
             options,

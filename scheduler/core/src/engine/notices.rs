@@ -23,6 +23,7 @@ impl Scheduler {
                 known.extend(reports.into_iter().map(|report| (report.task.clone(), report)));
             }
             Notice::Prepared { verdict, .. } => {
+                self.receive_successor_verdict((agent, session), &verdict);
                 self.receive_verdict(agent, session, verdict);
             }
             Notice::DataUnclaimed { data, .. } => drop(self.agenda.unclaimed.insert(agent, data)),

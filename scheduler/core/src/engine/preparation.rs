@@ -12,7 +12,7 @@ use task_preparation::Verdict;
 
 use super::{Scheduler, Step};
 use crate::host::Launch;
-use crate::model::{Amounts, Instance, InstanceTask, Path, Service, Uuid, Workload};
+use crate::model::{Amounts, Instance, InstanceTask, Path, Service, Uuid, Version, Workload};
 use crate::placement::Site;
 use crate::services::{Plan, prepared_task, replaced_by, successor};
 use crate::volumes::site;
@@ -109,13 +109,22 @@ impl Step<'_> {
 
     /// Builds the request for an instance's replacement. Its resources are nominal, and include no volumes.
     fn preparation(&self, service: &Service, id: Uuid, agent: AgentId) -> Option<Order> {
+        let (heir, version) = successor(&self.scheduler.state, service)?;
+        self.preparation_of((heir, version), service.instances.get(&id)?, agent)
+    }
+
+    /// Builds the request for an instance of a version, in the place of `replaced`.
+    pub(super) fn preparation_of(
+        &self,
+        (service, version): (&Service, &Version),
+        replaced: &Instance,
+        agent: AgentId,
+    ) -> Option<Order> {
         let (view, framework) = (self.host.view(), self.scheduler.state.framework?);
-        let replaced = service.instances.get(&id)?;
-        let (service, version) = successor(&self.scheduler.state, service)?;
         let needs = &version.spec.needs;
         let ports = needs.ports.iter().zip(ANY_PORT..=u16::MAX);
         let ports = ports.map(|(port, any)| (port.task, port.fixed.unwrap_or(any)));
-        let mut instance = Instance::new(id, agent, version.at, view.now);
+        let mut instance = Instance::new(replaced.id, agent, version.at, view.now);
         instance.ports = ports.clone().map(|(_, number)| number).collect();
         let mut tasks = Vec::new();
         for (position, amounts) in needs.tasks.iter().enumerate() {

@@ -32,6 +32,7 @@ impl Step<'_> {
             .into_iter()
             .chain(self.review_contact(id))
             .chain(self.review_move(id))
+            .chain(self.review_successors(id))
             .min();
         let review_at = review_at.into_iter().chain(self.review_ports(id)).min();
         let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);

@@ -36,7 +36,7 @@ pub use oversize::never_fits;
 pub(crate) use overuse::{is_overdrawn, without_overuse};
 pub(crate) use permissions::policy;
 pub use permissions::prohibition;
-pub use requirement::Requirement;
+pub use requirement::{Requirement, capable_agents};
 pub(crate) use score::{SAMPLE, Score, Scorer};
 pub use site::Site;
 pub use spread::Spread;

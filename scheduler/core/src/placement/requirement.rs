@@ -6,6 +6,8 @@ use statemachine::agent::Agent;
 use task_preparation::Permission;
 
 use super::permissions;
+use super::spread::is_eligible;
+use crate::host::View;
 use crate::model::{Feature, Spec};
 use crate::template::{Container, Runtime};
 
@@ -20,6 +22,8 @@ pub enum Requirement {
     Hooks,
     /// The idle CPU priority of a preemptible job.
     IdlePriority,
+    /// The enforcement of a lease.
+    Lease,
     /// Something that a Mesolith agent can deny.
     Permission(Permission),
 }
@@ -40,6 +44,7 @@ impl Requirement {
             (Self::Feature(Feature::Images), any(|it| runtime(it) == Some(Runtime::Mesos))),
             (Self::Checks, any(has_own_checks)),
             (Self::Hooks, spec.template.has_hooks_or_joins()),
+            (Self::Lease, spec.lifecycle.failover.is_some()),
         ];
         let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
         features.chain(permissions::needed(spec).into_iter().map(Self::Permission)).collect()
@@ -49,7 +54,7 @@ impl Requirement {
         if let Self::Permission(permission) = self {
             return permissions::policy(agent).allows(permission);
         }
-        if self == Self::IdlePriority {
+        if matches!(self, Self::IdlePriority | Self::Lease) {
             return permissions::policy(agent).reads_level_7();
         }
         let description = &agent.description;
@@ -59,6 +64,16 @@ impl Requirement {
         !description.is_apache_mesos()
             || matches!(self, Self::Feature(it) if !description.capabilities.has(it.absence_bit()))
     }
+}
+
+/// Counts the agents that satisfy the constraints and the requirements of a definition.
+pub fn capable_agents(view: View<'_>, spec: &Spec) -> usize {
+    let requirements = Requirement::of(spec);
+    let capable = view.cluster.agents.values().filter(|agent| {
+        is_eligible(view, &spec.needs.constraints, agent)
+            && requirements.iter().all(|requirement| requirement.is_met(agent))
+    });
+    capable.count()
 }
 
 fn runtime(container: &Container) -> Option<Runtime> {
@@ -88,6 +103,7 @@ impl fmt::Display for Requirement {
             ),
             Self::Hooks => f.write_str("running a release without hooks and joined networks"),
             Self::IdlePriority => f.write_str("running a release without preemptible jobs"),
+            Self::Lease => f.write_str("running a release without failover"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }
     }

@@ -93,13 +93,18 @@ pub(super) fn preparer<'a>(
     })
 }
 
-/// Returns the definition of a prepared task, if a running deployment lets this agent prepare it.
+/// Returns the definition of a prepared task, if a running deployment or a lease lets this agent prepare it.
 pub fn prepared_on<'a>(
     (state, view): (&'a State, View<'_>),
     agent: AgentId,
     task: &str,
 ) -> Option<(&'a Spec, &'a Container)> {
     let (service, instance, position) = replaced_by(state, task)?;
+    let mut leases = state.platform.failover.leases_of(service.id.as_str());
+    if !service.is_removed && leases.any(|(_, lease)| lease.successor == Some(agent)) {
+        let spec = &*service.current.spec;
+        return Some((spec, spec.template.containers.get(position)?));
+    }
     let (_, target) = successor(state, service)?;
     // Only the agent's own report stands behind an adopted instance.
     let is_due =

@@ -9,6 +9,7 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
+use crate::volumes::failover::is_fenced;
 use crate::volumes::group::{former_writer, lost_writer};
 use crate::volumes::users::is_held;
 use crate::volumes::{
@@ -325,7 +326,8 @@ fn fresh_hold(
         }
         // The kill of an unreachable task means that an operator has fenced it.
         let former = former_tasks(state, view, &service.id);
-        let mut writers = strays(state, view.cluster, &service.id).chain(former);
+        let writers = strays(state, view.cluster, &service.id).chain(former);
+        let mut writers = writers.filter(|task| !is_fenced(state, service, task));
         if let Some(it) = writers.find(|it| it.state != TaskState::Unreachable || it.kill.is_none())
         {
             return Some(DataHold::Writer { instance: None, agent: it.agent });

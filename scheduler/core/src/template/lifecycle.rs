@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::autoscale::Autoscale;
+use super::failover::Failover;
 use super::units::{Seconds, is_default};
 
 /// The start order and the restart policy of a service.
@@ -49,6 +50,9 @@ pub struct Lifecycle {
     /// Adapts the number of instances to their load. A deployment then keeps the current number.
     #[serde(skip_serializing_if = "is_default")]
     pub autoscale: Option<Autoscale>,
+    /// Restores its volumes on another host when their own is lost. Adding or removing it replaces the instances.
+    #[serde(skip_serializing_if = "is_default")]
+    pub failover: Option<Failover>,
 }
 
 /// A command that runs in a container after its start, or before its stop signal.

@@ -11,6 +11,7 @@ mod container;
 mod contents;
 mod entrances;
 mod equivalence;
+mod failover;
 mod lifecycle;
 mod network;
 mod placement;
@@ -31,6 +32,7 @@ pub use container::{
 };
 pub use docker_options::NODE_HOSTNAME;
 pub use entrances::Entrance;
+pub use failover::Failover;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};

@@ -121,7 +121,8 @@ impl Driver {
             }
         }
         for ((agent, labels), volumes) in former_copies(state, view.cluster) {
-            let may_be_newer = may_be_newer(state, agent, &labels);
+            let may_be_newer = may_be_newer(state, agent, &labels)
+                || super::failover::has_diverged(state, view.cluster, agent, &labels);
             if crate::planted("FormerCopyDeleted")
                 || agents.retire(agent, &volumes, may_be_newer) == Progress::Done
             {

@@ -7,6 +7,7 @@ mod adopt;
 pub(crate) mod anonymous;
 pub mod driver;
 mod external;
+pub mod failover;
 mod former;
 pub(crate) mod group;
 mod holding;

@@ -49,7 +49,7 @@ pub fn plan_move(
     Ok(transfer)
 }
 
-fn restore_of(backup: &Backup, volumes: Pairs, phase: Phase) -> Transfer {
+pub(super) fn restore_of(backup: &Backup, volumes: Pairs, phase: Phase) -> Transfer {
     let source =
         Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes: backup.bytes };
     Transfer { at: Time(0), source, volumes, phase }
@@ -138,6 +138,15 @@ pub(crate) fn instances(
     })
 }
 
+/// Returns whether a transfer waits for the tasks on an agent.
+fn is_awaited(
+    (state, cluster): (&State, &statemachine::State),
+    transfer: &Transfer,
+    agent: AgentId,
+) -> bool {
+    is_connected(cluster, agent) && !super::failover::is_abandoned(state, transfer, agent)
+}
+
 /// Returns a job that has a task on a volume of a transfer, and a connected agent. It is not stopped for the transfer.
 pub(super) fn running_job(
     state: &State,
@@ -147,7 +156,7 @@ pub(super) fn running_job(
     let is_own = |labels: &Bytes| transfer.includes(labels);
     let records =
         state.retained.values().filter(|it| it.instance.reservation.as_ref().is_some_and(is_own));
-    let connected = records.filter(|it| is_connected(cluster, it.instance.agent));
+    let connected = records.filter(|it| is_awaited((state, cluster), transfer, it.instance.agent));
     connected
         .flat_map(|it| writers(state, it))
         .map(|it| it.0)
@@ -161,7 +170,7 @@ pub(crate) fn blocker(
     transfer: &Transfer,
 ) -> Option<Workload> {
     let service = instances(state, |it| transfer.includes(it))
-        .find(|(_, it)| is_connected(cluster, it.agent));
+        .find(|(_, it)| is_awaited((state, cluster), transfer, it.agent));
     service
         .filter(|_| !crate::planted("WriterNotAwaited"))
         .map(|(it, _)| Workload::Service(it.id.clone()))

@@ -66,6 +66,7 @@ impl MesosContainerizer {
             }
             super::slot::set_value(&container, &mut spec)?;
             spec.is_slot = parts.allows_slot(&container, &spec);
+            spec.lease = parts.await_lease(&container, &cancelled).await?;
             let process = parts.launcher.launch(&container.id, spec, owner, cancelled).await?;
             parts.isolate(&container.id, process)?;
             Ok(process)

@@ -18,6 +18,7 @@ mod group_volumes;
 mod image_paths;
 mod interface;
 mod launch;
+mod lease;
 mod prepare;
 mod provision;
 mod resize;
@@ -72,6 +73,8 @@ struct Components {
     fetcher: Fetcher,
     images: Images,
     replicas: Arc<Replicas>,
+    /// The directory with the files of the leases.
+    leases: std::sync::OnceLock<std::path::PathBuf>,
     preparations: Semaphore,
     network_joins: Semaphore,
     containers: Mutex<HashMap<String, TrackedContainer>>,
@@ -115,6 +118,7 @@ impl MesosContainerizer {
                 fetcher,
                 replicas: Arc::new(Replicas::new(images.clone())),
                 images,
+                leases: std::sync::OnceLock::new(),
                 preparations,
                 network_joins,
                 containers,
@@ -124,6 +128,13 @@ impl MesosContainerizer {
                 destroy_errors,
             }),
         }
+    }
+
+    /// Sets the directory with the files of the leases. Without it, no container that needs a lease starts.
+    #[must_use]
+    pub fn with_leases(self, directory: std::path::PathBuf) -> Self {
+        self.parts.leases.get_or_init(|| directory);
+        self
     }
 
     /// Returns the client of the masters' secrets and files, which the session must attach to.

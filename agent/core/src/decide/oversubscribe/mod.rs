@@ -72,7 +72,9 @@ impl Transition<'_> {
     ) -> Option<Termination> {
         let is_ours = match exit.killed {
             Some(KillReason::Ordered) => true,
-            Some(KillReason::MaxCompletionTime | KillReason::Reboot) => false,
+            Some(KillReason::MaxCompletionTime | KillReason::Reboot | KillReason::LeaseEnded) => {
+                false
+            }
             None => exit.status.is_none(),
         };
         let executor = self.state.executors.get(key)?;

@@ -1,0 +1,127 @@
+//! The leases of the services that fail over, and the failovers that have happened.
+//!
+//! Renewals are not recorded. The journal has who may grant a lease to whom, and when that has ended.
+
+mod decide;
+mod event;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use statemachine::{AgentId, Time};
+
+pub use self::decide::Command;
+pub(crate) use self::decide::decide;
+pub use self::event::Event;
+use crate::namespaces::prefix_of;
+
+/// The number of backups in a day at the lowest maximum loss.
+const DAILY_BACKUPS_MAX: usize = 1800;
+
+/// Leases and failovers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    /// By their names.
+    pub leases: OrdMap<Arc<str>, Arc<Lease>>,
+    /// The latest failovers, by the number of their transfer.
+    pub failovers: OrdMap<u64, Arc<Failover>>,
+}
+
+/// The permission of one agent to run the writers of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lease {
+    /// Higher than that of every earlier assignment.
+    pub epoch: u64,
+    pub at: Time,
+    pub service: Arc<str>,
+    pub holder: AgentId,
+    /// The agent that renews it besides the leader, and takes over the volumes. Without one, it is unlimited.
+    pub successor: Option<AgentId>,
+    pub phase: Phase,
+    /// The successor's latest attempt to validate the service and to pull its images.
+    pub preparation: Option<Preparation>,
+}
+
+/// The progress of one assignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// The holder may still follow an earlier assignment, whose end nothing limits.
+    Offered,
+    /// The holder accepts grants only from the leader and this successor.
+    Held,
+    /// Nothing may grant it. Earlier grants can still be valid, and are bounded only if it `was_held`.
+    Revoked { was_held: bool },
+    /// No container has written with it after `at`.
+    Expired { at: Time },
+}
+
+/// A successor's verdict on a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preparation {
+    pub version: Time,
+    /// Why the service cannot start there.
+    pub error: Option<Arc<str>>,
+}
+
+/// An automatic restore of the volumes of a host whose leases have expired.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    pub services: Vec<Arc<str>>,
+    /// The labels of the volumes' reservations.
+    pub reservations: Vec<Vec<u8>>,
+    pub former: AgentId,
+    pub former_host: Arc<str>,
+    pub target_host: Arc<str>,
+    /// The restored volumes lack the writes between these times.
+    pub saved_at: Time,
+    pub stopped_at: Time,
+    /// When the target took over. It never does if the former host returns first, or the restore fails.
+    pub completed_at: Option<Time>,
+}
+
+impl Phase {
+    /// Returns whether the lease may be granted.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Offered | Self::Held)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Offered => "offered",
+            Self::Held => "held",
+            Self::Revoked { .. } => "revoked",
+            Self::Expired { .. } => "expired",
+        }
+    }
+}
+
+impl Failover {
+    /// Describes the result, with a function that formats times.
+    pub fn describe(&self, time: impl Fn(Time) -> String) -> String {
+        let Self { former_host, target_host, .. } = self;
+        format!(
+            "failed over from {former_host} to {target_host}; the writes from {} to {} are missing, and only the copy on \
+             {former_host} has them",
+            time(self.saved_at),
+            time(self.stopped_at)
+        )
+    }
+}
+
+impl State {
+    /// Iterates over the leases of a service, with their names.
+    pub fn leases_of<'a>(
+        &'a self,
+        service: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<Lease>)> {
+        self.leases.iter().filter(move |(_, lease)| *lease.service == *service)
+    }
+
+    /// Returns how many backups the leases in the namespace of a path can cause in a day.
+    pub fn daily_backups(&self, path: &str) -> usize {
+        let own = self.leases.values().filter(|lease| prefix_of(&lease.service) == prefix_of(path));
+        own.count() * DAILY_BACKUPS_MAX
+    }
+}

@@ -1,0 +1,56 @@
+//! Finds the services that would wait for a lost host despite `failover`, and those that have lost writes in a failover.
+
+use platform_state::backups;
+use platform_state::conditions::Code;
+use platform_state::failover::Phase;
+use scheduler_core::volumes::failover::{Protected, describe, is_requested, protected, readiness};
+use scheduler_core::volumes::units::units;
+use scheduler_core::{State, View};
+
+use super::findings::Findings;
+
+/// How long a failover is shown.
+const NOTICE_MS: u64 = 86_400_000;
+
+pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
+    for failover in state.platform.failover.failovers.values() {
+        let Some(at) = failover.completed_at else { continue };
+        let exists = |id: &&str| id.parse().is_ok_and(|id| state.service(&id).is_some());
+        for id in failover.services.iter().map(|id| &**id).filter(exists) {
+            if !findings.has_passed(at.after_ms(NOTICE_MS), view.now) {
+                findings.add(Code::FAILED_OVER.of(id, &describe(failover)).owned_by(id));
+            }
+        }
+    }
+    if !state.services.values().any(|service| is_requested(service)) {
+        return;
+    }
+    let units = units(state, view.cluster);
+    let all = protected(state, &units);
+    for own in all.iter().filter(|own| own.max_loss_ms().is_some()) {
+        let cause = match readiness((state, view), (&units, &all), own, |_| true) {
+            Ok(ready) => {
+                findings.has_passed(ready.valid_until.after_ms(1), view.now);
+                stall(state, view, own)
+            }
+            Err(cause) => Some(cause),
+        };
+        for (id, cause) in own.services().filter_map(|it| Some((it.id.as_str(), cause.as_ref()?))) {
+            findings.add(Code::FAILOVER_BLOCKED.of(id, cause).owned_by(id));
+        }
+    }
+}
+
+/// Returns what a unit that is ready to fail over still waits for.
+fn stall(state: &State, view: View<'_>, own: &Protected<'_>) -> Option<String> {
+    let lease = own.leases(state).next()?;
+    if let Phase::Expired { at } = lease.phase {
+        let mut transfers = state.platform.backups.transfers.values().rev();
+        let latest = transfers.find(|transfer| transfer.at >= at && own.is_in(transfer))?;
+        let backups::Phase::Failed(cause) = &latest.phase else { return None };
+        return Some(format!("its restore has failed, and is tried again: {cause}"));
+    }
+    let successor = view.cluster.agents.get(&lease.successor?);
+    let is_absent = successor.is_none_or(|agent| !agent.is_reachable());
+    is_absent.then(|| "its successor is not connected, and may still renew its lease".into())
+}

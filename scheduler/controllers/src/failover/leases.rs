@@ -1,0 +1,231 @@
+//! Takes each lease through its phases. It gets another holder only after every grant to the former one has expired.
+
+use std::sync::Arc;
+
+use platform_state::backups;
+use platform_state::failover::{Command, Lease, Phase};
+use scheduler_core::services;
+use scheduler_core::volumes::failover::{Protected, is_reconciled};
+use statemachine::{AgentId, Time};
+use task_lease::{DURATION_MS, EXPIRY_MS, Order, Peer, Status};
+
+use super::context::Context;
+use super::successors::{self, Avoided};
+use crate::planted;
+
+/// Returns a lease, unless the masters were restored since its assignment. It may have had other holders meanwhile.
+fn certain<'a>(context: &Context<'_, 'a>, name: &str) -> Option<&'a Lease> {
+    let state = context.round.state;
+    let lease = state.platform.failover.leases.get(name)?;
+    let is_outdated = state.restored_at.is_some_and(|at| lease.at < at)
+        || context.statuses(name).any(|(_, status)| status.epoch() > lease.epoch);
+    (!is_outdated || planted("LostLeaseTrusted")).then_some(&**lease)
+}
+
+pub(super) fn advance(
+    context: &mut Context<'_, '_>,
+    avoided: &mut Avoided,
+    own: &Protected<'_>,
+    name: &Arc<str>,
+) {
+    let owner = own.unit.agent();
+    let Some(lease) = certain(context, name) else {
+        if let Some(owner) = owner.filter(|owner| may_take(context, name, *owner)) {
+            let successor = successors::choose(context, avoided, own, owner);
+            let is_known = context.round.state.platform.failover.leases.contains_key(name);
+            let deletion = is_known.then(|| Command::DeleteLease { name: name.clone() }.into());
+            assign(context, (own, name), (owner, successor), deletion);
+        }
+        return;
+    };
+    let (holder, epoch) = (lease.holder, lease.epoch);
+    let has_moved = owner.is_some_and(|owner| owner != holder);
+    // The holder has returned, and still has the only copy with all writes.
+    let has_returned = owner == Some(holder) && context.is_active(holder);
+    let advance = |phase| Command::AdvanceLease { name: name.clone(), epoch, phase };
+    match lease.phase {
+        Phase::Offered | Phase::Held => {
+            renew(context, name, lease);
+            let is_confirmed = matches!(context.status(holder, name), Some(Status::Holding { epoch: own, .. }) if own == epoch);
+            if has_moved || is_lost(context, own, name, lease) {
+                context
+                    .round
+                    .commit(advance(Phase::Revoked { was_held: lease.phase == Phase::Held }));
+            } else if lease.phase == Phase::Offered && is_confirmed {
+                context.round.commit(advance(Phase::Held));
+            } else if has_returned {
+                let successor = successors::review(context, avoided, (own, name), lease);
+                if successor != lease.successor {
+                    assign(context, (own, name), (holder, successor), None);
+                }
+            }
+        }
+        Phase::Revoked { .. } | Phase::Expired { .. } if has_returned => {
+            let successor = successors::choose(context, avoided, own, holder);
+            let cancellation = cancellation(context, own);
+            assign(context, (own, name), (holder, successor), cancellation);
+        }
+        Phase::Revoked { was_held } => {
+            for agent in [holder].into_iter().chain(lease.successor) {
+                context.order(agent, name, Order::Release { epoch });
+            }
+            if let Some(at) = expiry(context, name, lease, (was_held, has_moved)) {
+                context.round.commit(advance(Phase::Expired { at }));
+            }
+        }
+        Phase::Expired { .. } => {
+            if let Some(owner) = owner.filter(|_| has_moved) {
+                let successor = successors::choose(context, avoided, own, owner);
+                assign(context, (own, name), (owner, successor), None);
+            } else {
+                // A duty makes the holder send requests, by which its return is noticed.
+                context.order(holder, name, Order::Release { epoch });
+            }
+        }
+    }
+}
+
+/// Returns whether the owner of the volumes may get a lease whose earlier holders the state does not know.
+fn may_take(context: &mut Context<'_, '_>, name: &str, owner: AgentId) -> bool {
+    let (state, view) = (context.round.state, context.round.view);
+    // No other host gets a lease before it has lapsed here.
+    if matches!(context.status(owner, name), Some(Status::Holding { is_valid: true, .. })) {
+        return true;
+    }
+    let others: Vec<_> = context.statuses(name).collect();
+    let is_held_elsewhere = others.iter().any(|(agent, status)| {
+        *agent != owner && matches!(status, Status::Holding { is_used: true, .. })
+    });
+    let is_known = state.platform.failover.leases.contains_key(name);
+    if !is_known && !is_held_elsewhere && !state.is_restore_unconfirmed {
+        return true;
+    }
+    if !is_reconciled(state, view) {
+        return false;
+    }
+    for (agent, status) in others {
+        context.order(agent, name, Order::Release { epoch: status.epoch() });
+    }
+    context.round.has_lasted(format!("{name} unknown"), EXPIRY_MS) && !is_held_elsewhere
+}
+
+/// Commits a new epoch, unless the command that must precede it is rejected.
+fn assign(
+    context: &mut Context<'_, '_>,
+    (own, name): (&Protected<'_>, &Arc<str>),
+    (holder, successor): (AgentId, Option<AgentId>),
+    first: Option<platform_state::Command>,
+) {
+    let (now, known) = (context.round.view.now, &context.round.state.platform.failover.leases);
+    let reported = context.statuses(name).map(|(_, status)| status.epoch());
+    let highest = reported.chain(known.get(name).map(|lease| lease.epoch)).max();
+    // The time also exceeds the epochs of a lost history whose agents have not reconnected.
+    let epoch = highest.map_or(0, |epoch| epoch.saturating_add(1)).max(now.0);
+    let service = own.writers[name].id.as_str().into();
+    let lease = Lease {
+        epoch,
+        at: now,
+        service,
+        holder,
+        successor,
+        phase: Phase::Offered,
+        preparation: None,
+    };
+    let commands =
+        first.into_iter().chain([Command::AssignLease { name: name.clone(), lease }.into()]);
+    context.round.commit_together(commands.map(services::Command::Platform));
+}
+
+/// Returns the command that ends a running failover of a unit.
+fn cancellation(context: &Context<'_, '_>, own: &Protected<'_>) -> Option<platform_state::Command> {
+    let platform = &context.round.state.platform;
+    let (number, _) = platform.backups.active().find(|(number, transfer)| {
+        own.is_in(transfer) && platform.failover.failovers.contains_key(number)
+    })?;
+    Some(backups::Command::CancelTransfer { number }.into())
+}
+
+/// Grants the holder's latest request, and has the successor grant its requests too.
+fn renew(context: &mut Context<'_, '_>, name: &str, lease: &Lease) {
+    let (agents, epoch) = (&context.round.view.cluster.agents, lease.epoch);
+    let report = context.reports.agents.get(&lease.holder);
+    // A successor that was removed leaves the lease limited, until another takes its place.
+    let successor = lease.successor.map(|id| {
+        let description = agents.get(&id).map(|agent| &agent.description);
+        Peer {
+            address: description.map(|own| own.address.to_string()).unwrap_or_default(),
+            hostname: description.map(|own| own.hostname.to_string()).unwrap_or_default(),
+            uses_tls: description.is_some_and(|own| own.speaks_tls),
+        }
+    });
+    let granted = report.map(|report| report.request);
+    context.order(lease.holder, name, Order::Hold { epoch, successor, granted });
+    if let Some((successor, report)) = lease.successor.zip(report) {
+        context.order(successor, name, Order::Guarantee { epoch, ticket: report.ticket.clone() });
+    }
+}
+
+/// Returns whether a lease has lapsed, or only keeps a writer running that no name or route leads to any more.
+fn is_lost(context: &Context<'_, '_>, own: &Protected<'_>, name: &str, lease: &Lease) -> bool {
+    let Some(successor) = lease.successor.filter(|_| lease.phase == Phase::Held) else {
+        return false;
+    };
+    if context.quiet_ms(lease.holder) < DURATION_MS {
+        return false;
+    }
+    let holder = context.round.view.cluster.agents.get(&lease.holder);
+    match context.status(successor, name) {
+        Some(Status::Guaranteeing { quiet_ms, .. }) if quiet_ms < DURATION_MS => {
+            holder.is_none_or(|agent| agent.unreachable_since.is_some())
+                && context.readiness(own).is_some()
+        }
+        // The successor gets its order only while the holder reports, so it may never have had one.
+        _ => context.responds(successor),
+    }
+}
+
+/// Returns the time after which no container has written with a revoked lease, once that has passed.
+fn expiry(
+    context: &Context<'_, '_>,
+    name: &str,
+    lease: &Lease,
+    (was_held, has_moved): (bool, bool),
+) -> Option<Time> {
+    let released_ms = |agent: AgentId| match context.status(agent, name)? {
+        Status::Released { epoch, quiet_ms } if epoch == lease.epoch => Some(quiet_ms),
+        _ => None,
+    };
+    let (now, own_ms) = (context.round.view.now, context.quiet_ms(lease.holder));
+    if released_ms(lease.holder).is_some() {
+        return Some(now);
+    }
+    let successor = lease.successor.filter(|_| was_held);
+    let quiet_ms = match successor.and_then(released_ms) {
+        _ if planted("SuccessorNotAwaited") => own_ms,
+        Some(other_ms) => own_ms.min(other_ms),
+        // An operator who restores the volumes elsewhere vouches for the grants that nothing can bound.
+        None if has_moved && successor.is_none_or(|agent| !context.responds(agent)) => own_ms,
+        None => 0,
+    };
+    let since_ms = quiet_ms.checked_sub(EXPIRY_MS)?;
+    Some(Time(now.0.saturating_sub(since_ms)))
+}
+
+/// Ends the duties that the state does not give an agent. One that the masters may have lost stays while it is in use.
+pub(super) fn release_others(context: &mut Context<'_, '_>) {
+    let reports = context.reports;
+    for (agent, report) in &reports.agents {
+        for (name, status) in &report.leases {
+            let is_ordered = context.orders.get(agent).is_some_and(|own| own.contains_key(name));
+            let is_obsolete = match (certain(context, name), *status) {
+                (_, Status::Released { .. }) => false,
+                (Some(lease), _) => !lease.phase.is_open() || lease.successor != Some(*agent),
+                (None, Status::Holding { is_used, .. }) => !is_used,
+                (None, Status::Guaranteeing { quiet_ms, .. }) => quiet_ms >= EXPIRY_MS,
+            };
+            if is_obsolete && !is_ordered {
+                context.order(*agent, name, Order::Release { epoch: status.epoch() });
+            }
+        }
+    }
+}

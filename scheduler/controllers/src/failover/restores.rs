@@ -1,0 +1,48 @@
+//! Starts the restore of a unit whose leases have expired, and records when its successor has taken over.
+
+use std::sync::Arc;
+
+use platform_state::backups;
+use platform_state::failover::{Command, Phase};
+use scheduler_core::services;
+use scheduler_core::volumes::failover::{Protected, plan};
+
+use super::context::Context;
+
+/// The minimum time between the starts of two restores of a unit.
+const RETRY_MS: u64 = 60_000;
+
+pub(super) fn advance(context: &mut Context<'_, '_>, own: &Protected<'_>) -> Option<()> {
+    let (state, view) = (context.round.state, context.round.view);
+    let is_fenced = own.leases(state).all(|lease| {
+        matches!(lease.phase, Phase::Expired { .. })
+            && state.restored_at.is_none_or(|at| at <= lease.at)
+            && !context.is_active(lease.holder)
+    });
+    let mut transfers = state.platform.backups.transfers.values();
+    let is_busy = transfers.any(|transfer| {
+        let is_recent = view.now.since_ms(transfer.at) < RETRY_MS
+            && matches!(transfer.source, backups::Source::Backup { .. })
+            && own.leases(state).all(|lease| lease.at < transfer.at);
+        (transfer.phase.is_active() || is_recent) && own.is_in(transfer)
+    });
+    (is_fenced && !is_busy).then_some(())?;
+    let (transfer, failover) = plan(view, &context.reports.units, own, context.readiness(own)?)?;
+    let leases = own.writers.keys().cloned().collect();
+    let commands: [platform_state::Command; 2] = [
+        backups::Command::StartTransfers { transfers: vec![transfer] }.into(),
+        Command::StartFailover { leases, failover: Arc::new(failover) }.into(),
+    ];
+    context.round.commit_together(commands.map(services::Command::Platform));
+    Some(())
+}
+
+pub(super) fn complete(context: &mut Context<'_, '_>) {
+    let platform = &context.round.state.platform;
+    for (number, failover) in &platform.failover.failovers {
+        let phase = platform.backups.transfers.get(number).map(|transfer| &transfer.phase);
+        if failover.completed_at.is_none() && matches!(phase, Some(backups::Phase::Done(_))) {
+            context.round.commit(Command::CompleteFailover { transfer: *number });
+        }
+    }
+}
