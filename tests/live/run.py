@@ -22,6 +22,7 @@ from scenarios import (
     backups_features,
     backups_proof,
     backups_recovery,
+    backups_restores,
     bad_releases,
     batch_queue,
     channel,
@@ -99,6 +100,7 @@ from scenarios import (
     nodes,
     nodes_benchmark,
     nodes_migration,
+    operator_sequences,
     operators,
     outside,
     package,
@@ -230,6 +232,8 @@ SCENARIOS = {
     "backups-conflict": backups.run_conflict,
     "backups-expiry": backups_expiry.run,
     "backups-recovery": backups_recovery.run,
+    "backups-restores": backups_restores.run,
+    "operations": operator_sequences.run,
     "backups-interrupted": backups.run_interrupted,
     "etcd": etcd.run,
     "service-checks": service_checks.run,
@@ -343,6 +347,7 @@ ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
+ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 

@@ -92,6 +92,7 @@ def rows(seed: int) -> list[Row]:
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
+        live("operations", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "patroni"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),

@@ -1,6 +1,6 @@
 //! The data of a move or a restore until it is installed, and the data that it replaces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,15 +16,11 @@ use backup::restic::{Repository, Snapshot};
 use tokio::sync::Semaphore;
 
 use super::host::{Host, RECORDS, SPARSE_FILES, component};
+use super::kept::{self, CONFLICTS, Departure, REPLACED};
 use super::rsync::Pass;
 use super::work::Work;
 use super::{allocation, changes, rsync, users};
 
-const REPLACED: &str = ".replaced";
-/// The copies that restored masters have decided against. Only an operator deletes them.
-const CONFLICTS: &str = ".conflicts";
-/// How long replaced data is retained.
-const RETENTION: Duration = Duration::from_secs(7 * 86_400);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Limits the restores that extract at a time. Those of a whole cluster would otherwise exhaust one host's CPUs and memory.
@@ -52,6 +48,11 @@ impl Arrival {
 
     pub(super) fn record(&self, id: &str) -> io::Result<PathBuf> {
         Ok(self.0.join("data").join(RECORDS).join(component(id)?))
+    }
+
+    /// Returns the data to install for a volume, which no longer exists once it is installed.
+    fn data(&self, host: &Host, id: &str) -> io::Result<PathBuf> {
+        kept::pinned(host, &self.0, id)?.map_or_else(|| self.volume(id), Ok)
     }
 
     fn is_sealed(&self) -> bool {
@@ -122,6 +123,23 @@ pub(super) fn restore(
     arrival.seal()
 }
 
+/// Makes kept copies the data of an arrival.
+pub(super) fn reinstate(
+    host: &Host,
+    name: &str,
+    volumes: &[(orders::Volume, String)],
+) -> io::Result<()> {
+    let arrival = Arrival::open(host, name)?;
+    if arrival.is_sealed() {
+        return Ok(());
+    }
+    for (volume, copy) in volumes {
+        arrival.announce(volume)?;
+        kept::pin(host, (&arrival.0, &arrival.record(&volume.id)?), &volume.id, copy)?;
+    }
+    arrival.seal()
+}
+
 /// Puts the data in place. It continues an attempt that was interrupted at any point.
 pub(super) fn install(
     host: &Host,
@@ -135,9 +153,11 @@ pub(super) fn install(
             "the copied data has disappeared from the agent; run the command again",
         ));
     }
+    let former = departures(host, wanted, REPLACED, Some(name))?;
     mark_before_rename(host, wanted)?;
     let volumes = while_unused(host, wanted, |volume, directory| {
-        let (data, record) = (arrival.volume(&volume.id)?, host.directories.merge_record(volume));
+        let (data, record) =
+            (arrival.data(host, &volume.id)?, host.directories.merge_record(volume));
         if !data.exists() {
             return Ok(());
         }
@@ -149,18 +169,18 @@ pub(super) fn install(
         if !volume.disk.is_work_dirs() {
             return fs::create_dir_all(arrival.0.join(INCOMPLETE).join(&volume.id));
         }
-        set_aside(host, directory, REPLACED)?;
+        set_aside(host, directory, departure(&former, volume)?)?;
         fs::rename(data, directory)
     })?;
     // A PATH or MOUNT disk need not have space for both versions, so its volume is overwritten.
     for (volume, directory) in &volumes {
         let (data, notes) =
-            (arrival.volume(&volume.id)?, arrival.0.join(INCOMPLETE).join(&volume.id));
+            (arrival.data(host, &volume.id)?, arrival.0.join(INCOMPLETE).join(&volume.id));
         if !data.exists() {
             continue;
         }
         if !notes.join("saved").exists() {
-            copy_aside(host, (volume, directory), REPLACED, work)?;
+            copy_aside(host, (volume, directory), departure(&former, volume)?, work)?;
             File::create(notes.join("saved"))?;
             durable_file::sync_filesystem(&notes)?;
         }
@@ -173,6 +193,7 @@ pub(super) fn install(
         fs::rename(data, notes.join("installed"))?;
         durable_file::sync_filesystem(&notes)?;
     }
+    kept::clean_up(host, &arrival.0);
     volumes.iter().try_for_each(|(volume, _)| host.directories.set_lacks_data(volume, false))
 }
 
@@ -183,12 +204,19 @@ pub(super) fn retire(
     work: &Work,
 ) -> io::Result<()> {
     let parent = if may_be_newer { CONFLICTS } else { REPLACED };
+    let former = departures(host, wanted, parent, None)?;
     mark_before_rename(host, wanted)?;
     let volumes = while_unused(host, wanted, |volume, directory| {
-        if volume.disk.is_work_dirs() { set_aside(host, directory, parent) } else { Ok(()) }
+        if volume.disk.is_work_dirs() {
+            set_aside(host, directory, departure(&former, volume)?)
+        } else {
+            Ok(())
+        }
     })?;
     let mut others = volumes.iter().filter(|(it, _)| !it.disk.is_work_dirs());
-    others.try_for_each(|(volume, directory)| copy_aside(host, (volume, directory), parent, work))
+    others.try_for_each(|(volume, directory)| {
+        copy_aside(host, (volume, directory), departure(&former, volume)?, work)
+    })
 }
 
 /// Marks the volumes in the work directory as lacking their data. That waits for the disk, so the state must not be locked.
@@ -224,32 +252,51 @@ fn while_unused(
     Ok(volumes)
 }
 
-/// Retains a copy of a volume on another disk below `parent`.
+/// Describes volumes before they are set aside below `parent`.
+fn departures(
+    host: &Host,
+    wanted: &[orders::Volume],
+    parent: &'static str,
+    arrival: Option<&str>,
+) -> io::Result<BTreeMap<Volume, Departure>> {
+    let volumes = while_unused(host, wanted, |_, _| Ok(()))?.into_iter().map(|(it, _)| it);
+    volumes.map(|it| Departure::of(host, &it, parent, arrival).map(|own| (it, own))).collect()
+}
+
+fn departure<'a>(
+    all: &'a BTreeMap<Volume, Departure>,
+    volume: &Volume,
+) -> io::Result<&'a Departure> {
+    all.get(volume).ok_or_else(|| io::Error::new(io::ErrorKind::WouldBlock, "a volume has changed"))
+}
+
+/// Retains a copy of a volume on another disk.
 fn copy_aside(
     host: &Host,
     (volume, directory): (&Volume, &Path),
-    parent: &str,
+    departure: &Departure,
     work: &Work,
 ) -> io::Result<()> {
-    if fs::read_dir(directory)?.next().is_none() {
+    if !departure.keeps(directory)? {
         return Ok(());
     }
     host.check_space(changes::bytes(directory)?)?;
     work.say("retaining the replaced data");
-    let kept = host.create(&format!("{parent}/{}", uuid::Uuid::new_v4()))?;
+    let kept = departure.create(host)?;
     rsync::copy(directory, &kept.join(&volume.id), Pass::FINAL, &mut || work.check())
         .inspect_err(|_| host.discard(&kept))?;
-    durable_file::sync_filesystem(&kept)
+    durable_file::sync_filesystem(&kept)?;
+    departure.record(&kept);
+    Ok(())
 }
 
-fn set_aside(host: &Host, directory: &Path, parent: &str) -> io::Result<()> {
-    if optional(fs::remove_dir(directory)).is_ok() {
-        return Ok(());
+fn set_aside(host: &Host, directory: &Path, departure: &Departure) -> io::Result<()> {
+    if !departure.keeps(directory)? {
+        return optional(fs::remove_dir(directory)).map(drop);
     }
-    let kept = host
-        .create(&format!("{parent}/{}", uuid::Uuid::new_v4()))?
-        .join(directory.file_name().unwrap_or_default());
-    fs::rename(directory, &kept)?;
+    let kept = departure.create(host)?;
+    departure.record(&kept);
+    fs::rename(directory, kept.join(directory.file_name().unwrap_or_default()))?;
     tracing::info!(kept = %kept.display(), "the replaced data of a volume is retained");
     Ok(())
 }
@@ -270,17 +317,6 @@ pub(super) fn keep_only(host: &Host, names: &BTreeSet<&str>) {
             let parts = fs::read_dir(arrival).into_iter().flatten().flatten();
             let others = parts.filter(|it| it.file_name() != ARRIVAL_ROLES);
             others.for_each(|it| host.discard(&it.path()));
-        }
-    }
-}
-
-/// Deletes the replaced data whose retention has ended.
-pub(super) fn expire(host: &Host) {
-    for entry in fs::read_dir(host.path(REPLACED)).into_iter().flatten().flatten() {
-        let age =
-            entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
-        if age.is_some_and(|it| it > RETENTION) {
-            host.discard(&entry.path());
         }
     }
 }

@@ -7,6 +7,7 @@ mod arrivals;
 mod changes;
 mod fetch;
 mod host;
+mod kept;
 mod pause;
 mod rsync;
 mod snapshot;
@@ -27,8 +28,8 @@ use tokio::task::{JoinHandle, spawn_blocking};
 pub(crate) use self::host::Host;
 use self::work::Work;
 
-/// How often replaced data is checked for its expiry.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
+/// How often the kept copies are checked for their expiry, and listed.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 
 struct Job {
@@ -51,6 +52,7 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
         let cleaned = host.clone();
         let _ = spawn_blocking(move || snapshot::clean_up(&cleaned)).await;
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
+        let (mut inventory, mut reported) = (kept::Inventory::default(), Report::new());
         loop {
             let mut is_busy = jobs.values().any(|it| !it.thread.is_finished());
             if let Some(orders) = &orders {
@@ -58,17 +60,26 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
                 // A new job may finish just after this report, and then needs another.
                 is_busy |= jobs.values().any(|it| !it.thread.is_finished());
                 let ordered = jobs.iter().filter(|(name, _)| orders.contains_key(*name));
-                feed.report(
-                    |all| &mut all.volumes,
-                    &ordered
-                        .map(|(name, job)| (name.clone(), job.work.status()))
-                        .collect::<Report>(),
-                );
+                let report: Report =
+                    ordered.map(|(name, job)| (name.clone(), job.work.status())).collect();
+                // The leader knows the copies that an order has left by the time that it is done.
+                if report != reported {
+                    feed.report(|all| &mut all.kept, &inventory.list(&host));
+                }
+                feed.report(|all| &mut all.volumes, &report);
+                reported = report;
             }
+            if inventory.has_measured() {
+                feed.report(|all| &mut all.kept, &inventory.list(&host));
+            }
+            is_busy |= inventory.is_measuring();
             tokio::select! {
                 Ok(()) = received.changed() => orders.clone_from(&received.borrow_and_update()),
                 () = tokio::time::sleep(REPORT_INTERVAL), if is_busy => {}
-                _ = expiry.tick() => arrivals::expire(&host),
+                _ = expiry.tick() => {
+                    kept::expire(&host);
+                    feed.report(|all| &mut all.kept, &inventory.list(&host));
+                }
             }
         }
     }
@@ -118,6 +129,8 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
         Order::Restore { arrival, volumes, snapshot, repository } => {
             arrivals::restore(host, (arrival, volumes), (repository, snapshot), work)?;
         }
+        Order::Reinstate { arrival, volumes } => arrivals::reinstate(host, arrival, volumes)?,
+        Order::Discard { copy } => work.insist(|| kept::delete(host, copy))?,
         Order::Install { arrival, volumes } => {
             work.insist(|| arrivals::install(host, arrival, volumes, work))?;
         }

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The file in a node's directory that makes its master complete the restore of a cluster. It holds a [`Recovery`].
 pub const RECOVERY_FILE: &str = "recovery.json";
 
+/// The header of an extracted file's response with the time of its backup.
+pub const BACKUP_TIME_HEADER: &str = "mesolith-backup-time";
+
 /// The names of the subjects that are not volumes.
 pub const CLUSTER: &str = "(cluster)";
 pub const VERIFICATION: &str = "(verification)";
@@ -61,6 +64,12 @@ pub struct Selection {
     pub volume: Option<String>,
     /// A restore uses the newest backups up to this time.
     pub at_ms: Option<u64>,
+    /// A restore uses only the backup with this snapshot. It needs no path then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<String>,
+    /// A group whose volumes of the same names receive the data, instead of those of the group `path`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub into: Option<String>,
     /// Whether a restore uses the backups from just before the deployment that a rollback of the group undoes.
     pub before_release: bool,
     /// Whether a restore leaves the volumes of connected agents as they are.
@@ -106,6 +115,8 @@ pub struct Overview {
     /// The backups of volumes, oldest first.
     pub backups: Vec<Backup>,
     pub transfers: Vec<Transfer>,
+    /// The latest drill of each volume that has had one, oldest first.
+    pub drills: Vec<Drill>,
     /// The services that no restore can start, because an absent host may have data that no backup has. Each has its remedy.
     pub unrestorable: Vec<String>,
 }
@@ -141,6 +152,19 @@ pub struct Backup {
     pub volumes: Vec<String>,
 }
 
+/// The trial extraction of a volume's backup.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "BackupDrill")]
+pub struct Drill {
+    pub volume: String,
+    /// When it began.
+    pub at_ms: u64,
+    pub backup_ms: u64,
+    pub host: String,
+    pub failure: Option<String>,
+}
+
 /// A move or a restore.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -152,6 +176,8 @@ pub struct Transfer {
     pub volumes: Vec<String>,
     /// The time of the backup that a restore uses.
     pub backup_ms: Option<u64>,
+    /// When the copy that it puts back was set aside.
+    pub kept_ms: Option<u64>,
     /// The host of the target.
     pub host: Option<String>,
     /// `waiting`, `copying`, `stopping`, `installing`, `done` or `failed`.

@@ -5,6 +5,7 @@
 
 pub mod api;
 pub mod credentials;
+pub mod kept;
 pub mod orders;
 mod pipe;
 pub mod program;

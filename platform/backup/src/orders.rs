@@ -50,6 +50,10 @@ pub enum Order {
         snapshot: Snapshot,
         repository: Repository,
     },
+    /// Makes kept copies the data of an arrival. Each volume has the id of its copy.
+    Reinstate { arrival: String, volumes: Vec<(Volume, String)> },
+    /// Deletes a kept copy.
+    Discard { copy: String },
     /// Puts the data in place, and sets aside what it replaces.
     Install { arrival: String, volumes: Vec<Volume> },
     /// Sets aside former copies, before they are destroyed. They do not expire if they may be newer than the owner's.
@@ -62,8 +66,12 @@ impl Order {
         match self {
             Self::Fetch { arrival, .. }
             | Self::Restore { arrival, .. }
+            | Self::Reinstate { arrival, .. }
             | Self::Install { arrival, .. } => Some(arrival),
-            Self::Backup { .. } | Self::Serve { .. } | Self::Retire { .. } => None,
+            Self::Backup { .. }
+            | Self::Serve { .. }
+            | Self::Discard { .. }
+            | Self::Retire { .. } => None,
         }
     }
 }

@@ -3,6 +3,8 @@
 //! `cluster` has the journal, the keys and the pushed images, and only masters can open it. `volumes` has a password that is
 //! derived from the recovery key, so that agents do not learn that key.
 
+pub mod files;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};

@@ -42,6 +42,8 @@ reports! {
     volumes: backup::orders::Report,
     /// The leases that the agent holds or renews.
     leases: task_lease::Report,
+    /// The copies of volumes that the agent has set aside.
+    kept: backup::kept::Report,
     /// The memory that each namespace uses.
     memory: task_usage::Report,
     /// The disk space that each namespace uses.

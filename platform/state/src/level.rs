@@ -34,6 +34,18 @@ impl Event {
                 let cause = "failover requires feature level 7; finish upgrading the masters";
                 return Err(Rejection::Conflict(cause.into()));
             }
+            Self::Restores(_) => {
+                let cause =
+                    "drills and kept copies require feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
+            Self::Backups(crate::backups::Event::TransferStarted { transfer, .. })
+                if matches!(transfer.source, crate::backups::Source::Kept { .. }) =>
+            {
+                let cause =
+                    "restoring a kept copy requires feature level 7; finish upgrading the masters";
+                return Err(Rejection::Conflict(cause.into()));
+            }
             Self::Projects(_) => {
                 let cause =
                     "a project's record requires feature level 7; finish upgrading the masters";

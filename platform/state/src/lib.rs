@@ -21,6 +21,7 @@ pub mod nodes;
 pub mod people;
 pub mod projects;
 mod rejection;
+pub mod restores;
 mod sealed;
 pub mod secrets;
 mod subjects;

@@ -5,7 +5,7 @@ use statemachine::Time;
 
 use crate::{
     Facts, Rejection, audit, backups, conditions, failover, images, ingress, logs, namespaces,
-    network, nodes, people, projects, secrets, usage, webhooks,
+    network, nodes, people, projects, restores, secrets, usage, webhooks,
 };
 
 macro_rules! subjects {
@@ -116,6 +116,7 @@ subjects! {
     Usage: usage,
     Webhooks: webhooks,
     Conditions: conditions,
+    Restores: restores,
     Backups: backups,
     Failover: failover
 }
@@ -166,6 +167,12 @@ impl AsRef<logs::State> for State {
 impl AsRef<projects::State> for State {
     fn as_ref(&self) -> &projects::State {
         &self.projects
+    }
+}
+
+impl AsRef<restores::State> for State {
+    fn as_ref(&self) -> &restores::State {
+        &self.restores
     }
 }
 

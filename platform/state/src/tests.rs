@@ -19,6 +19,7 @@ const SAMPLES: &str = concat!(
     include_str!("conditions/golden.txt"),
     include_str!("logs/golden.txt"),
     include_str!("projects/golden.txt"),
+    include_str!("restores/golden.txt"),
     include_str!("usage/golden.txt"),
     include_str!("webhooks/golden.txt"),
     include_str!("backups/golden.txt"),

@@ -42,15 +42,21 @@ impl Hosts {
                     _ if env.now < repository.stalled_until || env.rng.chance(400) => {
                         AgentStatus::Running("copying".into())
                     }
-                    (_, AgentOrder::Backup { .. } | AgentOrder::Restore { .. })
-                        if env.now < repository.failing_until =>
-                    {
+                    (
+                        _,
+                        AgentOrder::Backup { .. }
+                        | AgentOrder::Restore { .. }
+                        | AgentOrder::Drill { .. },
+                    ) if env.now < repository.failing_until => {
                         AgentStatus::Failed("the storage is unavailable".into())
                     }
                     (_, AgentOrder::Backup { .. }) => {
                         AgentStatus::Done(Some(repository.store(&policy.repository)))
                     }
-                    (_, AgentOrder::Restore { snapshot, .. }) if !repository.has(&snapshot.id) => {
+                    (
+                        _,
+                        AgentOrder::Restore { snapshot, .. } | AgentOrder::Drill { snapshot, .. },
+                    ) if !repository.has(&snapshot.id) => {
                         AgentStatus::Failed("no such snapshot".into())
                     }
                     _ => AgentStatus::Done(None),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use platform_state::Sealed;
 use platform_state::backups::{Command, Phase, Policy};
+use platform_state::restores;
 use scheduler_core::services;
 use scheduler_core::volumes::transfers::plan_restore;
 use scheduler_core::volumes::units::units;
@@ -40,7 +41,13 @@ pub fn change(change: BackupChange, quorum: &Quorum, env: &mut Environment) {
                 env,
             );
         }
-        BackupChange::Request => send(Command::RequestBackup { path: "".into() }, quorum, env),
+        BackupChange::Request => {
+            send(Command::RequestBackup { path: "".into() }, quorum, env);
+            // After the faults, drills would keep delaying the deletions that the run waits for.
+            if !env.healed {
+                send(restores::Command::RequestDrill { path: "".into() }, quorum, env);
+            }
+        }
         BackupChange::Restore => {
             let (mut transfers, _) = plan_restore(
                 state,
@@ -74,7 +81,7 @@ pub fn tick(quorum: &Quorum, env: &mut Environment) {
     }
 }
 
-fn send(command: Command, quorum: &Quorum, env: &Environment) {
+fn send(command: impl Into<platform_state::Command>, quorum: &Quorum, env: &Environment) {
     if let Some(leader) = quorum.leader() {
         leader.administer(services::Command::Platform(command.into()), None, env);
     }

@@ -98,7 +98,7 @@ impl Repository {
         let missing = missing.or_else(|| {
             state.active().find_map(|(_, transfer)| match &transfer.source {
                 Source::Backup { snapshot, .. } => stored(snapshot).is_none().then_some(snapshot),
-                Source::Agent(_) => None,
+                Source::Agent(_) | Source::Kept { .. } => None,
             })
         });
         require(missing.is_none(), "a listed backup is in the repository", || {

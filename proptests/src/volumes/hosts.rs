@@ -186,6 +186,7 @@ impl Host {
     ) -> Progress {
         let source = match &transfer.source {
             Source::Agent(_) => disk,
+            Source::Kept { .. } => None,
             Source::Backup { snapshot, .. } => ledger.snapshots.get(snapshot),
         };
         let read = transfer

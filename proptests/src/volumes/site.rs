@@ -153,7 +153,7 @@ impl Site {
                         Source::Agent(source) => {
                             connected(&self.hosts, source).map(|it| it.volumes.clone())
                         }
-                        Source::Backup { .. } => None,
+                        Source::Backup { .. } | Source::Kept { .. } => None,
                     };
                     self.hosts[host].copy((*number, &**transfer), disk.as_ref(), &self.ledger)
                 }

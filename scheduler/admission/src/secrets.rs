@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use platform_state::namespaces::prefix_of;
 use platform_state::secrets::{self, FILE_BYTES_MAX, folder};
 use protocol::access::{Action, Rights};
 use scheduler_core::model::{Spec, project_of_job};
@@ -79,10 +80,18 @@ pub fn check_references(
                 let released = state
                     .releases_of(it.id.parent().as_ref())
                     .filter_map(|release| release.content.services.get(&it.id));
+                // A copy of a project mounts the files of the original, which a colleague may have uploaded.
+                let namespace = prefix_of(it.id.as_str());
+                let may_copy = service.is_none() && context.permissions.is_operator_of(namespace);
+                let originals = state.services.values().take_while(|_| may_copy).filter(|other| {
+                    prefix_of(other.id.as_str()) == namespace
+                        && other.id.segments().last() == it.id.segments().last()
+                });
+                let originals = originals.map(|other| &*other.current.spec);
                 check_files(
                     context,
                     &it.spec,
-                    earlier.chain(released).map(|it| &*it.spec),
+                    earlier.chain(released).map(|it| &*it.spec).chain(originals),
                     is_dry_run && it.restores.is_none(),
                 )
             })

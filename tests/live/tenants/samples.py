@@ -307,6 +307,11 @@ admin    DELETE /api/backups/settings
 admin    POST   /api/backups/requests {}
 operator POST   /api/backups/requests {"path": "zebra"}
 operator POST   /api/backups/restores {"path": "zebra"}
+member   GET    /api/backups/files?volume=/zebra/data&file=a
+admin    POST   /api/backups/drills {}
+member   GET    /api/backups/copies
+operator POST   /api/backups/reinstatements {"path": "zebra"}
+member   DELETE /api/backups/copies/00000000
 admin    POST   /api/backups/moves {"host": "none"}
 member   DELETE /api/backups/transfers/1
 member   GET    /ui/api/network

@@ -27,6 +27,22 @@ impl Leader {
         }
         Ok(BodyReader { body: response.into_body(), chunk: Bytes::new() })
     }
+
+    /// Like [`Self::backup`], for files of a volume's backup. Also returns the time of that backup.
+    pub(crate) async fn backup_files(
+        &self,
+        request: &routes::Request,
+    ) -> anyhow::Result<(impl Read + use<>, u64)> {
+        let headers = [("accept", routes::types::PROBLEM_JSON)];
+        let (address, response) =
+            self.request((http::Method::GET, &request.target()), &headers, &[]).await?;
+        let time = response.headers().get(backup::api::BACKUP_TIME_HEADER);
+        let Some(at_ms) = time.and_then(|it| it.to_str().ok()?.parse().ok()) else {
+            super::typed::accepted(&address, response).await?;
+            anyhow::bail!("{address} has not named the backup; send the request to the leader");
+        };
+        Ok((BodyReader { body: response.into_body(), chunk: Bytes::new() }, at_ms))
+    }
 }
 
 /// Reads a response body from a blocking thread.

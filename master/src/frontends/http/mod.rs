@@ -1,5 +1,6 @@
 //! HTTP routing, authentication and response handling shared by all front ends.
 
+pub(crate) mod archive;
 pub(crate) mod audit;
 pub(crate) mod body;
 pub(crate) mod call;

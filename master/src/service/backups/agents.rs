@@ -1,10 +1,11 @@
 //! Converts between the controller's orders and the agents' messages, which also carry secrets and tickets.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use backup::orders::{Order, Source, Status, Volume};
 use backup::restic::{self, Repository};
-use controllers::backups::{AgentOrder, AgentStatus, Assignments, Peer};
+use controllers::backups::{AgentOrder, AgentStatus, Assignments, Peer, Snapshot};
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Session};
 
@@ -59,18 +60,23 @@ fn message(order: AgentOrder, repository: Option<Repository>) -> Option<Order> {
             Order::Fetch { arrival, volumes: named(volumes), source, is_final }
         }
         AgentOrder::Restore { arrival, volumes, snapshot } => {
-            let mut repository = repository?;
-            repository.is_read_only = true;
-            let volumes = volumes
-                .iter()
-                .filter_map(|(volume, id)| Some((volume_of(volume)?, id.to_string())));
-            let snapshot = restic::Snapshot {
-                id: snapshot.id.to_string(),
-                bytes: snapshot.bytes,
-                delay_ms: 0,
-            };
-            Order::Restore { arrival, volumes: volumes.collect(), snapshot, repository }
+            extraction(arrival, paired(&volumes), &snapshot, repository?)
         }
+        AgentOrder::Drill { arrival, volumes, snapshot } => {
+            // No agent has volumes of these names, so the extraction concerns none of its own.
+            let named = volumes.iter().enumerate().map(|(position, saved)| {
+                (
+                    Volume { role: "drill".into(), id: format!("{arrival}-{position}") },
+                    saved.to_string(),
+                )
+            });
+            let volumes = named.collect();
+            extraction(arrival, volumes, &snapshot, repository?)
+        }
+        AgentOrder::Reinstate { arrival, volumes } => {
+            Order::Reinstate { arrival, volumes: paired(&volumes) }
+        }
+        AgentOrder::Discard { copy } => Order::Discard { copy: copy.to_string() },
         AgentOrder::Install { arrival, volumes } => {
             Order::Install { arrival, volumes: named(volumes) }
         }
@@ -78,6 +84,22 @@ fn message(order: AgentOrder, repository: Option<Repository>) -> Option<Order> {
             Order::Retire { volumes: named(volumes), may_be_newer }
         }
     })
+}
+
+fn paired(volumes: &[(Resource, Arc<str>)]) -> Vec<(Volume, String)> {
+    volumes.iter().filter_map(|(volume, id)| Some((volume_of(volume)?, id.to_string()))).collect()
+}
+
+fn extraction(
+    arrival: String,
+    volumes: Vec<(Volume, String)>,
+    snapshot: &Snapshot,
+    mut repository: Repository,
+) -> Order {
+    repository.is_read_only = true;
+    let snapshot =
+        restic::Snapshot { id: snapshot.id.to_string(), bytes: snapshot.bytes, delay_ms: 0 };
+    Order::Restore { arrival, volumes, snapshot, repository }
 }
 
 fn ticket(session: Session, arrival: &str) -> String {

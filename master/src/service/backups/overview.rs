@@ -35,6 +35,7 @@ pub(crate) fn transfer(
         at_ms: transfer.at.0,
         volumes: transfer.volumes.iter().map(|(it, _)| it.describe()).collect(),
         backup_ms: if let Source::Backup { at, .. } = transfer.source { Some(at.0) } else { None },
+        kept_ms: if let Source::Kept { at } = transfer.source { Some(at.0) } else { None },
         host: hostname(cluster, transfer.phase.target()),
         phase: transfer.phase.name().to_owned(),
         detail: if let Phase::Failed(cause) = &transfer.phase {
@@ -126,6 +127,31 @@ pub(crate) fn subjects(
     subjects
 }
 
+/// Lists the latest drills of the existing volumes that `is_shown` selects.
+fn drills(
+    master: &Master,
+    context: Context<'_>,
+    is_shown: impl Fn(&Volume, Time) -> bool,
+) -> Vec<api::Drill> {
+    let (state, mut found) = (&context.state.platform.restores, Vec::new());
+    for unit in &*volume_units(master, context.state, context.view.cluster) {
+        let protected =
+            unit.parts.iter().filter(|part| !state.drills.is_empty() && !unit.is_excluded(part));
+        for volume in protected.flat_map(Part::volumes) {
+            let drill = state.drills.get(&*volume.key()).filter(|it| is_shown(&volume, it.at));
+            found.extend(drill.map(|drill| api::Drill {
+                volume: volume.describe(),
+                at_ms: drill.at.0,
+                backup_ms: drill.backup_at.0,
+                host: drill.host.to_string(),
+                failure: drill.failure.as_deref().map(str::to_owned),
+            }));
+        }
+    }
+    found.sort_by_key(|it| it.at_ms);
+    found
+}
+
 /// Describes what is under `path`, or everything for the empty path.
 pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Overview {
     let (state, assignments) =
@@ -170,6 +196,7 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         }),
         backups: backups.collect(),
         transfers: transfers.map(describe).collect(),
+        drills: drills(master, context, is_shown),
         unrestorable: unreported_data(context.state, path)
             .filter(|(service, _)| may_view(service.as_str()))
             .map(|(service, hold)| format!("{service}: {}", hold.describe(context.view)))

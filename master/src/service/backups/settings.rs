@@ -45,6 +45,11 @@ pub(super) fn repositories(master: &Master, policy: &Policy) -> Result<Repositor
     Ok(Repositories::at(&policy.repository, &secrets(master, policy)?))
 }
 
+/// Opens the repository of the volumes for reading.
+pub(crate) fn volumes(master: &Master, policy: &Policy) -> Result<Repository, String> {
+    Ok(Repository { is_read_only: true, ..repositories(master, policy)?.volumes })
+}
+
 /// Returns a text that changes with the location or the secrets, but not when those are sealed again.
 pub(super) fn fingerprint(master: &Master, state: &State) -> Result<String, String> {
     let policy = state.policy.as_ref().ok_or("backups are off")?;

@@ -9,6 +9,7 @@ import { link, type Params, route } from "../router";
 import type { Ability, Page, Sample, Task } from "../types";
 import { AgentPage, Agents } from "./agents";
 import { ApplicationPage, Applications } from "./applications";
+import { Backups } from "./backups";
 import { ComposePage, EditApplication } from "./compose";
 import { CreateJob, CreateService } from "./create";
 import { DeploymentPage } from "./deployment";
@@ -58,6 +59,7 @@ export const PAGES: { id: string; name: string; group?: string; needs?: Ability;
   },
   { id: "queue", name: "Queue", icon: "M2 3.5h12M2 8h9M2 12.5h6", view: () => <Queue /> },
   { id: "secrets", name: "Secrets", icon: "M3 7h10v7H3zM5 7V5a3 3 0 016 0v2M8 10v1.5", view: () => <Secrets /> },
+  { id: "backups", name: "Backups", icon: "M2 2.5h12v3H2zM3 5.5v8h10v-8M6.5 8.5h3", view: () => <Backups /> },
   { id: "members", name: "Members", icon: "M8 2a3 3 0 100 6 3 3 0 000-6zM2.5 14c0-5 11-5 11 0", view: () => <Members /> },
   {
     id: "frameworks",

@@ -18,6 +18,8 @@ variants!(orders::Order => VolumeOrder in volume_order {
     Serve { volumes, ticket },
     Fetch { arrival, volumes, source, is_final },
     Restore { arrival, volumes, snapshot, repository },
+    Reinstate { arrival, volumes },
+    Discard { copy },
     Install { arrival, volumes },
     Retire { volumes, may_be_newer },
 });

@@ -28,6 +28,7 @@ kinds!(
     ingress,
     volumes,
     leases,
+    kept,
     memory,
     disk,
     log_shipping,
@@ -55,6 +56,8 @@ fields!(ingress::config::Version => IngressVersion { term, serial });
 fields!(ingress::report::Tally => Tally { epoch, traffic });
 fields!(ingress::report::Traffic => Traffic { responses, latencies, latency_sum_us });
 
+entries!(backup::kept::Report => KeptReport);
+fields!(backup::kept::Reported => KeptCopy { volume, role, arrival, is_intact, kept_ms, expires_ms, bytes });
 entries!(backup::orders::Report => VolumeReport);
 variants!(backup::orders::Status => VolumeStatus in volume_status { Running(progress), Done(snapshot), Failed(cause) });
 

@@ -162,3 +162,31 @@ fn only_the_typed_dialect_has_the_measurements_of_services() {
         assert_eq!(received.expect("valid"), expected);
     }
 }
+
+#[test]
+fn the_typed_dialect_carries_kept_copies_and_their_orders() {
+    use backup::orders::{Order, Volume};
+    let copy = backup::kept::Reported {
+        volume: "db".into(),
+        role: Some("shop".into()),
+        arrival: None,
+        is_intact: true,
+        kept_ms: 1,
+        expires_ms: Some(2),
+        bytes: Some(0),
+    };
+    let reports = Reports { kept: Some([("a".into(), copy)].into()), ..Reports::default() };
+    let received =
+        Dialect::Typed.decode_reports(Dialect::Typed.encode_reports(reports.clone()).into());
+    assert_eq!(received.expect("valid"), reports);
+    let volumes = vec![(Volume { role: "shop".into(), id: "db".into() }, "a".into())];
+    let orders = [
+        ("1".to_owned(), Order::Reinstate { arrival: "1-2".into(), volumes }),
+        ("2".to_owned(), Order::Discard { copy: "a".into() }),
+    ];
+    let volume_orders = Some(orders.into());
+    let update = Update { change: network::feed::Change::default(), volume_orders };
+    let received =
+        Dialect::Typed.decode_update(Dialect::Typed.encode_update(update.clone()).into());
+    assert_eq!(received.expect("valid"), Some(update));
+}

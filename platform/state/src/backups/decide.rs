@@ -164,7 +164,7 @@ fn start(state: &State, now: Time, transfers: &[Transfer]) -> Result<Vec<Event>,
                 continue;
             };
             let is_covered = other.volumes.iter().all(|(it, _)| transfer.has(it));
-            if matches!(transfer.source, super::Source::Agent(_)) || !is_covered {
+            if !matches!(transfer.source, super::Source::Backup { .. }) || !is_covered {
                 return Err(Rejection::Conflict(format!(
                     "{} is being moved or restored; see `mesolith backup status`",
                     volume.describe()

@@ -135,6 +135,7 @@ impl Event {
                 let source = match &transfer.source {
                     Source::Agent(agent) => ("agent_number", agent.0.to_string()),
                     Source::Backup { snapshot, .. } => ("snapshot", snapshot.to_string()),
+                    Source::Kept { at } => ("kept_at", at.0.to_string()),
                 };
                 vec![
                     ("transfer", number.to_string()),

@@ -128,7 +128,15 @@ pub struct Transfer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     Agent(AgentId),
-    Backup { snapshot: Arc<str>, at: Time, bytes: u64 },
+    Backup {
+        snapshot: Arc<str>,
+        at: Time,
+        bytes: u64,
+    },
+    /// Copies that the target has kept since this time. A volume's id at the source is that of its copy. Requires feature level 7.
+    Kept {
+        at: Time,
+    },
 }
 
 /// The progress of a transfer, with its target.
@@ -216,6 +224,11 @@ pub fn is_any_under<'a>(mut ids: impl Iterator<Item = &'a Arc<str>>, path: &str)
 }
 
 impl Transfer {
+    /// Names the directory in which the data of the transfer with this number waits for its installation.
+    pub fn arrival(&self, number: u64) -> String {
+        format!("{number}-{}", self.at.0)
+    }
+
     /// Returns whether it has a volume of the reservation with these labels.
     pub fn includes(&self, labels: &[u8]) -> bool {
         self.volumes.iter().any(|(it, _)| it.labels() == labels)

@@ -75,6 +75,7 @@ codes! {
     ROLLBACK_INCOMPLETE = "rollback-incomplete", "group", Members, State;
     BACKUPS_OFF = "backups-off", "group", Members, State;
     BACKUP_OVERDUE = "backup-overdue", "backup", Members, State;
+    DRILL_FAILED = "drill-failed", "backup", Members, State;
     IMAGE_UNAVAILABLE = "image-unavailable", "image", Members, Collected;
     WEBHOOK_FAILING = "webhook-failing", "webhook", Members, State;
 }

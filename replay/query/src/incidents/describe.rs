@@ -292,6 +292,12 @@ impl Draft {
                 _,
             ) if self.incident.object != "cluster" => match &transfer.source {
                 backups::Source::Agent(_) => self.set("change", "began to move its volumes"),
+                backups::Source::Kept { at } => {
+                    self.set(
+                        "change",
+                        &format!("began to restore the copy of {}", time_text(at.0)),
+                    );
+                }
                 backups::Source::Backup { at, .. } => {
                     self.set(
                         "change",

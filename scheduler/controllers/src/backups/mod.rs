@@ -2,6 +2,8 @@
 
 mod cluster;
 mod context;
+mod discards;
+mod drills;
 mod maintenance;
 mod orders;
 mod recovery;
@@ -28,6 +30,7 @@ pub struct Backups {
     transfers: driver::Driver,
     volumes: volumes::Attempts,
     cluster: cluster::ClusterBackup,
+    drills: drills::Drills,
     maintenance: maintenance::Maintenance,
 }
 
@@ -52,7 +55,11 @@ impl Controller for Backups {
         let may_start = !self.maintenance.locks_repository();
         self.volumes.advance(&mut context, may_start);
         self.cluster.advance(&mut context, may_start, self.volumes.is_idle());
-        self.maintenance.advance(&mut context, self.volumes.is_idle() && self.cluster.is_idle());
+        discards::advance(&mut context);
+        // A drill takes no lock, so no deletion may start during one.
+        self.drills.advance(&mut context, may_start);
+        let is_idle = self.volumes.is_idle() && self.cluster.is_idle() && self.drills.is_idle();
+        self.maintenance.advance(&mut context, is_idle);
         if let Some(next) = context.state.next_due(context.now) {
             context.round.is_due(next);
         }

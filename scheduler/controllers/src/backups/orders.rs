@@ -102,6 +102,12 @@ pub enum AgentOrder {
     Fetch { arrival: String, volumes: Vec<Resource>, source: Peer, is_final: bool },
     /// Extracts a backup. Each volume has its id in the backup.
     Restore { arrival: String, volumes: Vec<(Resource, Arc<str>)>, snapshot: Snapshot },
+    /// Extracts a backup that must have the volumes with these ids, and never installs it.
+    Drill { arrival: String, volumes: Vec<Arc<str>>, snapshot: Snapshot },
+    /// Makes kept copies the data of an arrival. Each volume has the id of its copy.
+    Reinstate { arrival: String, volumes: Vec<(Resource, Arc<str>)> },
+    /// Deletes a kept copy.
+    Discard { copy: Arc<str> },
     /// Puts the data in place.
     Install { arrival: String, volumes: Vec<Resource> },
     /// Sets aside former copies.

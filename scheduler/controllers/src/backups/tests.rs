@@ -310,3 +310,58 @@ fn restored_masters_stop_listing_deleted_backups_except_the_newest() {
         assert!(!site.rig.orders.values().any(is_listing));
     }
 }
+
+impl Site {
+    /// Returns a site with one backup, and no further work within a week.
+    fn saved() -> Self {
+        let mut site = Self::at_level(FeatureLevel::LATEST);
+        let (interval_ms, retention_ms) = (u64::MAX / 4, u64::MAX / 4);
+        let policy = Arc::new(Policy { interval_ms, retention_ms, ..Policy::clone(&policy("/a")) });
+        site.rig.request(Command::ConfigureBackups { policy, is_copy: false });
+        site.work(|_| false);
+        site
+    }
+
+    fn drill(&mut self) -> Option<String> {
+        let orders = self.settle().orders.remove(&AGENT)?;
+        orders.into_iter().find(|it| matches!(it.1, super::AgentOrder::Drill { .. })).map(|it| it.0)
+    }
+
+    /// Ends the running drill, and returns whether its recorded result is a failure.
+    fn end_drill(&mut self, status: AgentStatus) -> bool {
+        self.statuses = [(self.drill().expect("a drill"), status)].into();
+        assert_eq!(self.drill(), None);
+        let drills = &self.rig.harness.state().platform.restores.drills;
+        drills.values().next().expect("a result").failure.is_some()
+    }
+}
+
+#[test]
+fn a_drill_runs_daily_and_sooner_after_a_failure() {
+    let mut site = Site::saved();
+    for (delay_ms, status, fails) in [
+        (super::drills::FIRST_DELAY_MS, AgentStatus::Done(None), false),
+        (super::drills::INTERVAL_MS, AgentStatus::Failed("corrupt".into()), true),
+        (super::drills::RETRY_MS, AgentStatus::Done(None), false),
+    ] {
+        site.rig.pass_ms(delay_ms - MINUTE_MS);
+        assert_eq!(site.drill(), None);
+        site.rig.pass_ms(MINUTE_MS);
+        assert_eq!(site.end_drill(status), fails);
+    }
+}
+
+#[test]
+fn the_next_leader_repeats_a_requested_drill_and_a_silent_agent_fails_it() {
+    let mut site = Site::saved();
+    site.rig.request(platform_state::restores::Command::RequestDrill { path: "".into() });
+    let first = site.drill().expect("a drill");
+    site.rig.fail_over();
+    site.rig.pass_ms(1);
+    site.statuses = [(first.clone(), AgentStatus::Done(None))].into();
+    assert!(site.drill().is_some_and(|second| second != first));
+    site.rig.pass_ms(MINUTE_MS);
+    assert_eq!(site.drill(), None);
+    let drills = &site.rig.harness.state().platform.restores.drills;
+    assert_eq!(drills.values().filter(|drill| drill.failure.is_some()).count(), 1);
+}

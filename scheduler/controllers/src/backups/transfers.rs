@@ -32,7 +32,7 @@ impl Agents for Context<'_, '_> {
         (number, transfer): (u64, &Transfer),
         work: Work,
     ) -> Progress {
-        let arrival = format!("{number}-{}", transfer.at.0);
+        let arrival = transfer.arrival(number);
         let volumes: Vec<_> =
             transfer.volumes.iter().map(|(volume, _)| volume.resource.clone()).collect();
         let (name, order) = match &transfer.source {
@@ -57,6 +57,11 @@ impl Agents for Context<'_, '_> {
                     name(if is_final { "finish" } else { "fetch" }),
                     AgentOrder::Fetch { arrival, volumes, source, is_final },
                 )
+            }
+            Source::Kept { .. } => {
+                let copies = transfer.volumes.iter().map(|(_, id)| id.clone());
+                let volumes = volumes.into_iter().zip(copies).collect();
+                (format!("reinstate-{arrival}"), AgentOrder::Reinstate { arrival, volumes })
             }
             Source::Backup { snapshot, bytes, .. } => {
                 if let Err(cause) = &self.reports.access {

@@ -60,8 +60,22 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
         Some(policy) if policy.is_rehearsal => {}
         Some(policy) if !policy.is_paused => {
             overdue(state, view, &parts, findings);
+            failed_drills(state, &parts, findings);
         }
         _ => unprotected(&parts, findings),
+    }
+}
+
+fn failed_drills(state: &State, parts: &[&Part], findings: &mut Findings) {
+    let drills = &state.platform.restores.drills;
+    if drills.values().all(|drill| drill.failure.is_none()) {
+        return;
+    }
+    for volume in parts.iter().flat_map(|part| part.volumes()) {
+        let Some(drill) = drills.get(&*volume.key()) else { continue };
+        let Some(cause) = &drill.failure else { continue };
+        let cause = format!("{} cannot extract its backup: {cause}", drill.host);
+        findings.add(Code::DRILL_FAILED.of(&volume.describe(), &cause).owned_by(&volume.owner));
     }
 }
 

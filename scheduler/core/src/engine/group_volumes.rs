@@ -18,7 +18,7 @@ use crate::placement::{
     without_overuse,
 };
 use crate::queue::eventual_copies;
-use crate::services::volume_owner;
+use crate::services::{Rejection, volume_owner};
 use crate::volumes::group::{agent_of, companions, group_of, missing, records, users};
 use crate::volumes::members::member_agents;
 use crate::volumes::{group_volume_on, site};
@@ -40,6 +40,29 @@ impl Step<'_> {
         }
         let recheck = demand.site.as_ref().map(|_| self.now().after_ms(RECHECK_MS));
         (Some(demand).filter(|it| !is_undecided(it)), recheck)
+    }
+
+    /// Creates the volumes of a group's services where their instances would, so that a restore can fill them first.
+    pub(super) fn provide_in_advance(&mut self, group: &str) -> Result<(), Rejection> {
+        let is_own = |id: &Path| id.parent().is_some_and(|parent| parent.as_str() == group);
+        let own =
+            self.scheduler.state.services.values().filter(|it| is_own(&it.id) && !it.is_removed);
+        for service in own.cloned().collect::<Vec<_>>() {
+            let (spec, author) = (&*service.current.spec, service.current.author.as_ref());
+            let mut demand = Demand::new(spec.needs.clone(), spec.priority, 1);
+            demand.requirements = crate::placement::Requirement::of(spec);
+            demand.require_network(&self.scheduler.state, &spec.template);
+            demand.site = site(&self.scheduler.state, self.host.view(), spec);
+            self.provide_volumes((spec, author), demand);
+            let cause = match site(&self.scheduler.state, self.host.view(), spec) {
+                Some(Site::Nowhere(cause)) => cause.to_string(),
+                Some(Site::Undecided { .. }) => "no agent suits it".to_owned(),
+                _ => continue,
+            };
+            let id = &service.id;
+            return Err(Rejection::Conflict(format!("cannot create the volumes of {id}: {cause}")));
+        }
+        Ok(())
     }
 
     /// Plans the users of a group's volumes again, so that none is launched on a volume that was just discarded.

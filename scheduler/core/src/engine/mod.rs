@@ -185,6 +185,12 @@ impl Scheduler {
         if let Command::Platform(platform_state::Command::Backups(command)) = command {
             step.prepare_transfer(command)?;
         }
+        if let Command::Platform(platform_state::Command::Restores(
+            platform_state::restores::Command::ProvideVolumes { group },
+        )) = command
+        {
+            step.provide_in_advance(group)?;
+        }
         if let Command::Adopt(adoption) = command {
             step.adopt(adoption.framework, &decision.events)?;
         } else if matches!(command, Command::ConfirmRestore) {

@@ -80,7 +80,7 @@ pub(super) fn restores(harness: &Harness, path: &str) -> Vec<Transfer> {
 pub(super) fn snapshots(transfers: &[Transfer]) -> Vec<&str> {
     let sources = transfers.iter().map(|it| match &it.source {
         Source::Backup { snapshot, .. } => &**snapshot,
-        Source::Agent(_) => "",
+        Source::Agent(_) | Source::Kept { .. } => "",
     });
     sources.collect()
 }

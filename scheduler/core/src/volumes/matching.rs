@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use platform_state::backups::{Backup, Volume};
+use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
+use statemachine::Time;
 use task_preparation::replica::ANONYMOUS_SUFFIX;
 
 use super::units::{Part, Unit};
@@ -105,6 +106,41 @@ pub(super) fn newest<'a>(
             found.push((*backup, pairs));
         }
         seen.extend(saved);
+    }
+    found
+}
+
+/// Lists the volumes of planned restores that were created again, each with the time of its predecessor's newest backup
+/// after `since`. The first backups of such a volume are empty, so either could be meant. An earlier restore has settled that
+/// for the backups that followed it.
+pub fn recreated(
+    state: &State,
+    units: &[Unit],
+    planned: &[Transfer],
+    since: Time,
+) -> Vec<(String, Time)> {
+    let (backups, mut found) = (&state.platform.backups, Vec::new());
+    for transfer in planned {
+        let Source::Backup { at, .. } = transfer.source else { continue };
+        let is_settled = |volume: &Volume| {
+            backups.transfers.values().any(|it| {
+                matches!((&it.source, &it.phase), (Source::Backup { .. }, Phase::Done(_)))
+                    && it.at < at
+                    && it.has(volume)
+            })
+        };
+        let own = transfer.volumes.iter().filter(|(it, saved)| it.id() == &**saved);
+        for (volume, _) in own.filter(|(it, _)| !it.owner.is_empty() && !is_settled(it)) {
+            let Some(part) = parts(units).find(|it| is_own(volume, it)) else { continue };
+            let is_predecessor = |saved: &Volume| {
+                is_namesake(saved, part)
+                    && has_name(saved, &volume.name)
+                    && !parts(units).any(|other| is_own(saved, other))
+            };
+            let mut recent = backups.catalog.values().rev().filter(|it| it.at >= since);
+            let newest = recent.find(|it| it.volumes().iter().any(is_predecessor));
+            found.extend(newest.map(|it| (volume.describe(), it.at)));
+        }
     }
     found
 }

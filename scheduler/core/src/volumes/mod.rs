@@ -11,6 +11,7 @@ pub mod failover;
 mod former;
 pub(crate) mod group;
 mod holding;
+pub mod kept;
 mod listing;
 pub(crate) mod lost_transfers;
 pub mod matching;
@@ -21,6 +22,7 @@ mod resize;
 mod restore;
 pub(crate) mod targets;
 pub mod transfers;
+pub mod trials;
 pub mod units;
 pub(crate) mod users;
 

@@ -14,7 +14,7 @@ use crate::model::{Instance, Path, Spec, State, StopCause, Workload};
 use crate::placement::{reserved_by, volume_name};
 
 /// The label that keeps a service's volumes out of backups, with the value `off`.
-const LABEL: &str = "mesolith.backup";
+pub const LABEL: &str = "mesolith.backup";
 /// The label with a shell command that runs in a service's containers before each backup.
 const DUMP_LABEL: &str = "mesolith.backup.dump";
 

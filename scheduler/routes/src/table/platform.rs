@@ -120,6 +120,16 @@ routes! {
     REQUEST_BACKUP = POST "api/backups/requests", backups::Selection => backups::Started, Member, SMALL, Repeated;
     /// Restore volumes from their backups
     RESTORE_VOLUMES = POST "api/backups/restores", backups::Selection => backups::Started, Member, SMALL, Repeated;
+    /// Read one file or directory of a volume's backup as a tar archive
+    BACKUP_FILES = GET "api/backups/files" [volume, file, at, snapshot], () => Raw, Member, SMALL, Safe;
+    /// Extract the newest backups of volumes on trial
+    REQUEST_DRILL = POST "api/backups/drills", backups::Selection => backups::Started, Administrator, SMALL, Repeated;
+    /// List the copies of volumes that agents keep after restores and moves
+    KEPT_COPIES = GET "api/backups/copies" [path], () => backup::kept::KeptCopies, Member, SMALL, Safe;
+    /// Put kept copies in the place of their volumes, or undo the latest restore
+    RESTORE_KEPT_COPIES = POST "api/backups/reinstatements", backup::kept::Reinstatement => backups::Started, Member, SMALL, Repeated;
+    /// Delete a kept copy
+    DELETE_KEPT_COPY = DELETE "api/backups/copies/{copy}", () => (), Member, SMALL, Safe;
     /// Start to move the next volumes away from a host
     MOVE_VOLUMES_AWAY = POST "api/backups/moves", backups::Move => backups::Started, Administrator, SMALL, Safe;
     /// Cancel a move or a restore that has not changed its volumes yet

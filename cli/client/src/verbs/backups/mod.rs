@@ -1,6 +1,9 @@
 //! The commands for backups to a repository, for restores of volumes, and for their moves.
 
+mod copies;
 pub(super) mod drain;
+mod drills;
+pub(super) mod extract;
 mod report;
 pub mod restore;
 pub mod secrets;
@@ -31,7 +34,7 @@ pub(super) enum Verb {
     Disable(Masters),
     /// Back up the cluster and all volumes, or the volumes of a service or project, and wait for the result
     Now(Scope),
-    /// Show the latest backup of everything, and the moves and restores. Exit with 1 if a backup is overdue
+    /// Show the latest backup of everything, and the moves and restores. Exit with 1 if a backup is overdue, or a drill has failed
     Status(Scope),
     /// List the backups of volumes
     #[command(visible_alias = "ls")]
@@ -45,6 +48,30 @@ pub(super) enum Verb {
         #[command(flatten)]
         masters: Masters,
     },
+    Extract(extract::Extract),
+    /// List the copies of volumes that hosts keep after a restore, a move or a conflict
+    Copies(Scope),
+    /// Put kept copies in the place of their volumes, on the host that has them. The replaced data is kept in turn
+    RestoreCopy {
+        /// Their ids, from `backup copies`
+        #[arg(value_name = "COPY", required = true)]
+        copies: Vec<String>,
+        /// Check the request, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        masters: Masters,
+    },
+    /// Delete kept copies for good, to free their disk space
+    DeleteCopy {
+        /// Their ids, from `backup copies`
+        #[arg(value_name = "COPY", required = true)]
+        copies: Vec<String>,
+        #[command(flatten)]
+        masters: Masters,
+    },
+    /// Extract the newest backup of each volume on trial, and discard the result. The cluster does that for one backup a day
+    Drill(Scope),
     /// Allow new volumes after `backup restore` or `quorum recover`. Start all hosts first
     ///
     /// Restored masters cannot know the hosts that joined after their backup, so they create no empty volume until this
@@ -124,12 +151,27 @@ impl Verb {
                     .context("cannot list the backups")?;
                 Ok(table::print(&overview.backups, json)?)
             }
-            Self::RestoreVolume { name, flags, masters } => {
-                let selection = Selection { volume: Some(name), ..Selection::default() };
-                flags
-                    .restore(&masters.leader(), selection)
+            Self::RestoreVolume { name, flags, masters } => flags
+                .run_for_volume(&masters.leader(), name)
+                .await
+                .context("cannot restore the volume"),
+            Self::Extract(it) => {
+                it.run(&it.masters.leader()).await.context("cannot extract the file")
+            }
+            Self::Copies(it) => copies::list(&it.masters.leader(), it.path.as_deref(), json)
+                .await
+                .context("cannot list the copies"),
+            Self::RestoreCopy { copies, dry_run, masters } => {
+                let request = backup::kept::Reinstatement { path: None, copies, dry_run };
+                copies::reinstate(&masters.leader(), &request)
                     .await
-                    .context("cannot restore the volume")
+                    .context("cannot restore the copy")
+            }
+            Self::DeleteCopy { copies, masters } => {
+                copies::delete(&masters.leader(), &copies).await.context("cannot delete the copy")
+            }
+            Self::Drill(it) => {
+                drills::run(&it.masters.leader(), it.path).await.context("the drill has failed")
             }
             Self::Cancel { number, masters } => masters
                 .leader()

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::ensure;
-use backup::api::{Backup, Overview, Subject, Transfer};
+use backup::api::{Backup, Drill, Overview, Subject, Transfer};
 use serde::Serialize;
 
 use crate::table::{self, Row, or_dash};
@@ -57,7 +57,11 @@ impl Row for Transfer {
         &["TRANSFER", "VOLUMES", "KIND", "TO", "PHASE", "DETAIL"];
 
     fn cells(&self) -> Vec<String> {
-        let kind = self.backup_ms.map_or("move".into(), |it| format!("restore of {}", time_ms(it)));
+        let kind = match (self.backup_ms, self.kept_ms) {
+            (Some(at), _) => format!("restore of {}", time_ms(at)),
+            (None, Some(at)) => format!("copy of {}", time_ms(at)),
+            (None, None) => "move".into(),
+        };
         let [host, detail] =
             [&self.host, &self.detail].map(|it| or_dash(it.as_deref().unwrap_or_default()));
         vec![
@@ -85,6 +89,7 @@ impl fmt::Display for Report<'_> {
             retention_ms,
             subjects,
             transfers,
+            drills,
             ..
         } = self.0;
         let schedule = match (is_enabled, is_rehearsal) {
@@ -94,9 +99,21 @@ impl fmt::Display for Report<'_> {
             (false, true) => "off, because this cluster is a rehearsal".into(),
             (false, false) => "off; see `mesolith backup enable --help`".into(),
         };
+        let describe =
+            |it: &Drill| format!("{}, {}", time_ms(it.at_ms), super::drills::describe(it));
+        let passed = drills.iter().rfind(|it| it.failure.is_none()).map(describe);
+        let drill =
+            passed.unwrap_or_else(|| if *is_enabled { "none has passed yet" } else { "" }.into());
+        let failed: Vec<_> =
+            drills.iter().filter(|it| it.failure.is_some()).map(describe).collect();
         details::fields(
             out,
-            &[("Backups", &schedule), ("Repository", repository.as_deref().unwrap_or_default())],
+            &[
+                ("Backups", &schedule),
+                ("Repository", repository.as_deref().unwrap_or_default()),
+                ("Last drill", &drill),
+                ("Failed drills", &failed.join("; ")),
+            ],
         )?;
         details::section(out, subjects)?;
         let recent = transfers
@@ -110,5 +127,6 @@ impl fmt::Display for Report<'_> {
 pub(super) fn print(overview: &Overview, json: bool) -> anyhow::Result<()> {
     table::print_report(&Report(overview), json)?;
     ensure!(overview.subjects.iter().all(|it| !it.is_overdue), "a backup has failed or is overdue");
+    ensure!(overview.drills.iter().all(|it| it.failure.is_none()), "a drill has failed");
     Ok(())
 }

@@ -31,7 +31,7 @@ pub(super) struct Replica {
 }
 
 /// The flag that selects one container of a service.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub(super) struct Index {
     /// Number of the container, from 1, if the service has several
     #[arg(long, value_name = "NUMBER")]

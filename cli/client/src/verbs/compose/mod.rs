@@ -22,6 +22,7 @@ mod record_jobs;
 mod records;
 mod recreate;
 mod releases;
+mod restore;
 mod rollback;
 mod run;
 mod scope;
@@ -29,6 +30,7 @@ mod scripts;
 mod seeds;
 mod stack;
 mod tags;
+mod trial;
 mod up;
 mod waits;
 
@@ -83,8 +85,7 @@ enum Verb {
     Kill(control::Kill),
     Releases(releases::Releases),
     Rollback(rollback::Rollback),
-    /// Replace the project's volumes by a backup, on another host if theirs is lost
-    Restore(super::backups::restore::RestoreFlags),
+    Restore(restore::Restore),
     Config(config::Config),
     Build(images::Build),
     Pull(images::Pull),
@@ -135,10 +136,7 @@ impl Compose {
                     verb.run(leader, project).await.context("cannot list the releases")
                 }
                 Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
-                Verb::Restore(flags) => flags
-                    .run(leader, project.names()?.0.group())
-                    .await
-                    .context("cannot restore the volumes"),
+                Verb::Restore(verb) => verb.run(leader, project).await,
                 Verb::Config(verb) => verb.run(project).context("cannot load the project"),
                 Verb::Pull(verb) => verb.run(leader, project).await,
                 Verb::Cp(verb) => verb.run(leader, project).await.context("cannot copy the files"),

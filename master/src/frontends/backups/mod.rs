@@ -1,18 +1,21 @@
 //! `/api/backups`: the settings of backups, and the requests for backups, restores and moves.
 
+mod copies;
+mod files;
+mod restore;
+
 use std::sync::Arc;
 
 use backup::api::{Move, Overview, Selection, Settings, Started};
 use bytes::Bytes;
 use http::Response;
-use platform_state::backups::{Command, Phase, Policy, Transfer};
+use platform_state::backups::{Command, Policy, Transfer};
+use platform_state::restores;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
 use scheduler_core::model::Path;
-use scheduler_core::volumes::matching::complete_name;
-use scheduler_core::volumes::transfers::{plan_move, plan_restore, plan_return};
+use scheduler_core::volumes::transfers::plan_move;
 use scheduler_core::volumes::units::{Part, units};
-use statemachine::Time;
 
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, serve};
@@ -21,22 +24,26 @@ use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::backups::{overview, settings};
 
-/// How much older than a release its snapshot may be. Storing a large one takes time.
-const SNAPSHOT_AGE_MAX_MS: u64 = 3_600_000;
-
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     // Only the leader knows the progress.
-    if call.is(&routes::BACKUPS)
+    if (call.is(&routes::BACKUPS) || call.is(&routes::KEPT_COPIES))
         && let LeaderStatus::Following(address) = call.master.leadership.now()
     {
         return proxy::to_leader(call.master, &address, call.parts, Bytes::new()).await;
+    }
+    if call.is(&routes::BACKUP_FILES) {
+        return files::handle(call).await;
     }
     serve! { call;
         BACKUPS => show(call).await?,
         ENABLE_BACKUPS(settings) => enable(call, &settings).await?,
         DISABLE_BACKUPS => disable(call).await?,
         REQUEST_BACKUP(selection) => request(call, &selection).await?,
-        RESTORE_VOLUMES(selection) => restore(call, selection).await?,
+        RESTORE_VOLUMES(selection) => restore::handle(call, selection).await?,
+        REQUEST_DRILL(selection) => request_drill(call, &selection).await?,
+        KEPT_COPIES => copies::list(call).await?,
+        RESTORE_KEPT_COPIES(request) => copies::reinstate(call, request).await?,
+        DELETE_KEPT_COPY => copies::delete(call).await?,
         MOVE_VOLUMES_AWAY(request) => move_away(call, request).await?,
         CANCEL_TRANSFER => cancel(call).await?,
     }
@@ -124,72 +131,12 @@ fn check_request(context: Context<'_>, path: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-async fn restore(call: &Call<'_>, selection: Selection) -> Result<Started, ApiError> {
-    let path = authorized(call, &selection)?;
-    if path.is_empty() && selection.volume.is_none() {
-        return Err(ApiError::BadRequest("a restore needs the path of a service or group".into()));
-    }
-    let plan = move |_: &_, context: Context<'_>| {
-        let (state, cluster) = (context.state, context.view.cluster);
-        let (mut first, mut last) =
-            (overview::earliest(context, &path), Time(selection.at_ms.unwrap_or(u64::MAX)));
-        if selection.before_release {
-            let undone = path
-                .parse()
-                .map_or(Ok(None), |group| scheduler_api::data_rollback_time(context, &group));
-            last = undone
-                .map_err(|cause| ApiError::Conflict(cause.into()))?
-                .ok_or_else(|| ApiError::Unknown(format!("{path} has no deployment on record")))?;
-            first = first.max(Time(last.0.saturating_sub(SNAPSHOT_AGE_MAX_MS)));
-        }
-        let (period, all) = (first..=last, units(state, cluster));
-        let (mut transfers, mut skipped) =
-            plan_restore(state, cluster, &all, (&path, period.clone()));
-        let volume = selection.volume.as_ref().map(|it| match path.as_str() {
-            "" => complete_name(state, &all, it).map_err(ApiError::BadRequest),
-            _ => Ok(it.clone()),
-        });
-        let volume = volume.transpose()?;
-        if let Some(name) = volume.as_ref().filter(|_| path.is_empty()) {
-            transfers.extend(plan_return(state, &all, &period, |it| it.describe() == *name));
-        }
-        let had_backups = !transfers.is_empty();
-        // Only the volumes without a connected agent wait for a target.
-        transfers.retain(|it| !selection.only_lost || it.phase == Phase::Waiting);
-        if had_backups && transfers.is_empty() {
-            return Err(ApiError::Unknown(format!(
-                "{path} has no lost volume with a backup; if its host has just failed, retry when `mesolith status` shows that"
-            )));
-        }
-        if let Some(name) = &volume {
-            // On another host, volumes that are used together must arrive together.
-            transfers.retain_mut(|transfer| {
-                let is_named = transfer.volumes.iter().any(|(it, _)| it.describe() == *name);
-                transfer
-                    .volumes
-                    .retain(|(it, _)| transfer.phase == Phase::Waiting || it.describe() == *name);
-                is_named
-            });
-            skipped.clear();
-        }
-        for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
-            check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
-        }
-        if transfers.is_empty() {
-            let path = volume.unwrap_or(path);
-            let period = match (selection.before_release, selection.at_ms) {
-                (true, _) => " from the hour before its latest release",
-                (false, Some(_)) => " up to that time",
-                (false, None) => "",
-            };
-            return Err(ApiError::Unknown(format!(
-                "{path} has no backup{period} that can be restored; see `mesolith backup list`"
-            )));
-        }
-        Ok((transfers, skipped))
-    };
-    let (transfers, skipped) = call.read(plan).await??;
-    start(call, (transfers, skipped), selection.dry_run).await
+async fn request_drill(call: &Call<'_>, selection: &Selection) -> Result<Started, ApiError> {
+    let path = authorized(call, selection)?;
+    call.commit(restores::Command::RequestDrill { path: path.as_str().into() }.into()).await?;
+    let machines = call.master.committed.machines();
+    let at = machines.scheduler.platform.restores.requests.get(path.as_str()).copied();
+    Ok(Started { at_ms: at.unwrap_or(call.master.now()).0, ..Started::default() })
 }
 
 /// Starts transfers, and describes them with their numbers.

@@ -1,0 +1,240 @@
+//! The copies of volumes that a move or a restore has set aside.
+//!
+//! Each is a directory with a random id, which has the data in a subdirectory and the files [`ORIGIN`] and [`MERGES`].
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+
+use agent_containers::storage::volume_directories::ARRIVALS;
+use agent_model::volume::Volume;
+use agent_sys::file::optional;
+use agent_sys::walk::walk;
+use backup::kept::{Report, Reported};
+use serde::{Deserialize, Serialize};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::host::{Host, component};
+
+pub(super) const REPLACED: &str = ".replaced";
+/// The copies that may have writes which their volume lacks. Only an operator deletes them.
+pub(super) const CONFLICTS: &str = ".conflicts";
+/// The directory of an arrival that names, for each volume, the copy that it installs.
+const PINS: &str = "kept";
+const ORIGIN: &str = ".origin";
+/// The volume's record of uploaded files.
+const MERGES: &str = ".merges";
+/// How long replaced data is retained.
+const RETENTION: Duration = Duration::from_secs(7 * 86_400);
+
+/// Held while a copy is pinned or deleted.
+static PINNING: Mutex<()> = Mutex::new(());
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// What a copy was. One that was interrupted has no such record.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Origin {
+    id: String,
+    role: String,
+    arrival: Option<String>,
+    is_intact: bool,
+}
+
+/// A volume that is about to be set aside.
+#[derive(Debug)]
+pub(super) struct Departure {
+    parent: &'static str,
+    origin: Origin,
+    merges: Option<Vec<u8>>,
+}
+
+impl Departure {
+    /// Describes a volume before it is marked as lacking its data.
+    pub(super) fn of(
+        host: &Host,
+        volume: &Volume,
+        parent: &'static str,
+        arrival: Option<&str>,
+    ) -> io::Result<Self> {
+        let origin = Origin {
+            id: volume.id.clone(),
+            role: volume.role.clone(),
+            arrival: arrival.map(str::to_owned),
+            is_intact: host.directories.check_data(volume).is_ok(),
+        };
+        let merges = optional(fs::read(host.directories.merge_record(volume)))?;
+        Ok(Self { parent, origin, merges })
+    }
+
+    /// Returns whether a volume's directory is worth keeping. An empty volume is, unless its data is only missing.
+    pub(super) fn keeps(&self, directory: &Path) -> io::Result<bool> {
+        let entries = optional(fs::read_dir(directory))?;
+        Ok(entries.is_some_and(|mut it| self.origin.is_intact || it.next().is_some()))
+    }
+
+    /// Creates the directory of the copy.
+    pub(super) fn create(&self, host: &Host) -> io::Result<PathBuf> {
+        host.create(&format!("{}/{}", self.parent, uuid::Uuid::new_v4()))
+    }
+
+    /// Writes the record of the copy. A full disk must not prevent a restore, so a failure only leaves the copy without one.
+    pub(super) fn record(&self, kept: &Path) {
+        let write = || {
+            self.merges.as_ref().map_or(Ok(()), |it| fs::write(kept.join(MERGES), it))?;
+            fs::write(kept.join(ORIGIN), serde_json::to_vec(&self.origin)?)
+        };
+        if let Err(error) = write() {
+            tracing::warn!(kept = %kept.display(), %error, "cannot describe a copy of a volume");
+        }
+    }
+}
+
+/// Returns the directory with a copy's data.
+fn data_of(kept: &Path) -> Option<PathBuf> {
+    let mut entries = fs::read_dir(kept).ok()?.flatten();
+    entries.find(|it| it.file_type().is_ok_and(|it| it.is_dir())).map(|it| it.path())
+}
+
+fn find(host: &Host, id: &str) -> io::Result<Option<PathBuf>> {
+    let id = component(id)?;
+    Ok([REPLACED, CONFLICTS].into_iter().map(|it| host.path(it).join(id)).find(|it| it.exists()))
+}
+
+/// Makes an arrival install a copy for a volume. The data stays in place until then, so a cancellation loses nothing.
+pub(super) fn pin(
+    host: &Host,
+    (arrival, record): (&Path, &Path),
+    volume: &str,
+    id: &str,
+) -> io::Result<()> {
+    let _pinning = lock(&PINNING);
+    let kept = find(host, id)?.filter(|it| data_of(it).is_some());
+    let kept = kept.ok_or_else(|| io::Error::other(format!("the copy {id} no longer exists")))?;
+    optional(fs::copy(kept.join(MERGES), record))?;
+    fs::create_dir_all(arrival.join(PINS))?;
+    fs::write(arrival.join(PINS).join(component(volume)?), id)
+}
+
+/// Returns the data of the copy that an arrival has yet to install for a volume.
+pub(super) fn pinned(host: &Host, arrival: &Path, volume: &str) -> io::Result<Option<PathBuf>> {
+    let pin = optional(fs::read_to_string(arrival.join(PINS).join(component(volume)?)))?;
+    let Some(id) = pin else { return Ok(None) };
+    Ok(find(host, &id)?.and_then(|kept| data_of(&kept)))
+}
+
+/// Iterates over the ids of the copies that an arrival installs.
+fn pins(arrival: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = fs::read_dir(arrival.join(PINS)).into_iter().flatten().flatten();
+    entries.filter_map(|it| fs::read_to_string(it.path()).ok())
+}
+
+/// Removes the records of the copies that an arrival has installed.
+pub(super) fn clean_up(host: &Host, arrival: &Path) {
+    for kept in pins(arrival).filter_map(|id| find(host, &id).ok()?) {
+        for name in [ORIGIN, MERGES].into_iter().filter(|_| data_of(&kept).is_none()) {
+            let _ = fs::remove_file(kept.join(name));
+        }
+        let _ = fs::remove_dir(kept);
+    }
+}
+
+/// Deletes a copy, unless an arrival is about to install it.
+pub(super) fn delete(host: &Host, id: &str) -> io::Result<()> {
+    let _pinning = lock(&PINNING);
+    let mut arrivals = fs::read_dir(host.path(ARRIVALS)).into_iter().flatten().flatten();
+    if arrivals.any(|it| pins(&it.path()).any(|pinned| pinned == id)) {
+        return Err(io::Error::new(
+            io::ErrorKind::WouldBlock,
+            "waiting for the restore of the copy",
+        ));
+    }
+    let Some(kept) = find(host, id)? else { return Ok(()) };
+    host.discard(&kept);
+    if kept.exists() { Err(io::Error::other("cannot delete the copy")) } else { Ok(()) }
+}
+
+/// Deletes the replaced data whose retention has ended.
+pub(super) fn expire(host: &Host) {
+    for entry in fs::read_dir(host.path(REPLACED)).into_iter().flatten().flatten() {
+        let age =
+            entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
+        if age.is_some_and(|it| it > RETENTION) {
+            // The next pass tries again.
+            let _ = delete(host, &entry.file_name().to_string_lossy());
+        }
+    }
+}
+
+/// Lists the copies, and measures each once in the background.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    /// By a copy's id and time.
+    sizes: Arc<Mutex<BTreeMap<(String, u64), u64>>>,
+    measuring: Option<JoinHandle<()>>,
+}
+
+impl Inventory {
+    /// Returns whether the last list lacked a size that is being measured.
+    pub(super) fn is_measuring(&self) -> bool {
+        self.measuring.is_some()
+    }
+
+    /// Returns whether a measurement has ended since the last list.
+    pub(super) fn has_measured(&self) -> bool {
+        self.measuring.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    pub(super) fn list(&mut self, host: &Host) -> Report {
+        self.measuring.take_if(|it| it.is_finished());
+        let (mut report, mut unmeasured) = (Report::new(), Vec::new());
+        let mut sizes = lock(&self.sizes);
+        for parent in [REPLACED, CONFLICTS] {
+            for entry in fs::read_dir(host.path(parent)).into_iter().flatten().flatten() {
+                let Some(mut copy) = describe(&entry.path(), parent == REPLACED) else { continue };
+                let key = (entry.file_name().to_string_lossy().into_owned(), copy.kept_ms);
+                copy.bytes = sizes.get(&key).copied();
+                unmeasured.extend(copy.bytes.is_none().then(|| (key.clone(), entry.path())));
+                report.insert(key.0, copy);
+            }
+        }
+        sizes.retain(|(id, _), _| report.contains_key(id));
+        if self.measuring.is_none() && !unmeasured.is_empty() {
+            let sizes = self.sizes.clone();
+            self.measuring = Some(spawn_blocking(move || {
+                for (key, kept) in unmeasured {
+                    let mut blocks = 0;
+                    // A copy that is deleted meanwhile leaves the list.
+                    let _ = walk(&kept, |_, _, it| blocks += it.st_blocks.unsigned_abs());
+                    lock(&sizes).insert(key, blocks * 512);
+                }
+            }));
+        }
+        report
+    }
+}
+
+fn describe(kept: &Path, expires: bool) -> Option<Reported> {
+    let name = data_of(kept)?.file_name()?.to_string_lossy().into_owned();
+    let since_epoch = kept.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    let origin: Option<Origin> =
+        fs::read(kept.join(ORIGIN)).ok().and_then(|it| serde_json::from_slice(&it).ok());
+    let role = origin.as_ref().map(|it| it.role.clone());
+    let Origin { id, arrival, is_intact, .. } =
+        origin.unwrap_or_else(|| Origin { id: name, ..Origin::default() });
+    Some(Reported {
+        volume: id,
+        role,
+        arrival,
+        is_intact,
+        kept_ms: since_epoch.as_millis() as u64,
+        expires_ms: expires.then(|| (since_epoch + RETENTION).as_millis() as u64),
+        bytes: None,
+    })
+}

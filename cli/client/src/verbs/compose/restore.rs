@@ -1,0 +1,110 @@
+//! `mesolith compose restore`, and its restore of one file.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use scheduler_core::template::{MountSource, Template};
+use task_tools::Tool;
+use task_tools::archive::{Destination, Source};
+
+use super::exec::Index;
+use super::project::ProjectFlags;
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::backups::extract::download;
+use crate::verbs::backups::restore::RestoreFlags;
+use crate::verbs::task_console::Ends;
+
+/// Replace the project's volumes by a backup, on another host if theirs is lost
+#[derive(Debug, Args)]
+pub(super) struct Restore {
+    #[command(flatten)]
+    flags: RestoreFlags,
+
+    /// Only overwrite this file or directory in a running container. Files that the backup lacks stay, and nothing restarts
+    #[arg(long, value_name = "SERVICE:PATH", conflicts_with_all = ["lost", "undo", "dry_run"])]
+    path: Option<String>,
+
+    /// Leave the project as it is, and start an isolated copy of it with this name on the backup
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["lost", "undo", "path"])]
+    into: Option<String>,
+
+    #[command(flatten)]
+    timeout: super::up::Timeout,
+}
+
+impl Restore {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        project: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        if let Some(name) = &self.into {
+            let restored = super::trial::restore(leader, project, name, &self.flags, self.timeout);
+            Box::pin(restored).await.context("cannot restore a copy of the project")
+        } else if let Some(argument) = &self.path {
+            Box::pin(self.restore_file(leader, project, argument))
+                .await
+                .context("cannot restore the file")
+        } else {
+            self.flags
+                .run(leader, project.names()?.0.group())
+                .await
+                .context("cannot restore the volumes")
+        }
+    }
+
+    async fn restore_file(
+        &self,
+        leader: &Leader,
+        project: &ProjectFlags,
+        argument: &str,
+    ) -> anyhow::Result<ExitCode> {
+        let (service, path) = argument.split_once(':').context("expected SERVICE:PATH")?;
+        let parts = components(path);
+        ensure!(!parts.contains(&".."), "the path cannot contain '..'");
+        let id = project.names()?.0.service(service);
+        let template = leader.call(routes::SERVICE.at(&id)).await?.template;
+        let (volume, inner) = locate(&template, &parts)?;
+        // Its replicas share the volume.
+        let replicas = Index::default().select(leader, project, service).await?;
+        let name = Source { path: inner.clone(), follows_link: false }.name();
+        let kept = if name.is_some() { parts.len() - 1 } else { parts.len() };
+        // With the dot, a missing directory is an error, and not the name of the file.
+        let directory = format!("/{}/.", parts[..kept].join("/"));
+        let tool = Tool::Extract(Destination { path: directory, name, keeps_owners: true });
+        let input = download(leader, (&volume, &inner), &self.flags.choice).await?;
+        let ends = Ends { input, ..Ends::standard()? };
+        let code = replicas[0].run_tool(leader, &tool, Some("root"), ends).await?;
+        if code == 0 {
+            say(&format!("restored {argument}"));
+        }
+        Ok(code.into())
+    }
+}
+
+fn components(path: &str) -> Vec<&str> {
+    path.split('/').filter(|it| !["", "."].contains(it)).collect()
+}
+
+/// Returns the volume that has a container's path, and the path within it. That of a mount point stands for its content.
+fn locate(template: &Template, path: &[&str]) -> anyhow::Result<(String, String)> {
+    let mounts = || template.containers.iter().flat_map(|it| &it.mounts);
+    let within = mounts().filter(|it| path.starts_with(&components(&it.path)));
+    let mount = within.max_by_key(|it| components(&it.path).len());
+    let Some((mount, MountSource::Group(volume))) = mount.map(|it| (it, &it.source)) else {
+        bail!(
+            "the path is in no named volume; for an anonymous one, use `mesolith backup extract`"
+        );
+    };
+    ensure!(!mount.read_only, "the service mounts {} read-only", mount.path);
+    let is_below = |other: &[&str]| other.len() > path.len() && other.starts_with(path);
+    if let Some(other) = mounts().find(|it| is_below(&components(&it.path))) {
+        bail!("{} is another mount; name a path that has none below it", other.path);
+    }
+    let mut inner = components(volume.subpath.as_deref().unwrap_or_default());
+    let rest = &path[components(&mount.path).len()..];
+    inner.extend(if rest.is_empty() { &["."][..] } else { rest });
+    Ok((format!("{}/{}", volume.group, volume.name), inner.join("/")))
+}

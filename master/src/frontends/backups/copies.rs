@@ -1,0 +1,162 @@
+//! Lists, deletes and restores the copies of volumes that agents keep.
+
+use backup::api::Started;
+use backup::kept::{KeptCopies, KeptCopy, Reinstatement};
+use platform_state::backups::is_any_under;
+use platform_state::restores::Command;
+use scheduler_api::Context;
+use scheduler_api::permissions::{check_change_path, may_view_path};
+use scheduler_core::volumes::kept::{Kept, plan_reinstatement, replaced_last};
+use scheduler_core::volumes::units::{Unit, units};
+use statemachine::Time;
+
+use super::{canonical, start};
+use crate::frontends::http::body::ApiError;
+use crate::frontends::http::call::Call;
+use crate::service::backups::overview::earliest;
+use crate::service::master::Master;
+
+/// The minimum length of the start of an id.
+const ID_CHARS_MIN: usize = 8;
+
+/// A copy that the client may see.
+struct Visible {
+    kept: Kept,
+    owner: std::sync::Arc<str>,
+    shown: KeptCopy,
+}
+
+fn visible(master: &Master, context: Context<'_>, all: &[Unit]) -> Vec<Visible> {
+    let (state, mut found) = (context.state, Vec::new());
+    for (agent, report) in master.feed.reports(|reports| &reports.kept) {
+        let Some(host) = context.view.cluster.agents.get(&agent) else { continue };
+        for (id, copy) in report {
+            let kept = Kept {
+                agent,
+                id: id.as_str().into(),
+                volume: copy.volume.into(),
+                role: copy.role.map(Into::into),
+                arrival: copy.arrival.map(Into::into),
+                is_intact: copy.is_intact,
+                at: Time(copy.kept_ms),
+            };
+            let (owner, volume) = kept.describe(state, all);
+            if !may_view_path(context.permissions, &owner) || kept.at < earliest(context, &owner) {
+                continue;
+            }
+            let kind = match (copy.expires_ms, &kept.arrival) {
+                (None, _) => "conflict",
+                (Some(_), Some(_)) => "replaced",
+                (Some(_), None) => "former",
+            };
+            let mut transfers = state.platform.backups.transfers.iter();
+            let transfer = transfers
+                .find(|(number, it)| kept.arrival.as_deref() == Some(&it.arrival(**number)));
+            let shown = KeptCopy {
+                transfer: transfer.map(|(number, _)| *number),
+                id,
+                volume,
+                host: host.description.hostname.to_string(),
+                kind: kind.into(),
+                is_intact: copy.is_intact,
+                is_deleting: state.platform.restores.discarded.contains(&(agent, kept.id.clone())),
+                kept_ms: copy.kept_ms,
+                expires_ms: copy.expires_ms,
+                bytes: copy.bytes,
+            };
+            found.push(Visible { kept, owner, shown });
+        }
+    }
+    found.sort_by_key(|it| it.kept.at);
+    found
+}
+
+/// Finds the copy whose id has this start, if the client may change it.
+fn find<'a>(
+    context: Context<'_>,
+    copies: &'a [Visible],
+    id: &str,
+) -> Result<&'a Visible, ApiError> {
+    let mut meant = copies
+        .iter()
+        .filter(|it| *it.kept.id == *id || id.len() >= ID_CHARS_MIN && it.kept.id.starts_with(id));
+    match (meant.next(), meant.next()) {
+        (Some(only), None) => {
+            check_change_path(context.permissions, &only.owner).map_err(ApiError::Forbidden)?;
+            Ok(only)
+        }
+        (None, _) => Err(ApiError::Unknown(format!(
+            "no connected host has the copy {id}; see `mesolith backup copies`"
+        ))),
+        (Some(_), Some(_)) => Err(ApiError::BadRequest(format!(
+            "several copies start with {id}; `mesolith backup copies --json` has their whole ids"
+        ))),
+    }
+}
+
+/// Describes the copies under `path`, or all for the empty path.
+fn describe(master: &Master, context: Context<'_>, path: &str) -> KeptCopies {
+    let cluster = context.view.cluster;
+    let mut copies = visible(master, context, &units(context.state, cluster));
+    copies.retain(|it| path.is_empty() || is_any_under([&it.owner].into_iter(), path));
+    let unlisted = cluster.agents.values().filter(|agent| {
+        !agent.description.is_apache_mesos()
+            && master.feed.report(agent.id, |reports| &reports.kept).is_none()
+    });
+    KeptCopies {
+        copies: copies.into_iter().map(|it| it.shown).collect(),
+        unlisted_hosts: unlisted.map(|agent| agent.description.hostname.to_string()).collect(),
+    }
+}
+
+pub(super) async fn list(call: &Call<'_>) -> Result<KeptCopies, ApiError> {
+    call.term()?;
+    let path = canonical(call.query("path").as_deref())?;
+    call.read(move |master, context| describe(master, context, &path)).await
+}
+
+pub(super) async fn delete(call: &Call<'_>) -> Result<(), ApiError> {
+    call.term()?;
+    let id = call.parameter.clone();
+    let read = move |master: &Master, context: Context<'_>| {
+        let copies = visible(master, context, &units(context.state, context.view.cluster));
+        find(context, &copies, &id).map(|it| it.kept.clone())
+    };
+    let Kept { agent, id, .. } = call.read(read).await??;
+    call.commit(Command::DiscardCopy { agent, copy: id }.into()).await
+}
+
+pub(super) async fn reinstate(
+    call: &Call<'_>,
+    request: Reinstatement,
+) -> Result<Started, ApiError> {
+    call.term()?;
+    let (path, is_dry_run) = (canonical(request.path.as_deref())?, request.dry_run);
+    if path.is_empty() == request.copies.is_empty() {
+        return Err(ApiError::BadRequest("name either a service or group, or copies".into()));
+    } else if !path.is_empty() {
+        check_change_path(&call.permissions(), &path).map_err(ApiError::Forbidden)?;
+    }
+    let plan = move |master: &Master, context: Context<'_>| {
+        let (state, all) = (context.state, units(context.state, context.view.cluster));
+        let mut copies = visible(master, context, &all);
+        copies.retain(|it| !it.shown.is_deleting);
+        let kept: Vec<Kept> = copies.iter().map(|it| it.kept.clone()).collect();
+        let chosen = if path.is_empty() {
+            let named =
+                request.copies.iter().map(|id| find(context, &copies, id).map(|it| &it.kept));
+            named.collect::<Result<Vec<_>, _>>()?
+        } else {
+            replaced_last(state, (&path, earliest(context, &path)), &kept)
+                .map_err(ApiError::Conflict)?
+        };
+        let transfers =
+            plan_reinstatement(state, context.view, &all, &chosen).map_err(ApiError::Conflict)?;
+        for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
+            check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
+        }
+        Ok::<_, ApiError>(transfers)
+    };
+    let transfers = call.read(plan).await??;
+    start(call, (transfers, Vec::new()), is_dry_run).await
+}

@@ -1,0 +1,60 @@
+//! Plans the restores that leave the original as it is: drills, and those into a copy of a project.
+
+use std::collections::BTreeMap;
+
+use platform_state::backups::{Phase, Transfer};
+use statemachine::AgentId;
+use statemachine::resources::Name;
+use task_preparation::replica::CAPABILITY;
+
+use super::transfers::is_connected;
+use super::units::Unit;
+use crate::host::View;
+use crate::model::State;
+use crate::placement::{is_eligible, regular_quantities};
+
+/// Lists the agents on which a drill of a unit is tried in turn: one that could take over its services, and then its own.
+pub fn drill_hosts(state: &State, view: View<'_>, unit: &Unit) -> Vec<AgentId> {
+    let others = view.cluster.agents.values().filter(|agent| {
+        agent.is_active()
+            && agent.connection.is_connected()
+            && Some(agent.id) != unit.agent()
+            && agent.description.capabilities.has(CAPABILITY)
+            && !state.faults.contains_key(&agent.id)
+            // The constraints of a framework are unknown.
+            && !unit.users.is_empty()
+            && unit.users.values().all(|it| is_eligible(view, &it.needs.constraints, agent))
+    });
+    let other = others.max_by_key(|agent| regular_quantities(agent).get(&Name::Disk));
+    let own = unit.agent().filter(|it| is_connected(view.cluster, *it));
+    other.map(|agent| agent.id).into_iter().chain(own).collect()
+}
+
+/// Turns the restores of the group `from` into restores of the volumes with the same names in the group `to`. The second
+/// result names the volumes that `to` lacks.
+pub fn redirect(
+    units: &[Unit],
+    restores: &[Transfer],
+    (from, to): (&str, &str),
+) -> (Vec<Transfer>, Vec<String>) {
+    let parts = || units.iter().flat_map(|unit| &unit.parts).filter(|part| *part.owner == *to);
+    let (mut transfers, mut skipped) = (Vec::new(), Vec::new());
+    for restore in restores {
+        let mut by_agent = BTreeMap::<AgentId, Vec<_>>::new();
+        for (original, saved) in &restore.volumes {
+            let own = parts().filter(|_| *original.owner == *from).find_map(|part| {
+                Some((part.agent?, part.volumes().find(|it| it.name == original.name)?))
+            });
+            match own {
+                Some((agent, own)) => by_agent.entry(agent).or_default().push((own, saved.clone())),
+                None => skipped.push(format!("{} has no counterpart in {to}", original.describe())),
+            }
+        }
+        transfers.extend(by_agent.into_iter().map(|(agent, volumes)| Transfer {
+            volumes,
+            phase: Phase::Copying(agent),
+            ..restore.clone()
+        }));
+    }
+    (transfers, skipped)
+}

@@ -1,0 +1,91 @@
+"""The cluster, its repository, and the faults. The first host has the master, and the others have the volumes."""
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import subprocess
+import time
+from collections import defaultdict
+from hashlib import sha256
+from pathlib import Path
+
+from daemons import wait
+from managed import Host, Hosts
+from tenants.team import start_team
+
+from operations.generate import Step
+
+TIMEOUT_SECONDS = 600
+FIRST_DURATION_SECONDS = 4
+
+
+class Site:
+    def __init__(self, hosts: Hosts) -> None:
+        hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "6secs"
+        self.hosts, self.member = hosts, start_team(hosts)
+        self.master, *self.agents = hosts.all
+        self.repository, self.moves = hosts.directory / "repository-0", 0
+        self.key = hosts.cli("backup", "enable", self.repository, timeout=TIMEOUT_SECONDS).strip()
+        # How long each kind of command took when it last ran undisturbed.
+        self.durations: dict[str, float] = defaultdict(lambda: FIRST_DURATION_SECONDS)
+
+    def get(self, path: str) -> dict:
+        """Reads from the API, and waits for the master. Returns nothing for an object that does not exist."""
+
+        def read() -> list[dict]:
+            status, text = self.hosts.request("GET", f"/api/{path}")
+            return [json.loads(text)] if status == 200 else [{}] * (status == 404)
+
+        return wait(path, read, TIMEOUT_SECONDS)[0]
+
+    def run(self, words: list[str], directory: Path, step: Step | None, owner: Host | None,
+            as_member: bool = True) -> subprocess.CompletedProcess:
+        """Runs a command, and kills the step's victim meanwhile. An agent is that of `owner`, and starts again."""
+        environment, began = self.member if as_member else self.hosts.administrator(), time.monotonic()
+        process = subprocess.Popen([self.hosts.mesolith, *words], cwd=directory, env=environment, text=True,
+                                   stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        if victim := step and step.victim:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(step.moment * self.durations[step.kind])
+            if victim == "client":
+                process.kill()
+            elif victim == "master":
+                self.master.kill_master()
+            else:
+                host = owner if owner and owner.process else next(it for it in self.agents if it.process)
+                host.stop(signal.SIGKILL)
+                host.start(detach=True)
+        output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
+        if victim:
+            self.wait_connected()
+        elif step:
+            self.durations[step.kind] = time.monotonic() - began
+        with open(directory / "commands.log", "a") as log:
+            log.write(f"{time.strftime('%X')} $ {' '.join(words)}  # {step}\n{output}status {process.returncode}\n")
+        return subprocess.CompletedProcess(words, process.returncode, output)
+
+    def wait_connected(self) -> None:
+        """Waits until the master serves, and exactly the running agents are connected."""
+
+        def is_current() -> bool:
+            listed = self.hosts.cli("node", "list", "--json", check=False)
+            nodes = json.loads(listed.stdout)["nodes"] if listed.returncode == 0 else []
+            return {it["name"] for it in nodes if it["agent"]} == {it.name for it in self.hosts if it.process}
+
+        wait("the agents", is_current, TIMEOUT_SECONDS)
+
+    def restic(self, *words: str) -> str:
+        """Reads the repository of the volumes without Mesolith."""
+        command = ["restic", "--no-cache", "--no-lock", "-r", self.repository / "volumes", *words]
+        password = sha256(f"volumes:{self.key}".encode()).hexdigest()
+        return subprocess.check_output(command, env=os.environ | {"RESTIC_PASSWORD": password}, text=True)
+
+    def fetch(self, port: int, path: str) -> str:
+        """Reads a page through a published port. It raises an `OSError` unless a service responds."""
+        with contextlib.closing(http.client.HTTPConnection(self.master.ip, port, timeout=10)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            text = response.read().decode()
+            return text if response.status == 200 else ""
