@@ -102,6 +102,7 @@ from scenarios import (
     nodes_migration,
     operator_sequences,
     operators,
+    outages,
     outside,
     package,
     package_build,
@@ -335,6 +336,7 @@ ON_REQUEST |= {"lending-long": lending.run_long, "idle-containers": protection.r
 ON_REQUEST |= {"compose-releases-long": compose_releases.run_long}
 ON_REQUEST |= {"autoscaling": autoscaling.run, "what-if": what_if.run}
 ON_REQUEST |= {"why": why.run}
+ON_REQUEST |= {"outages": outages.run, "alertmanager": outages.run_alertmanager}
 ON_REQUEST |= {"tutorials": tutorials.run, "guides": guides.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}

@@ -97,6 +97,7 @@ def rows(seed: int) -> list[Row]:
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "why"),
+        live("notifications", "outages", "alertmanager"),
         live("benchmarks", "compose-benchmark", "nodes-benchmark", "usage-benchmark"),
         # The caller installs their software, as docs/internals/testing.md describes.
         live("provided", "takeover", "takeover-switch", "takeover-v0", "takeover-marathon", "native-v0", "compose-traefik", "h2spec"),

@@ -182,6 +182,12 @@ impl Master {
         }
     }
 
+    /// Returns the URL at which clients reach this master.
+    pub(crate) fn public_url(&self) -> String {
+        let uses_tls = self.access.security.connect_options().tls.is_some();
+        format!("{}://{}", if uses_tls { "https" } else { "http" }, self.config.public_address())
+    }
+
     /// Returns this master's libprocess pid.
     pub(crate) fn pid(&self) -> String {
         let (host, port) = self.config.advertised();

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use controllers::Adapter;
-use controllers::webhooks::{Delivery, Notice, Reports, Webhooks};
+use controllers::webhooks::{Delivery, Message, Notice, Reports, Webhooks};
 use futures::future::BoxFuture;
 use scheduler_core::{State, View};
 use tokio::sync::Mutex;
-use webhook::{Sender, payload};
+use webhook::{Renderer, Sender};
 
 use super::backups::recovery;
 use super::master::Master;
@@ -38,12 +38,15 @@ impl Adapter<Webhooks> for WebhookAdapter {
 
     fn perform(&self, term: u64, delivery: Delivery) -> BoxFuture<'static, Result<(), String>> {
         let shared = self.sender.clone();
+        let (leader_url, now) = (self.master.public_url(), self.master.calendar_time());
         Box::pin(async move {
-            let body = payload(&delivery.webhook, &delivery.notification);
-            sender(&shared, term)
-                .await?
-                .send(&delivery.hosts, &delivery.subscription.url, &body)
-                .await
+            let Delivery { webhook, subscription, hosts, message } = &delivery;
+            let renderer = Renderer { webhook, subscription, leader_url: &leader_url, now };
+            let request = match message {
+                Message::Notification(notification) => renderer.notification(notification),
+                Message::Periodic(outages) => renderer.periodic(outages),
+            };
+            sender(&shared, term).await?.send(hosts, &request).await
         })
     }
 

@@ -1067,9 +1067,12 @@ export type Webhook = {
   delivered: number;
   dropped: number;
   failure: string | null;
+  format: string;
   kinds: Array<string>;
+  link: string | null;
   name: string;
   origin: string;
+  outages: number;
   pending: number;
   pendingSince: string | null;
   workloads: Array<string>;

@@ -15,6 +15,12 @@ const SLOT: Duration = Duration::from_secs(5);
 /// How long a service stays flagged if too few later requests show whether it has recovered.
 const FAILURE_RETENTION: Duration = Duration::from_secs(3600);
 
+/// A service hangs if this many requests in a row have failed, and their clients have waited this long in total.
+const HANGING_ERRORS_MIN: u64 = 2;
+const HANGING_WAIT_US: u64 = 6_000_000;
+/// A flagged service is recovering once it has had no error for this long, and some requests have succeeded.
+const RECOVERY: Duration = Duration::from_secs(3);
+
 /// The traffic of each service.
 #[derive(Debug, Default)]
 pub struct Statistics {
@@ -29,6 +35,8 @@ struct Counts {
     /// Oldest first.
     slots: VecDeque<(Instant, Traffic)>,
     failure: Option<Failure>,
+    /// The failed requests since the last success, with the time of the latest.
+    streak: Option<(Traffic, Instant)>,
 }
 
 /// A time in which a service's requests fail.
@@ -37,6 +45,8 @@ struct Failure {
     /// The total traffic before it.
     before: Traffic,
     last_error_at: Instant,
+    /// The number of requests since then.
+    successes: u64,
 }
 
 impl Counts {
@@ -45,12 +55,23 @@ impl Counts {
         let mut minute = Traffic::default();
         self.slots.iter().for_each(|(_, it)| minute.add(it));
         self.failure.take_if(|it| now.duration_since(it.last_error_at) >= FAILURE_RETENTION);
-        let is_bad = is_failing(minute.requests(), minute.errors());
+        let earlier = self.streak.take().filter(|(_, at)| now.duration_since(*at) < WINDOW);
+        let mut streak = earlier.map(|(it, _)| it).unwrap_or_default();
+        streak.add(gain);
+        self.streak = (gain.errors() == gain.requests()).then_some((streak, now));
+        // Clients that wait send few requests, which the minute's earlier successes would outweigh.
+        let hangs = self.streak.is_some()
+            && streak.errors() >= HANGING_ERRORS_MIN
+            && streak.latency_sum_us >= HANGING_WAIT_US;
+        let is_bad = hangs || is_failing(minute.requests(), minute.errors());
         if !is_bad && minute.requests() - minute.errors() >= FAILING_ERRORS_MIN {
             self.failure = None;
         } else if gain.errors() > 0 && (is_bad || self.failure.is_some()) {
-            let before = self.failure.map_or(self.total.since(&minute), |it| it.before);
-            self.failure = Some(Failure { before, last_error_at: now });
+            let before = self.total.since(if hangs { &streak } else { &minute });
+            let before = self.failure.map_or(before, |it| it.before);
+            self.failure = Some(Failure { before, last_error_at: now, successes: 0 });
+        } else if let Some(failure) = &mut self.failure {
+            failure.successes += gain.requests();
         }
     }
 }
@@ -96,6 +117,14 @@ impl Statistics {
         Some(counts.total.since(&failure.before))
     }
 
+    /// Returns whether the latest requests of a [failing](Self::failing) service have succeeded.
+    pub fn is_recovering(&self, service: &str, now: Instant) -> bool {
+        self.services
+            .get(service)
+            .and_then(|it| it.failure)
+            .is_some_and(|it| it.successes > 0 && now.duration_since(it.last_error_at) >= RECOVERY)
+    }
+
     /// Iterates over the [failing](Self::failing) services.
     pub fn all_failing(&self, now: Instant) -> impl Iterator<Item = (&str, Traffic)> {
         self.services.keys().filter_map(move |it| Some((it.as_str(), self.failing(it, now)?)))
@@ -132,6 +161,27 @@ mod tests {
         ] {
             let now = start + Duration::from_secs(second);
             (0..count).for_each(|_| traffic.record(status, 1));
+            statistics.observe(1, [("/a".into(), Tally { epoch: 1, traffic })].into(), now);
+            assert_eq!(statistics.failing("/a", now).map(|it| it.errors()), expected, "{second}");
+        }
+    }
+
+    #[test]
+    fn a_few_slow_failures_in_a_row_flag_a_busy_service() {
+        let (mut statistics, start) = (Statistics::default(), Instant::now());
+        let mut traffic = Traffic::default();
+        for (second, status, count, latency_s, expected) in [
+            (0, 200, 0, 0, None),
+            (1, 200, 1000, 0, None),
+            (2, 500, 4, 0, None),
+            (3, 200, 1, 0, None),
+            (13, 504, 1, 10, None),
+            (16, 504, 1, 3, Some(2)),
+            (19, 504, 1, 3, Some(3)),
+            (20, 200, 1, 0, None),
+        ] {
+            let now = start + Duration::from_secs(second);
+            (0..count).for_each(|_| traffic.record(status, latency_s * 1_000_000));
             statistics.observe(1, [("/a".into(), Tally { epoch: 1, traffic })].into(), now);
             assert_eq!(statistics.failing("/a", now).map(|it| it.errors()), expected, "{second}");
         }

@@ -11,9 +11,9 @@ impl Event {
         Ok(Some(match self {
             Self::Conditions(_) | Self::Usage(_) => return Ok(None),
             Self::Webhooks(crate::webhooks::Event::WebhookSet { subscription, .. })
-                if subscription.kinds.iter().any(|kind| kind.is_of_condition()) =>
+                if subscription.requires_level_7() =>
             {
-                let cause = "notifications of conditions require feature level 7; finish upgrading the masters";
+                let cause = "notifications of outages and conditions, formats and links require feature level 7; finish upgrading the masters";
                 return Err(Rejection::Conflict(cause.into()));
             }
             Self::Logs(crate::logs::Event::LogShippingConfigured {

@@ -1,8 +1,8 @@
-//! Sends a notification to a webhook. The queue and the allowed hosts are in [`platform_state::webhooks`].
+//! Renders a notification in a webhook's format, and sends it. The queue and the allowed hosts are in [`platform_state::webhooks`].
 #![forbid(unsafe_code)]
 
-mod payload;
+mod formats;
 mod sender;
 
-pub use payload::payload;
-pub use sender::Sender;
+pub use formats::Renderer;
+pub use sender::{Request, Sender};

@@ -1,4 +1,4 @@
-//! Posts a body. Every host is checked before the connection, which goes only to the addresses that were checked.
+//! Sends a request. Every host is checked before the connection, which goes only to the addresses that were checked.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -6,13 +6,29 @@ use std::time::Duration;
 
 use platform_state::webhooks::Hosts;
 use reqwest::Response;
-use reqwest::header::{CONTENT_TYPE, LOCATION};
+use reqwest::header::LOCATION;
 use tokio_rustls::rustls::ClientConfig;
 use url::Url;
 
 /// The time for one delivery, including name resolution and redirects.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 3;
+
+/// What a webhook's receiver gets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub url: String,
+    pub headers: Vec<(&'static str, String)>,
+    /// A request with a body is a POST, and any other a GET.
+    pub body: Option<String>,
+}
+
+impl Request {
+    /// Creates a POST of JSON.
+    pub fn json(url: String, body: String) -> Self {
+        Self { url, headers: vec![("content-type", "application/json".into())], body: Some(body) }
+    }
+}
 
 /// An HTTP client that trusts the public CAs and those of the host.
 #[derive(Debug)]
@@ -26,16 +42,16 @@ impl Sender {
         Self { tls: http_client::tls::Policy::Public.config() }
     }
 
-    /// Posts JSON, and succeeds on a status of 2xx. The error has neither the URL's path nor the response's body.
-    pub async fn send(&self, hosts: &Hosts, url: &str, body: &str) -> Result<(), String> {
-        let sent = tokio::time::timeout(TIMEOUT, Box::pin(self.follow(hosts, url, body))).await;
+    /// Succeeds on a status of 2xx. The error has neither the URL's path nor the response's body.
+    pub async fn send(&self, hosts: &Hosts, request: &Request) -> Result<(), String> {
+        let sent = tokio::time::timeout(TIMEOUT, Box::pin(self.follow(hosts, request))).await;
         sent.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
     }
 
-    async fn follow(&self, hosts: &Hosts, url: &str, body: &str) -> Result<(), String> {
-        let mut url = hosts.check_url(url)?;
+    async fn follow(&self, hosts: &Hosts, request: &Request) -> Result<(), String> {
+        let mut url = hosts.check_url(&request.url)?;
         for _ in 0..=REDIRECTS_MAX {
-            let response = self.post(hosts, &url, body).await?;
+            let response = self.call(hosts, &url, request).await?;
             let status = response.status();
             // With 303, the receiver has accepted the request and points to a result.
             if status.is_success() || status.as_u16() == 303 {
@@ -54,14 +70,20 @@ impl Sender {
         Err(format!("the receiver redirects more than {REDIRECTS_MAX} times"))
     }
 
-    async fn post(&self, hosts: &Hosts, url: &Url, body: &str) -> Result<Response, String> {
+    async fn call(&self, hosts: &Hosts, url: &Url, request: &Request) -> Result<Response, String> {
         let mut builder = http_client::external(self.tls.clone()).no_proxy();
         if let Some((name, port)) = url.domain().zip(url.port_or_known_default()) {
             builder = builder.resolve_to_addrs(name, &resolve(hosts, name, port).await?);
         }
         let client = builder.build().map_err(describe)?;
-        let request = client.post(url.clone()).header(CONTENT_TYPE, "application/json");
-        request.body(body.to_owned()).send().await.map_err(describe)
+        let mut call = match &request.body {
+            Some(body) => client.post(url.clone()).body(body.clone()),
+            None => client.get(url.clone()),
+        };
+        for (name, value) in &request.headers {
+            call = call.header(*name, value);
+        }
+        call.send().await.map_err(describe)
     }
 }
 

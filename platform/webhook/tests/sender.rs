@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use platform_state::webhooks::Hosts;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-use webhook::Sender;
+use webhook::{Request, Sender};
 
 const BODY: &str = r#"{"kind":"test"}"#;
 
@@ -46,7 +46,7 @@ impl Receiver {
 
 async fn send(allowed: &[String], url: String) -> Result<(), String> {
     let hosts = Hosts::default().changed(allowed, &[]).expect("valid hosts");
-    Sender::load().send(&hosts, &url, BODY).await
+    Sender::load().send(&hosts, &Request::json(url, BODY.into())).await
 }
 
 #[tokio::test]

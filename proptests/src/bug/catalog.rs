@@ -235,6 +235,8 @@ bugs! {
     ConditionNeverEnds: "conditions end";
     /// A condition ends as soon as its problem is absent.
     ConditionNotDamped: "conditions are damped";
+    /// An outage ends although its conditions are open.
+    OutageEndsEarly: "an outage follows its conditions";
     /// Waiting work evicts tasks regardless of their priority.
     HigherPriorityEvicted: "only lower priorities" | "evictions do not loop";
     // the controllers of certificates and webhooks

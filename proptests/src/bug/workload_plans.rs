@@ -280,6 +280,12 @@ fn job_steps(bug: Bug) -> Option<Steps> {
             vec![run(SETTLE_MS, ARRAY), run(600, ARRAY), run(600, ARRAY), wait(1_000)]
         }
         Bug::RoundsMixed => vec![run(SETTLE_MS, PIPELINE), run(2_000, PIPELINE), wait(2_000)],
+        // The first run sets the webhook.
+        Bug::OutageEndsEarly => vec![
+            (SETTLE_MS, Action::ChangeJob { pick: ARRAY, change: JobChange::Run }),
+            (SETTLE_MS, Action::CrashAgent { pick: 0, down_ms: 8_000 }),
+            wait(10_000),
+        ],
         Bug::NotificationNotQueued | Bug::DeliveryConfirmedEarly => vec![
             run(SETTLE_MS, PUNCTUAL),
             (1_000, Action::CrashMasters { down_ms: 8_000 }),

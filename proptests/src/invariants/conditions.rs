@@ -48,7 +48,7 @@ impl Damping {
     }
 }
 
-/// Describes a condition that is wrongly open or missing, in a cluster without faults and workloads, except that its
+/// Describes a condition or an outage that is wrongly open or missing, in a cluster without faults and workloads, except that its
 /// verifications may still hang.
 pub fn mismatch(
     state: &scheduler_core::State,
@@ -86,5 +86,8 @@ pub fn mismatch(
         .filter(|agent| agent.unreachable_since.is_some())
         .map(|agent| Code::AGENT_UNREACHABLE.key(&agent.description.hostname))
         .chain(unverified);
-    expected.find(|key| !open.contains_key(key)).map(|key| format!("{key} is not open"))
+    let missing = expected.find(|key| !open.contains_key(key));
+    missing
+        .map(|key| format!("{key} is not open"))
+        .or_else(|| super::outages::mismatch(state, cluster))
 }

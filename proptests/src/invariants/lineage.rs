@@ -126,6 +126,9 @@ impl Lineage {
             }
             Event::RunEnded { outcome: RunOutcome::Failed, .. }
             | Event::SlotsSkipped { .. }
+            | Event::Platform(platform_state::Event::Webhooks(
+                Webhooks::OutageBegan { .. } | Webhooks::OutageEnded { .. },
+            ))
             | Event::DeploymentEnded { outcome: Outcome::Failed { .. }, .. }
                 if !webhooks.is_empty() =>
             {

@@ -20,6 +20,7 @@ mod lineage;
 mod loans;
 pub mod moves;
 mod operator_settings;
+mod outages;
 pub mod overuse;
 pub mod platform;
 pub mod queue;

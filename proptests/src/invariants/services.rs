@@ -86,6 +86,7 @@ impl Services {
         let finding = finding.and(self.lineage.event(&self.state, clusters[1], event));
         let finding = finding.and(self.queue.event(&self.state, clusters, at, event));
         let finding = finding.and(super::releases::event(&self.state, clusters, event));
+        let finding = finding.and(super::outages::event(&self.state, event));
         let finding = finding.and(super::scaling::event(&self.state, event));
         scheduler_core::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());

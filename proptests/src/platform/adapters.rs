@@ -12,7 +12,7 @@ use controllers::ingress::{Failure, issuer};
 use controllers::network::{self, Activation, Addresses, Subnets, Tunnel};
 use controllers::probes::{self, Probe, Probes};
 use controllers::secrets::{Reseal, Secrets};
-use controllers::webhooks::{self, Delivery, Webhooks};
+use controllers::webhooks::{self, Delivery, Message, Webhooks};
 use futures::channel::mpsc;
 use futures::future::{self, BoxFuture};
 use futures::stream::BoxStream;
@@ -184,7 +184,11 @@ impl Adapter<Webhooks> for Platform {
             if model.has_fault(300) {
                 return Err(Failure::temporary("the receiver rejects the notification"));
             }
-            model.violations.extend(model.receiver.accept(&delivery.notification).err());
+            let finding = match &delivery.message {
+                Message::Notification(notification) => model.receiver.accept(notification),
+                Message::Periodic(outages) => model.receiver.repeat(outages),
+            };
+            model.violations.extend(finding.err());
             Ok(())
         });
         response.map_err(|failure| failure.cause).boxed()

@@ -35,7 +35,7 @@ fn master_and_agent_bugs_are_detected() {
 
 #[test]
 fn certificate_and_webhook_bugs_are_detected() {
-    check(&[Bug::OrderValidatedBeforeCommit, Bug::DeliveryConfirmedEarly]);
+    check(&[Bug::OrderValidatedBeforeCommit, Bug::DeliveryConfirmedEarly, Bug::OutageEndsEarly]);
 }
 
 #[test]

@@ -37,14 +37,14 @@ INCOMPLETE = 125
 
 
 class Project:
-    def __init__(self, hosts: Hosts) -> None:
+    def __init__(self, hosts: Hosts, are_masters: bool = False) -> None:
         save_all(hosts.registry)
         with tarfile.open(fileobj=(layer := io.BytesIO()), mode="w") as tar:
             for name in ("sleep", "pwd"):
                 add(tar, f"bin/{name}", Path(shutil.which("busybox")).read_bytes())
         save(hosts.registry, "bare", {"Env": ["PATH=/bin"]}, layer.getvalue())
         self.hosts, self.directory = hosts, hosts.directory / "my_shop"
-        self.environment = start_team(hosts) | {"MESOLITH_NAMESPACE": "team", "LOCAL": "inherited"}
+        self.environment = start_team(hosts, are_masters) | {"MESOLITH_NAMESPACE": "team", "LOCAL": "inherited"}
         self.directory.mkdir()
 
     def start(self, *words: str, noun: str = "compose", **options: Any) -> subprocess.Popen:

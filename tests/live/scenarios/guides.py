@@ -5,13 +5,12 @@ The guides run in the order of the manual's index. `GUIDES` selects the first fe
 
 import contextlib
 import http.server
-import json
 import os
 import random
 import re
 import threading
 
-from daemons import require, wait
+from daemons import require
 from managed import GATEWAY, Hosts
 from reader import ROOT, Reader
 from shop.images import save_all
@@ -31,9 +30,12 @@ case $1 in save) cat {registry}/busybox.tar ;; image) exit 1 ;; esac
 
 class Receiver(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
-        self.server.notifications.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.server.requests[self.path] = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         self.send_response(204)
         self.end_headers()
+
+    def do_GET(self) -> None:
+        self.do_POST()
 
     def log_message(self, *_: object) -> None:
         """Keeps the requests out of the transcript."""
@@ -57,7 +59,7 @@ def run(mesolith: str, _: random.Random) -> None:
         (reader.programs / "docker").chmod(0o755)
         reader.substitutions["/usr/share/mesolith"] = str(ROOT / "cli/package")
         receiver = stack.enter_context(http.server.HTTPServer((GATEWAY, 9000), Receiver))
-        receiver.notifications = []
+        receiver.requests = {}
         threading.Thread(target=receiver.serve_forever, daemon=True).start()
         stack.callback(receiver.shutdown)
         for page in [f"guides/{it}" for it in names] + API_PAGES:
@@ -65,4 +67,4 @@ def run(mesolith: str, _: random.Random) -> None:
             reader.interrupt()
         assert not reader.mismatches, "the output or exit status differs from the page:\n" + "\n".join(reader.mismatches)
         if "notifications" in names:
-            wait("the webhook's test", lambda: any(it["kind"] == "test" for it in receiver.notifications))
+            assert receiver.requests.keys() == {"/chat", "/ping", "/team"}, receiver.requests

@@ -38,7 +38,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("image", "Push images without a registry"),
             ("ingress", "Serve host names over HTTPS"),
             ("port-forward", "Reach a service on a local port"),
-            ("webhook", "Report failures to a URL"),
+            ("webhook", "Be notified of outages and failures"),
         ],
     ),
     (

@@ -25,8 +25,13 @@ pub(crate) struct Status {
 }
 
 const CONDITIONS_SHOWN_MAX: usize = 50;
-const FAILING: [Code; 4] =
-    [Code::SERVICE_DOWN, Code::SERVICE_DEGRADED, Code::UPDATE_FAILED, Code::REQUESTS_FAILING];
+const FAILING: [Code; 5] = [
+    Code::SERVICE_DOWN,
+    Code::SERVICE_DEGRADED,
+    Code::SERVICE_CRASHING,
+    Code::UPDATE_FAILED,
+    Code::REQUESTS_FAILING,
+];
 
 type Counts = BTreeMap<&'static str, u64>;
 

@@ -31,9 +31,7 @@ pub(crate) fn ping(parts: &Parts) -> Response<Body> {
 
 /// Adds the URL of this master to its response as the leader.
 pub(super) fn name_leader(master: &Master, response: &mut Response<Body>) {
-    let scheme =
-        if master.access.security.connect_options().tls.is_some() { "https" } else { "http" };
-    if let Ok(url) = format!("{scheme}://{}", master.config.public_address()).parse() {
+    if let Ok(url) = master.public_url().parse() {
         response.headers_mut().insert(LEADER_HEADER, url);
     }
 }

@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use scheduler_core::{State, View};
 
 use crate::service::builtin::Snapshot;
-use crate::service::ingress::overview::failing_requests;
+use crate::service::ingress::overview::{failing_requests, request_courses};
 use crate::service::master::Master;
 use crate::service::{host_reports, images, takeover};
 
@@ -61,6 +61,7 @@ pub(crate) fn collect(master: &Master, state: &State, view: View<'_>) -> Finding
     let stalled_backups = master.feed.assignments.borrow().stalled.clone();
     let reports = ClusterReports {
         failing_requests: failing_requests(master),
+        request_courses: request_courses(master),
         invalid_logins: logins
             .into_iter()
             .map(|(id, cause)| (id.as_str().to_owned(), cause))

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use controllers::conditions::expiry_cause;
+use controllers::conditions::{FailingRequests, expiry_cause};
 use ingress::api::{self, Overview};
 use ingress::report::Traffic;
 use platform_state::conditions::Code;
@@ -112,7 +112,7 @@ fn service(master: &Master, snapshot: &Snapshot, service: &Service) -> api::Serv
 
 fn describe_failures(traffic: &Traffic) -> String {
     format!(
-        "{} of the last {} requests failed with a 5xx status",
+        "{} of the last {} requests failed with a 5xx status or timed out",
         traffic.errors(),
         traffic.requests()
     )
@@ -123,6 +123,16 @@ pub(crate) fn failing_requests(master: &Master) -> BTreeMap<String, String> {
     let proxies = master.ingress.lock();
     let all = proxies.statistics.all_failing(Instant::now());
     all.map(|(service, traffic)| (service.to_owned(), describe_failures(&traffic))).collect()
+}
+
+/// Returns the course of each flagged service's requests.
+pub(crate) fn request_courses(master: &Master) -> BTreeMap<String, FailingRequests> {
+    let (proxies, now) = (master.ingress.lock(), Instant::now());
+    let all = proxies.statistics.all_failing(now).map(|(service, traffic)| {
+        let is_recovering = proxies.statistics.is_recovering(service, now);
+        (service.to_owned(), FailingRequests { errors: traffic.errors(), is_recovering })
+    });
+    all.collect()
 }
 
 /// Lists the ingress hosts.

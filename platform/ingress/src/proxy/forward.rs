@@ -13,7 +13,8 @@ use super::budget::{Charge, EXCHANGE_BYTES, HEAD_COPIES};
 use super::client::{Active, Client};
 use super::exchange::{Exchange, Inform};
 use super::headers::{self, FORWARDED_PREFIX};
-use super::log_line::LogLine;
+use super::limits::GIVEN_UP_AFTER;
+use super::log_line::{LogLine, Wait};
 use super::origin::Origin;
 use super::reply::{INVALID, Refusal, Reply, plain, redirect, redirect_to};
 use super::sticky::Affinity;
@@ -77,7 +78,15 @@ impl Routed {
         let mut reply = match self.step {
             Step::Reply(reply) => *reply,
             Step::Send(mut exchange, request) => {
+                // A gRPC stream without a timeout may have nothing to send for a long time.
+                self.line.wait = exchange.timeout.map(|_| Wait {
+                    counts: exchange.rule.traffic.clone(),
+                    upload: exchange.upload.clone(),
+                    limit: Duration::from_millis(exchange.rule.route.timeout_ms.unwrap_or(0) / 2)
+                        .max(GIVEN_UP_AFTER),
+                });
                 let reply = exchange.send(client, request, inform, &mut self.line).await;
+                self.line.wait = None;
                 let reply = reply.unwrap_or_else(|refusal| {
                     let own = exchange.rule.error_page.as_ref();
                     error_page::apply(self.line.refuse(refusal), own, exchange.accepts_html)

@@ -29,6 +29,8 @@ pub(super) const GUESS_WINDOW: Duration = Duration::from_secs(60);
 pub(super) const GUESS_SOURCES_MAX: usize = 10_000;
 /// The maximum number of instances that a request tries to connect to.
 pub(super) const ATTEMPTS_MAX: usize = 5;
+/// A client that leaves after waiting this long, or half of its route's own timeout, counts as a failed request.
+pub(super) const GIVEN_UP_AFTER: Duration = Duration::from_millis(1500);
 /// How long an instance is avoided after a failed connection.
 pub(super) const AVOIDANCE: Duration = Duration::from_secs(3);
 /// How often a withdrawn instance that still has requests is checked, and how long its host may take to respond.

@@ -2,13 +2,14 @@
 
 use ingress::config::{Endpoint, Guard, Route};
 use ingress::proxy::Limits;
+use ingress::report::Traffic;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::fixture::{
-    Fixture, assert_has, call, collect, eventually, http2, instance, networks, rest, route, soon,
-    until,
+    Fixture, assert_has, call, collect, eventually, http2, instance, networks, raw_instance, rest,
+    route, soon, until,
 };
 
 const POST: &str = "POST / HTTP/1.0\r\nhost: shop.test\r\ncontent-length: 4\r\n\r\nbody";
@@ -113,4 +114,27 @@ async fn a_long_gap_ends_with_an_error_page_that_the_route_can_replace() {
         fixture.set_routes(vec![Route { error_page: Some("<p>Soon".into()), ..brief }]).await;
         assert_has(&fixture.get("/", "").await, &[status, "text/html", "length: 7\r\n", "<p>Soon"]);
     }
+}
+
+#[tokio::test]
+async fn a_client_that_gives_up_waiting_is_a_failed_request_unless_the_route_expects_that() {
+    let (endpoint, listener) = raw_instance("hanging").await;
+    let slow = Route { prefix: "/poll".into(), timeout_ms: Some(3_600_000), ..route(&[&endpoint]) };
+    let fixture = Fixture::new(vec![route(&[&endpoint]), slow], Limits::default()).await;
+    let upload = "POST / HTTP/1.1\r\nhost: shop.test\r\ncontent-length: 4\r\n\r\nb";
+    let get = |path: &str| format!("GET {path} HTTP/1.1\r\nhost: shop.test\r\n\r\n");
+    let mut connections = Vec::new();
+    for request in [&get("/"), &get("/poll"), upload] {
+        let client = fixture.send(request).await;
+        let (mut server, _) = soon(listener.accept()).await.expect("a connection");
+        until(&mut server, if request == upload { "\r\n\r\nb" } else { "\r\n\r\n" }).await;
+        connections.push((client, server));
+    }
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    for (client, mut server) in connections {
+        drop(client);
+        rest(&mut server).await;
+    }
+    let activity = fixture.proxy.activity().await.expect("a report");
+    assert_eq!(activity.traffic.values().map(Traffic::errors).sum::<u64>(), 1, "{activity:?}");
 }

@@ -46,6 +46,7 @@ macro_rules! codes {
 codes! {
     SERVICE_DOWN = "service-down", "service", Viewers, State;
     SERVICE_DEGRADED = "service-degraded", "service", Viewers, State;
+    SERVICE_CRASHING = "service-crashing", "service", Viewers, State;
     LOGINS_INVALID = "logins-invalid", "service", Viewers, Collected;
     REQUESTS_FAILING = "requests-failing", "service", Viewers, Collected;
     UPDATE_STALLED = "update-stalled", "service", Viewers, State;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::events::Event;
-use super::model::{Kind, Notification, State, Subscription};
+use super::hosts::check_link;
+use super::model::{Format, Kind, Notification, State, Subscription, Webhook};
+use super::outages::{Member, Outage};
 use crate::Rejection;
 use crate::namespaces::prefix_of_job;
 
@@ -30,10 +32,16 @@ named! {
         RemoveWebhook { webhook: Arc<str> },
         /// Queues a notification of the kind `test`.
         TestWebhook { webhook: Arc<str> },
-        /// Records that the receiver has accepted notifications.
+        /// Records that the receiver has accepted notifications or, without numbers, a periodic request.
         ConfirmDelivery { webhook: Arc<str>, numbers: Vec<u64> },
         /// Records why a delivery failed.
         FailDelivery { webhook: Arc<str>, cause: String },
+        /// Opens an outage with the next number, and queues its notification. No member may belong to another.
+        BeginOutage { webhook: Arc<str>, outage: Outage, members: Vec<Member> },
+        /// Replaces the description of an open outage, and adds and removes members.
+        ChangeOutage { webhook: Arc<str>, outage: Outage, joined: Vec<Member>, left: Vec<Arc<str>> },
+        /// Ends an open outage, and queues its notification.
+        EndOutage { webhook: Arc<str>, number: u64, end: Time },
     }
 }
 
@@ -68,17 +76,40 @@ pub(crate) fn decide(
             Some(state.queue(now, vec![webhook.clone()], notification))
         }
         Command::ConfirmDelivery { webhook, numbers } => {
-            let pending = &find(webhook)?.pending;
+            let Webhook { pending, failure, .. } = &**find(webhook)?;
             let numbers: Vec<u64> =
                 numbers.iter().copied().filter(|it| pending.contains_key(it)).collect();
-            let webhook = webhook.clone();
-            (!numbers.is_empty()).then_some(Event::NotificationsDelivered { webhook, numbers })
+            let (webhook, has_recovered) =
+                (webhook.clone(), pending.is_empty() && failure.is_some());
+            (!numbers.is_empty() || has_recovered)
+                .then_some(Event::NotificationsDelivered { webhook, numbers })
         }
         Command::FailDelivery { webhook, cause } => {
             let cause: Arc<str> = cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into();
             let known = find(webhook)?;
-            let is_new = !known.pending.is_empty() && known.failure.as_ref() != Some(&cause);
+            let is_new = (!known.pending.is_empty() || known.is_called_periodically())
+                && known.failure.as_ref() != Some(&cause);
             is_new.then(|| Event::DeliveryFailed { webhook: webhook.clone(), cause })
+        }
+        Command::BeginOutage { webhook, outage, members } => {
+            let known = find(webhook)?;
+            let is_new = known.subscription.selects_outages() && !known.has_any(members);
+            return Ok(if is_new {
+                state.begin(now, webhook, outage, members)
+            } else {
+                Vec::new()
+            });
+        }
+        Command::ChangeOutage { webhook, outage, joined, left } => {
+            let known = find(webhook)?;
+            (known.outages.contains_key(&outage.number) && !known.has_any(joined)).then(|| {
+                let (webhook, outage) = (webhook.clone(), Arc::new(outage.clone()));
+                Event::OutageChanged { webhook, outage, joined: joined.clone(), left: left.clone() }
+            })
+        }
+        Command::EndOutage { webhook, number, end } => {
+            let open = find(webhook)?.outages.get(number);
+            return Ok(open.map_or_else(Vec::new, |it| state.end(now, webhook, &it.outage, *end)));
         }
     };
     Ok(Vec::from_iter(event))
@@ -89,6 +120,59 @@ impl State {
     pub fn queue(&self, now: Time, webhooks: Vec<Arc<str>>, notification: Notification) -> Event {
         let notification = Notification { number: self.latest + 1, at: now, ..notification };
         Event::NotificationQueued { webhooks, notification: Arc::new(notification) }
+    }
+
+    fn begin(&self, now: Time, name: &Arc<str>, outage: &Outage, members: &[Member]) -> Vec<Event> {
+        let outage = Arc::new(Outage { number: self.latest + 1, ..outage.clone() });
+        let notice = self.announce(now, name, &outage);
+        let began = Event::OutageBegan { webhook: name.clone(), outage, members: members.to_vec() };
+        std::iter::once(began).chain(notice).collect()
+    }
+
+    fn end(&self, now: Time, name: &Arc<str>, outage: &Outage, end: Time) -> Vec<Event> {
+        let end = Some(now.min(end).max(outage.start));
+        let notice = self.announce(now, name, &Arc::new(Outage { end, ..outage.clone() }));
+        let ended = Event::OutageEnded { webhook: name.clone(), number: outage.number };
+        std::iter::once(ended).chain(notice).collect()
+    }
+
+    /// Returns the event that queues the notification of an outage, if the webhook selects its kind.
+    fn announce(&self, now: Time, name: &Arc<str>, outage: &Arc<Outage>) -> Option<Event> {
+        let notification = outage.notification();
+        let is_selected = self.webhooks.get(name)?.subscription.selects(notification.kind);
+        is_selected.then(|| self.queue(now, vec![name.clone()], notification))
+    }
+}
+
+impl Webhook {
+    /// Returns whether its receiver gets requests without a notification.
+    pub fn is_called_periodically(&self) -> bool {
+        match self.subscription.format {
+            Format::Heartbeat => true,
+            Format::Alertmanager => !self.outages.is_empty(),
+            Format::Json | Format::Slack | Format::Ntfy => false,
+        }
+    }
+
+    fn has_any(&self, members: &[Member]) -> bool {
+        let has =
+            |it: &Member| self.outages.values().any(|open| open.members.contains_key(&it.key));
+        members.iter().any(has)
+    }
+}
+
+/// Checks the settings that only some formats allow.
+fn check_format(subscription: &Subscription) -> Result<(), String> {
+    let Subscription { kinds, workloads, format, link, .. } = subscription;
+    let [began, ended] = Kind::OF_OUTAGES.map(|kind| kinds.contains(&kind));
+    match format {
+        Format::Heartbeat if !kinds.is_empty() || !workloads.is_empty() || link.is_some() => {
+            Err("a heartbeat reports nothing, so it cannot have kinds, workloads or a link".into())
+        }
+        Format::Alertmanager if began != ended => {
+            Err("Alertmanager needs both outage-began and outage-ended, or neither".into())
+        }
+        _ => link.as_deref().map_or(Ok(()), check_link),
     }
 }
 
@@ -113,6 +197,7 @@ fn check(state: &State, name: &str, subscription: &Subscription) -> Result<(), R
             "a webhook can name at most {WORKLOADS_MAX} jobs and services, with a * only at the end"
         )));
     }
+    check_format(subscription).map_err(Rejection::Invalid)?;
     state.hosts.check_url(&subscription.url).map_err(Rejection::Invalid)?;
     let in_namespace = prefix_of_job(name).map_or(0, |it| state.in_namespace(it).count());
     let is_full =

@@ -8,6 +8,7 @@ use statemachine::Time;
 
 use super::hosts::{Hosts, origin_of};
 use super::model::{Notification, PENDING_MAX, State, Subscription, Webhook};
+use super::outages::{Member, OpenOutage, Outage};
 use crate::Facts;
 
 named! {
@@ -26,6 +27,12 @@ named! {
         NotificationsDelivered { webhook: Arc<str>, numbers: Vec<u64> },
         /// A delivery failed for a new cause. It is retried.
         DeliveryFailed { webhook: Arc<str>, cause: Arc<str> },
+        /// Problems have become an outage for a webhook. This and the following events require feature level 7.
+        OutageBegan { webhook: Arc<str>, outage: Arc<Outage>, members: Vec<Member> },
+        /// Problems have joined an outage, or are over.
+        OutageChanged { webhook: Arc<str>, outage: Arc<Outage>, joined: Vec<Member>, left: Vec<Arc<str>> },
+        /// The last problem of an outage is over.
+        OutageEnded { webhook: Arc<str>, number: u64 },
     }
 }
 
@@ -40,10 +47,14 @@ impl State {
                     delivered: 0,
                     dropped: 0,
                     failure: None,
+                    outages: OrdMap::new(),
                 };
                 let webhook = self.webhooks.entry(webhook.clone()).or_insert_with(|| new().into());
                 let webhook = Arc::make_mut(webhook);
                 (webhook.subscription, webhook.failure) = (subscription.clone(), None);
+                if !subscription.selects_outages() {
+                    webhook.outages.clear();
+                }
             }
             Event::WebhookRemoved { webhook } => drop(self.webhooks.remove(webhook)),
             Event::NotificationQueued { webhooks, notification } => {
@@ -63,6 +74,16 @@ impl State {
             Event::DeliveryFailed { webhook, cause } => {
                 self.change(webhook, |it| it.failure = Some(cause.clone()));
             }
+            Event::OutageBegan { webhook, outage, members } => {
+                self.latest = outage.number;
+                self.change(webhook, |it| it.set_outage(outage, members, &[]));
+            }
+            Event::OutageChanged { webhook, outage, joined, left } => {
+                self.change(webhook, |it| it.set_outage(outage, joined, left));
+            }
+            Event::OutageEnded { webhook, number } => {
+                self.change(webhook, |it| drop(it.outages.remove(number)));
+            }
         }
     }
 
@@ -74,6 +95,16 @@ impl State {
 }
 
 impl Webhook {
+    fn set_outage(&mut self, outage: &Arc<Outage>, joined: &[Member], left: &[Arc<str>]) {
+        let mut members =
+            self.outages.remove(&outage.number).map(|open| open.members).unwrap_or_default();
+        members.extend(joined.iter().map(|member| (member.key.clone(), member.clone())));
+        for key in left {
+            members.remove(key);
+        }
+        self.outages.insert(outage.number, OpenOutage { outage: outage.clone(), members });
+    }
+
     fn enqueue(&mut self, notification: &Arc<Notification>) {
         self.pending.insert(notification.number, notification.clone());
         if self.pending.len() > PENDING_MAX
@@ -107,6 +138,15 @@ impl Event {
             }
             Self::DeliveryFailed { webhook, cause } => {
                 vec![("webhook", webhook.to_string()), ("message", cause.to_string())]
+            }
+            Self::OutageBegan { webhook, outage, .. }
+            | Self::OutageChanged { webhook, outage, .. } => vec![
+                ("webhook", webhook.to_string()),
+                ("outage", outage.number.to_string()),
+                ("message", outage.summary()),
+            ],
+            Self::OutageEnded { webhook, number } => {
+                vec![("webhook", webhook.to_string()), ("outage", number.to_string())]
             }
         }
     }

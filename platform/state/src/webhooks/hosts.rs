@@ -15,6 +15,7 @@ use url::{Host, Url};
 const HOSTS_MAX: usize = 256;
 const HOST_BYTES_MAX: usize = 260;
 const URL_BYTES_MAX: usize = 2048;
+const LINK_BYTES_MAX: usize = 256;
 
 /// Names, `*.DOMAIN`, addresses and networks. All but networks may have a port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +101,30 @@ impl Hosts {
 /// Returns the scheme, host and port of a URL.
 pub fn origin_of(url: &str) -> String {
     Url::parse(url).map(|it| it.origin().ascii_serialization()).unwrap_or_default()
+}
+
+/// Returns the entry that allows exactly the host and port of a URL.
+pub fn entry_of(url: &str) -> Option<String> {
+    let url = Url::parse(url).ok().filter(|it| matches!(it.scheme(), "http" | "https"))?;
+    Some(format!("{}:{}", url.host()?, url.port_or_known_default()?))
+}
+
+/// Checks the URL of the web UI.
+pub(super) fn check_link(text: &str) -> Result<(), String> {
+    let is_valid = |url: Url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.username().is_empty()
+            && url.password().is_none()
+            && url.query().is_none()
+            && url.fragment().is_none()
+    };
+    if text.len() <= LINK_BYTES_MAX && Url::parse(text).is_ok_and(is_valid) {
+        return Ok(());
+    }
+    Err(format!(
+        "the link must be an HTTP or HTTPS URL of at most {LINK_BYTES_MAX} bytes, without a login, \
+         a query or a fragment"
+    ))
 }
 
 fn parse(text: &str) -> Option<(Entry<'_>, Option<u16>)> {

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use super::hosts::Hosts;
+use super::outages::{OpenOutage, Outage};
 use crate::namespaces::{prefix_of, prefix_of_job};
+use crate::subjects::is_default;
 
 /// The number of undelivered notifications that a webhook retains. The oldest are dropped and counted.
 pub const PENDING_MAX: usize = 10_000;
@@ -31,18 +33,42 @@ pub struct Webhook {
     pub pending: OrdMap<u64, Arc<Notification>>,
     pub delivered: u64,
     pub dropped: u64,
-    /// Why the latest delivery failed, until the queue is empty.
+    /// Why the latest delivery failed, until one succeeds and the queue is empty.
     pub failure: Option<Arc<str>>,
+    /// By number.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub outages: OrdMap<u64, OpenOutage>,
 }
 
 /// Where a webhook sends notifications, and which.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     pub url: Arc<str>,
-    /// Empty for all kinds.
+    /// Empty for the default kinds.
     pub kinds: BTreeSet<Kind>,
     /// Names of jobs and ids of services, each of which may end with `*`. Empty for all.
     pub workloads: Vec<Arc<str>>,
+    /// Requires feature level 7, unless it is JSON.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub format: Format,
+    /// The URL of the web UI in links, instead of the leader's. Requires feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<Arc<str>>,
+}
+
+/// The kind of a webhook's receiver.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Format {
+    #[default]
+    Json,
+    /// An incoming webhook of Slack, or of a compatible chat server.
+    Slack,
+    /// A topic of ntfy.
+    Ntfy,
+    /// Prometheus's Alertmanager, which also gets the open outages periodically.
+    Alertmanager,
+    /// A monitor that gets a periodic request, and raises its own alarm without one.
+    Heartbeat,
 }
 
 /// What a notification reports.
@@ -66,6 +92,10 @@ pub enum Kind {
     ConditionOpened,
     /// Only a webhook that selects it receives it. Requires feature level 7.
     ConditionEnded,
+    /// Only a webhook that selects it receives it. Requires feature level 7.
+    OutageBegan,
+    /// Only a webhook that selects it receives it. Requires feature level 7.
+    OutageEnded,
 }
 
 /// One message to webhooks.
@@ -93,6 +123,8 @@ pub struct Notification {
     pub message: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<NotifiedCondition>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage: Option<Arc<Outage>>,
 }
 
 /// The [condition](crate::conditions::Condition) that a notification reports. Its cause is the notification's message.
@@ -106,9 +138,31 @@ pub struct NotifiedCondition {
     pub end: Option<Time>,
 }
 
+impl Format {
+    /// All formats.
+    pub const ALL: [Self; 5] =
+        [Self::Json, Self::Slack, Self::Ntfy, Self::Alertmanager, Self::Heartbeat];
+
+    /// Returns its name in requests.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Slack => "slack",
+            Self::Ntfy => "ntfy",
+            Self::Alertmanager => "alertmanager",
+            Self::Heartbeat => "heartbeat",
+        }
+    }
+}
+
 impl Kind {
+    /// The kinds of an outage's notifications.
+    pub const OF_OUTAGES: [Self; 2] = [Self::OutageBegan, Self::OutageEnded];
+
     /// The kinds that a webhook can select.
-    pub const SELECTABLE: [Self; 8] = [
+    pub const SELECTABLE: [Self; 10] = [
+        Self::OutageBegan,
+        Self::OutageEnded,
         Self::RunFailed,
         Self::RunMissed,
         Self::RunSkipped,
@@ -119,8 +173,11 @@ impl Kind {
         Self::ConditionEnded,
     ];
 
-    pub(crate) fn is_of_condition(self) -> bool {
-        matches!(self, Self::ConditionOpened | Self::ConditionEnded)
+    fn is_of_condition(self) -> bool {
+        matches!(
+            self,
+            Self::ConditionOpened | Self::ConditionEnded | Self::OutageBegan | Self::OutageEnded
+        )
     }
 
     /// Returns whether a webhook that selects no kinds receives it.
@@ -139,8 +196,38 @@ impl Kind {
             Self::BackupFailed => "backup-failed",
             Self::ConditionOpened => "condition-opened",
             Self::ConditionEnded => "condition-ended",
+            Self::OutageBegan => "outage-began",
+            Self::OutageEnded => "outage-ended",
             Self::Test => "test",
         }
+    }
+}
+
+impl Subscription {
+    /// Returns whether it receives a kind.
+    pub fn selects(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+            || self.kinds.is_empty() && kind.is_default() && self.format != Format::Heartbeat
+    }
+
+    /// Returns whether it receives the begin or the end of outages.
+    pub fn selects_outages(&self) -> bool {
+        Kind::OF_OUTAGES.iter().any(|kind| self.kinds.contains(kind))
+    }
+
+    /// Returns whether it selects a job or service. An empty name stands for the cluster's own objects.
+    pub fn covers(&self, workload: &str) -> bool {
+        let matches = |pattern: &Arc<str>| match pattern.strip_suffix('*') {
+            Some(start) => workload.starts_with(start),
+            None => **pattern == *workload,
+        };
+        self.workloads.is_empty() || self.workloads.iter().any(matches)
+    }
+
+    pub(crate) fn requires_level_7(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.is_of_condition())
+            || self.format != Format::Json
+            || self.link.is_some()
     }
 }
 
@@ -155,15 +242,10 @@ impl State {
             }
             None => prefix_of_job(workload),
         };
-        let matches = |pattern: &Arc<str>| match pattern.strip_suffix('*') {
-            Some(start) => workload.starts_with(start),
-            None => **pattern == *workload,
-        };
         let receives = |(name, webhook): &(&Arc<str>, &Arc<Webhook>)| {
-            let Subscription { kinds, workloads, .. } = &webhook.subscription;
             prefix_of_job(name).is_none_or(|it| namespace == Some(it))
-                && (kinds.is_empty() && kind.is_default() || kinds.contains(&kind))
-                && (workloads.is_empty() || workloads.iter().any(matches))
+                && webhook.subscription.selects(kind)
+                && webhook.subscription.covers(workload)
         };
         self.webhooks.iter().filter(receives).map(|(name, _)| name.clone()).collect()
     }

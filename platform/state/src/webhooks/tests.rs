@@ -6,7 +6,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use statemachine::Time;
 
-use super::{Command, Hosts, Kind, Notification, PENDING_MAX, Subscription};
+use super::{
+    Command, Format, Hosts, Kind, Member, Notification, Outage, PENDING_MAX, Severity, Subscription,
+};
 use crate::State;
 
 fn hosts(entries: &str) -> Result<Hosts, String> {
@@ -27,6 +29,7 @@ fn with_webhooks(webhooks: &[(&str, &[Kind], &[&str])]) -> State {
             url: "https://a.test/secret".into(),
             kinds: kinds.iter().copied().collect(),
             workloads: workloads.iter().map(|it| (*it).into()).collect(),
+            ..Subscription::default()
         };
         run(&mut state, Command::SetWebhook { webhook: (*name).into(), subscription });
     }
@@ -114,6 +117,49 @@ fn a_full_queue_drops_and_counts_the_oldest() {
     }
     let webhook = &state.webhooks["a"];
     assert_eq!((webhook.dropped, webhook.pending.keys().next()), (2, Some(&3)));
+}
+
+#[test]
+fn repeated_commands_about_an_outage_queue_one_begin_and_one_end() {
+    let mut state = with_webhooks(&[("a", &Kind::OF_OUTAGES, &[]), ("released", &[], &[])]);
+    let (key, severity) = (Arc::<str>::from("service-down /web"), Severity::Critical);
+    let member = Member { subject: key.clone(), root: key.clone(), key, severity, group: None };
+    for webhook in ["a", "a", "released"].map(Arc::<str>::from) {
+        let (outage, members) = (Outage::default(), vec![member.clone()]);
+        run(&mut state, Command::BeginOutage { webhook, outage, members });
+    }
+    for _ in 0..2 {
+        run(&mut state, Command::EndOutage { webhook: "a".into(), number: 1, end: Time(1) });
+    }
+    let kinds = |name: &str| -> Vec<Kind> {
+        state.webhooks.webhooks[name].pending.values().map(|it| it.kind).collect()
+    };
+    assert_eq!((kinds("a"), kinds("released")), (Kind::OF_OUTAGES.to_vec(), Vec::new()));
+}
+
+#[test]
+fn settings_that_a_format_cannot_use_are_rejected() {
+    let state = with_webhooks(&[]);
+    for (format, kinds, link, is_valid) in [
+        (Format::Heartbeat, &[][..], None, true),
+        (Format::Heartbeat, &[Kind::RunFailed][..], None, false),
+        (Format::Alertmanager, &[Kind::OutageBegan][..], None, false),
+        (Format::Slack, &[Kind::OutageBegan][..], Some("https://ui.test/mesolith"), true),
+        (Format::Slack, &[][..], Some("javascript:alert(1)"), false),
+        (Format::Slack, &[][..], Some("https://user:password@ui.test"), false),
+    ] {
+        let subscription = Subscription {
+            url: "https://a.test".into(),
+            kinds: kinds.iter().copied().collect(),
+            format,
+            link: link.map(Into::into),
+            ..Subscription::default()
+        };
+        let command = Command::SetWebhook { webhook: "a".into(), subscription };
+        let events = state.decide(Time(1), &command.into());
+        assert_eq!(events.is_ok(), is_valid, "{format:?} {kinds:?} {link:?}");
+        assert!(events.into_iter().flatten().all(|event| event.at_level_6().is_err()));
+    }
 }
 
 proptest! {

@@ -1,7 +1,7 @@
 //! The routes of webhooks, and of the hosts that they may call.
 
 use platform_state::namespaces::prefix_of_job;
-use platform_state::webhooks::{self, Command, Kind, Subscription, origin_of};
+use platform_state::webhooks::{self, Command, Format, Kind, Subscription, origin_of};
 use routes::types::{ChangeWebhookHosts, SetWebhook, Webhook, Webhooks};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::is_administrator;
@@ -41,11 +41,21 @@ fn set(
         let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);
         found.ok_or_else(|| Error::invalid("/kinds", format!("must be among {names}")))
     };
-    let subscription = Subscription {
+    let named = body.format.as_deref().unwrap_or(Format::Json.as_str());
+    let format = Format::ALL.into_iter().find(|it| it.as_str() == named).ok_or_else(|| {
+        let names = Format::ALL.map(Format::as_str).join(", ");
+        Error::invalid("/format", format!("must be among {names}"))
+    })?;
+    let mut subscription = Subscription {
         url: body.url.into(),
         kinds: body.kinds.iter().map(kind).collect::<Result<_, _>>()?,
         workloads: body.workloads.into_iter().map(Into::into).collect(),
+        format,
+        link: body.link.map(Into::into),
     };
+    if subscription.kinds.is_empty() && !matches!(format, Format::Json | Format::Heartbeat) {
+        subscription.kinds.extend(Kind::OF_OUTAGES);
+    }
     if subscription.kinds.iter().any(|it| matches!(it, Kind::RunSucceeded | Kind::BackupFailed)) {
         reader.context.require_level_6("The kind run-succeeded")?;
     }
@@ -66,7 +76,7 @@ fn list(context: Context<'_>) -> Webhooks {
 }
 
 fn show(name: &str, webhook: &webhooks::Webhook) -> Webhook {
-    let Subscription { url, kinds, workloads } = &webhook.subscription;
+    let Subscription { url, kinds, workloads, format, link } = &webhook.subscription;
     Webhook {
         name: name.to_owned(),
         origin: origin_of(url),
@@ -77,5 +87,8 @@ fn show(name: &str, webhook: &webhooks::Webhook) -> Webhook {
         delivered: webhook.delivered,
         dropped: webhook.dropped,
         failure: webhook.failure.as_deref().map(Into::into),
+        format: format.as_str().to_owned(),
+        link: link.as_deref().map(Into::into),
+        outages: webhook.outages.len(),
     }
 }

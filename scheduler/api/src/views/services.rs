@@ -33,6 +33,8 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
     let has_run = service.stable == Some(version.at) || service.active_rollout().is_some();
     let completed = if has_run || !version.spec.lifecycle.step { status.completed } else { 0 };
     let failing = context.failing_requests.and_then(|it| it.get(service.id.as_str()));
+    let crashing = service.crash_loop().filter(|(until, _)| context.view.now < *until);
+    let failing = failing.or(crashing.as_ref().map(|(_, cause)| cause));
     let state = match status.hold {
         _ if service.is_removed => ServiceState::Removing,
         Some(Hold::Promotion) => ServiceState::Canary,

@@ -20,6 +20,15 @@ pub enum Verdict {
     Superseded,
 }
 
+/// The course of a service's failing requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FailingRequests {
+    /// The number of failed requests since they began to fail.
+    pub errors: u64,
+    /// Whether the latest requests have succeeded.
+    pub is_recovering: bool,
+}
+
 /// The verdicts, by [`Problem::key`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
@@ -28,6 +37,8 @@ pub struct Findings {
     causes: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// The subjects whose first backup is late.
     pub(super) stalled_backups: BTreeSet<String>,
+    /// By the ids of services.
+    pub(super) failing_requests: BTreeMap<String, FailingRequests>,
     /// The earliest time at which a verdict changes without a commit or a report.
     pub(super) due: Option<Time>,
 }

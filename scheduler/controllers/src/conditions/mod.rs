@@ -7,6 +7,7 @@ mod backups;
 mod failover;
 mod findings;
 mod hosts;
+mod outages;
 mod platform;
 mod recorder;
 mod reports;
@@ -18,7 +19,7 @@ mod tests;
 mod workloads;
 
 pub use self::backups::Overdue;
-pub use self::findings::{Findings, Verdict};
+pub use self::findings::{FailingRequests, Findings, Verdict};
 pub use self::platform::expiry_cause;
 pub use self::recorder::Recorder;
 pub use self::reports::{AgentReport, BrokenLink, ClusterReports, HostReports};

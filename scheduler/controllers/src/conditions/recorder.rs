@@ -8,10 +8,11 @@ use platform_state::conditions::{Command, OPEN_MAX};
 use statemachine::Time;
 
 use super::findings::{Findings, Verdict};
+use super::outages::Outages;
 use super::survey::Survey;
 use crate::{Controller, planted};
 
-type Round<'a> = crate::Round<'a, Infallible, Infallible>;
+pub(super) type Round<'a> = crate::Round<'a, Infallible, Infallible>;
 
 /// A condition opens if its problem is present this long after it appeared.
 const OPENING_SECS: u64 = 10;
@@ -37,6 +38,7 @@ pub struct Recorder<const SECOND_MS: u64 = 1000> {
     disappeared: BTreeMap<Arc<str>, Moment>,
     /// The uptime at which the whole burst is available again.
     refilled_ms: u64,
+    outages: Outages,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +81,8 @@ impl<const SECOND_MS: u64> Controller for Recorder<SECOND_MS> {
         self.end(round);
         self.open(round, &survey);
         self.change(round, &survey);
+        let appeared = |key: &str| self.appeared.get(key).map(|it| it.since.time);
+        self.outages.step(round, &survey, appeared, SECOND_MS);
     }
 }
 

@@ -9,7 +9,7 @@ use scheduler_core::model::Path;
 use scheduler_core::{State, View};
 use statemachine::AgentId;
 
-use super::findings::Findings;
+use super::findings::{FailingRequests, Findings};
 
 /// The time in which a new leader receives the agents' inventories of images.
 const INVENTORY_MS: u64 = 30_000;
@@ -54,6 +54,7 @@ pub struct BrokenLink {
 pub struct ClusterReports {
     /// The causes, by the ids of services.
     pub failing_requests: BTreeMap<String, String>,
+    pub request_courses: BTreeMap<String, FailingRequests>,
     pub invalid_logins: Vec<(String, String)>,
     /// The masters of another cluster under the same ZooKeeper path.
     pub conflicting_masters: Option<Vec<String>>,
@@ -139,6 +140,7 @@ impl ClusterReports {
                 findings.add(problem.owned_by(owner.unwrap_or_default()));
             }
         }
+        findings.failing_requests = self.request_courses;
         findings.stalled_backups = self.stalled_backups;
     }
 }

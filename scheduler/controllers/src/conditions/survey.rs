@@ -10,8 +10,8 @@ use scheduler_core::services::status;
 use scheduler_core::{State, View};
 use statemachine::Time;
 
-use super::findings::{Findings, Verdict};
 use super::{backups, failover, hosts, platform, workloads};
+use super::findings::{FailingRequests, Findings, Verdict};
 
 /// How long a new leader needs before the absence of a [`Source::Collected`] problem means anything.
 const COLLECTION_MS: u64 = 60_000;
@@ -67,6 +67,19 @@ impl<'a> Survey<'a> {
             Verdict::Unknown => Some((key, &self.state.platform.conditions.open.get(key)?.problem)),
             Verdict::Superseded => None,
         })
+    }
+
+    /// Iterates over the problems that are known to be present, with their keys.
+    pub(super) fn present(&self) -> impl Iterator<Item = (&Arc<str>, &Problem)> {
+        self.current().filter(|(key, _)| self.is_present(key))
+    }
+
+    pub(super) fn is_present(&self, key: &str) -> bool {
+        matches!(self.verdict(key), Some(Verdict::Present(_)))
+    }
+
+    pub(super) fn failing_requests(&self, service: &str) -> FailingRequests {
+        self.findings.failing_requests.get(service).copied().unwrap_or_default()
     }
 
     /// Completes the cause of a service that waits for an agent.

@@ -140,7 +140,7 @@ fn webhook(name: &str, kinds: &[Kind]) -> Command {
     let subscription = Subscription {
         url: "https://hooks.test/".into(),
         kinds: kinds.iter().copied().collect(),
-        workloads: Vec::new(),
+        ..Subscription::default()
     };
     Command::SetWebhook { webhook: name.into(), subscription }
 }

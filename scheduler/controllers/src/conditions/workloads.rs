@@ -1,10 +1,10 @@
-//! Finds the services that lack instances or fail to update, and the jobs whose latest run has failed.
+//! Finds the services that lack instances, crash or fail to update, and the jobs whose runs do not succeed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
-use scheduler_core::model::{Job, Path, Phase, RunOutcome, Scale, Service};
+use scheduler_core::model::{Job, Path, Phase, RunCause, RunOutcome, Scale, Service};
 use scheduler_core::services::autoscale::settings_of;
 use scheduler_core::services::{Hold, Status, is_serving, status};
 use scheduler_core::{State, View};
@@ -15,6 +15,8 @@ use crate::autoscale::holds_data;
 
 /// How long the instances that autoscaling adds may take to become ready.
 const GROWTH_MS: u64 = 300_000;
+/// The number of replaced runs without a success that are a problem.
+const REPLACED_RUNS_MIN: usize = 2;
 
 /// Returns the services that wait for an agent, by the keys of their problems. Those causes lack the costly explanation.
 pub(super) fn check(
@@ -51,8 +53,11 @@ pub(super) fn check(
         }
         unplaced.extend(status.demand.is_some().then(|| (code.key(id), service.id.clone())));
     }
-    for problem in state.services.values().filter_map(|service| of_scaling(service)) {
-        findings.add(problem);
+    for service in state.services.values() {
+        check_crashes(service, view.now, findings);
+        if let Some(problem) = of_scaling(service) {
+            findings.add(problem);
+        }
     }
     for problem in state.jobs.values().filter_map(|job| of_job(job)) {
         findings.add(problem);
@@ -70,6 +75,20 @@ pub(super) fn check(
         }
     }
     unplaced
+}
+
+/// Adds a crash loop. While instances are missing, their condition names the failure instead.
+fn check_crashes(service: &Service, now: Time, findings: &mut Findings) {
+    let Some((until, cause)) = service.crash_loop() else { return };
+    let id = service.id.as_str();
+    if findings.has_passed(until, now) {
+        return;
+    }
+    if findings.causes(&[Code::SERVICE_DOWN, Code::SERVICE_DEGRADED], id).is_empty() {
+        findings.add(Code::SERVICE_CRASHING.of(id, &cause));
+    } else {
+        findings.supersede(Code::SERVICE_CRASHING, id);
+    }
 }
 
 /// Recognizes most healthy services without planning them.
@@ -190,14 +209,24 @@ fn grows_until(service: &Service, status: &Status) -> Option<Time> {
 }
 
 fn of_job(job: &Job) -> Option<Problem> {
-    let run = job.history.iter().rfind(|run| {
-        matches!(run.outcome, Some((_, RunOutcome::Succeeded | RunOutcome::Failed)))
-    })?;
-    let has_failed = matches!(run.outcome, Some((_, RunOutcome::Failed)))
-        && !job.is_removed
-        && !job.spec.is_suspended;
-    has_failed.then(|| {
-        Code::JOB_FAILED
-            .of(&job.name, &format!("run {} has {} failed task(s)", run.number, run.failed))
-    })
+    if job.is_removed || job.spec.is_suspended {
+        return None;
+    }
+    let mut replaced = 0;
+    for run in job.history.iter().rev() {
+        match run.outcome {
+            Some((_, RunOutcome::Succeeded)) => break,
+            Some((_, RunOutcome::Failed)) => {
+                let cause = format!("run {} has {} failed task(s)", run.number, run.failed);
+                return Some(Code::JOB_FAILED.of(&job.name, &cause));
+            }
+            // One slot can replace a whole queue of manual runs.
+            Some((_, RunOutcome::Replaced)) => {
+                replaced += usize::from(run.started_at.is_some() || run.cause != RunCause::Manual);
+            }
+            _ => {}
+        }
+    }
+    let cause = "its runs do not finish before later ones replace them";
+    (replaced >= REPLACED_RUNS_MIN).then(|| Code::JOB_FAILED.of(&job.name, cause))
 }

@@ -1,5 +1,5 @@
 //! Delivers the queued notifications. One leaves its queue only after the receiver has accepted it, so the next leader
-//! sends whatever this one has not confirmed.
+//! sends whatever this one has not confirmed. Heartbeats and repeated alerts are not queued, and write nothing while they succeed.
 
 #[cfg(test)]
 mod tests;
@@ -7,7 +7,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::webhooks::{Command, Hosts, Notification, Subscription, Webhook};
+use platform_state::webhooks::{Command, Hosts, Notification, Outage, Subscription, Webhook};
 
 use crate::{Controller, Status, planted};
 
@@ -18,6 +18,10 @@ const TIMEOUT_MS: u64 = 15_000;
 /// The pause after a failure, which doubles up to [`PAUSE_MAX_MS`].
 const PAUSE_FIRST_MS: u64 = 1000;
 const PAUSE_MAX_MS: u64 = 60_000;
+/// The interval of heartbeats, and of repeated alerts.
+const PERIOD_MS: u64 = 60_000;
+/// The number of alerts that one request repeats.
+const REPEATED_MAX: usize = 1000;
 /// The interval of rounds while a restore is incomplete, because its end is not an event.
 const RESTORE_INTERVAL_MS: u64 = 1000;
 
@@ -26,7 +30,7 @@ type Round<'a> = crate::Round<'a, Delivery, Result<(), String>>;
 /// The controller.
 #[derive(Debug, Default)]
 pub struct Webhooks {
-    /// The webhooks that have pending notifications.
+    /// The webhooks that have pending notifications, or are called periodically.
     queues: BTreeMap<Arc<str>, Queue>,
 }
 
@@ -37,14 +41,32 @@ pub struct Reports {
     pub is_rehearsal: bool,
 }
 
-/// Sends a notification. Its outcome has the text of a failure.
+/// Sends a request. Its outcome has the text of a failure.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub webhook: Arc<str>,
     pub subscription: Subscription,
     /// The hosts that it may call.
     pub hosts: Hosts,
-    pub notification: Arc<Notification>,
+    pub message: Message,
+}
+
+/// The content of a request.
+#[derive(Clone, Debug)]
+pub enum Message {
+    Notification(Arc<Notification>),
+    /// A heartbeat, or the open outages, which Alertmanager forgets when it restarts.
+    Periodic(Vec<Arc<Outage>>),
+}
+
+impl Delivery {
+    /// Returns the number of its notification.
+    fn number(&self) -> Option<u64> {
+        match &self.message {
+            Message::Notification(notification) => Some(notification.number),
+            Message::Periodic(_) => None,
+        }
+    }
 }
 
 /// A new cause of failed deliveries, for the master's log.
@@ -62,6 +84,8 @@ struct Queue {
     pause_ms: u64,
     /// The uptime from which the next delivery may start.
     ready_ms: u64,
+    /// The uptime at which the next periodic request is due.
+    periodic_ms: u64,
 }
 
 impl Controller for Webhooks {
@@ -81,8 +105,9 @@ impl Controller for Webhooks {
             return Vec::new();
         }
         let mut all = Vec::new();
+        let webhooks = platform.webhooks.webhooks.iter();
         for (name, webhook) in
-            platform.webhooks.webhooks.iter().filter(|(_, webhook)| !webhook.pending.is_empty())
+            webhooks.filter(|(_, it)| !it.pending.is_empty() || it.is_called_periodically())
         {
             let new = || Queue { ready_ms: round.uptime_ms, ..Queue::default() };
             all.push((name, webhook, earlier.remove(name).unwrap_or_else(new)));
@@ -120,20 +145,40 @@ impl Queue {
         if is_unchanged && !round.has_uptime(self.ready_ms) {
             return None;
         }
-        let first = failed.map_or(0, |failed| failed.notification.number + 1);
-        let (_, notification) = webhook.pending.range(first..).chain(&webhook.pending).next()?;
+        let (pending, after) = (&webhook.pending, failed.map(Delivery::number));
+        // The end of an outage never overtakes its begin.
+        let may_send = |it: &&Arc<Notification>| {
+            it.outage
+                .as_ref()
+                .is_none_or(|own| own.end.is_none() || !pending.contains_key(&own.number))
+        };
+        let later = pending.range(after.flatten().map_or(0, |number| number + 1)..);
+        let next = later.chain(pending).map(|(_, it)| it).find(may_send);
+        let announced = webhook.outages.iter().filter(|(number, _)| !pending.contains_key(*number));
+        let outages: Vec<_> =
+            announced.take(REPEATED_MAX).map(|(_, it)| it.outage.clone()).collect();
+        // Notifications and periodic requests take turns while they fail.
+        let has_turn = next.is_none() || matches!(after, Some(Some(_))) && !outages.is_empty();
+        let is_periodic = webhook.is_called_periodically()
+            && has_turn
+            && (round.has_uptime(self.periodic_ms) || next.is_none() && webhook.failure.is_some());
+        let message = if is_periodic {
+            Message::Periodic(outages)
+        } else {
+            Message::Notification(next?.clone())
+        };
         Some(Delivery {
             webhook: name.clone(),
             subscription: webhook.subscription.clone(),
             hosts: hosts.clone(),
-            notification: notification.clone(),
+            message,
         })
     }
 
     /// Keeps the current delivery running, and commits its outcome.
     fn deliver(&mut self, round: &mut Round<'_>, stored: &Webhook) -> Option<Notice> {
         let delivery = self.running.as_ref()?;
-        let (webhook, number) = (delivery.webhook.clone(), delivery.notification.number);
+        let (webhook, number) = (delivery.webhook.clone(), delivery.number());
         let outcome = match round.order(&*webhook, TIMEOUT_MS, || delivery.clone()) {
             Status::Running if planted("DeliveryConfirmedEarly") => Ok(()),
             Status::Running => return None,
@@ -141,8 +186,11 @@ impl Queue {
             Status::TimedOut => Err(format!("no response within {} s", TIMEOUT_MS / 1000)),
         };
         let Err(cause) = outcome else {
-            round.commit(Command::ConfirmDelivery { webhook, numbers: vec![number] });
-            *self = Self { ready_ms: round.uptime_ms, ..Self::default() };
+            if number.is_some() || stored.failure.is_some() && stored.pending.is_empty() {
+                round.commit(Command::ConfirmDelivery { webhook, numbers: Vec::from_iter(number) });
+            }
+            let periodic_ms = number.map_or(round.uptime_ms + PERIOD_MS, |_| self.periodic_ms);
+            *self = Self { ready_ms: round.uptime_ms, periodic_ms, ..Self::default() };
             return None;
         };
         self.failed = self.running.take();

@@ -1,5 +1,6 @@
 //! The order, pauses and concurrency of deliveries.
 
+use platform_state::webhooks::{Format, Kind};
 use scheduler_core::testing::Harness;
 
 use super::*;
@@ -30,12 +31,12 @@ fn rig(webhooks: usize) -> Rig<Webhooks> {
     rig
 }
 
-/// Ends the oldest delivery, and returns the number of its notification.
+/// Ends the oldest delivery, and returns the number of its notification, or 0.
 fn respond(rig: &mut Rig<Webhooks>, outcome: Result<(), String>) -> u64 {
     rig.settle(REPORTS);
     let delivery = rig.complete(|_| true, outcome);
     rig.settle(REPORTS);
-    delivery.notification.number
+    delivery.number().unwrap_or(0)
 }
 
 fn stored(rig: &Rig<Webhooks>) -> &Webhook {
@@ -77,4 +78,53 @@ fn a_free_slot_goes_to_the_webhook_that_has_waited_longest() {
     respond(&mut rig, Ok(()));
     let newest = rig.orders.values().next_back().map(|delivery| &*delivery.webhook);
     assert_eq!((rig.orders.len(), newest), (REQUESTS_MAX, Some("w64")));
+}
+
+fn with_format(format: Format, kinds: &[Kind]) -> Rig<Webhooks> {
+    let (mut rig, kinds) = (rig(0), kinds.iter().copied().collect());
+    let url = "https://hooks.example.org".into();
+    let subscription = Subscription { url, kinds, format, ..Subscription::default() };
+    rig.request(Command::SetWebhook { webhook: "w00".into(), subscription });
+    rig
+}
+
+#[test]
+fn a_heartbeat_writes_only_its_first_failure_and_its_recovery() {
+    let mut rig = with_format(Format::Heartbeat, &[]);
+    let before = rig.harness.host.events.len();
+    for (outcome, written) in [(Ok(()), 0), (Err("down".to_owned()), 1), (Ok(()), 2)] {
+        for _ in 0..20 {
+            respond(&mut rig, outcome.clone());
+            assert!(rig.orders.is_empty() && rig.wake_in_ms.is_some_and(|it| it <= PERIOD_MS));
+            assert_eq!(stored(&rig).failure.is_some(), outcome.is_err());
+            rig.pass_ms(PERIOD_MS);
+        }
+        assert_eq!(rig.harness.host.events.len() - before, written);
+    }
+}
+
+#[test]
+fn an_alert_is_repeated_until_its_end_which_follows_its_begin() {
+    let mut rig = with_format(Format::Alertmanager, &Kind::OF_OUTAGES);
+    let begin = |rig: &mut Rig<Webhooks>| {
+        let (outage, members) = Default::default();
+        rig.request(Command::BeginOutage { webhook: "w00".into(), outage, members });
+    };
+    let end = |rig: &mut Rig<Webhooks>, number| {
+        let end = statemachine::Time(0);
+        rig.request(Command::EndOutage { webhook: "w00".into(), number, end });
+    };
+    begin(&mut rig);
+    end(&mut rig, 1);
+    for _ in 0..3 {
+        assert_eq!(respond(&mut rig, Err("down".into())), 1);
+        rig.pass_ms(PAUSE_MAX_MS);
+    }
+    begin(&mut rig);
+    assert_eq!([(); 4].map(|()| respond(&mut rig, Ok(()))), [3, 1, 2, 0]);
+    assert_eq!((rig.orders.len(), rig.wake_in_ms), (0, Some(PERIOD_MS)));
+    rig.pass_ms(PERIOD_MS);
+    assert_eq!(respond(&mut rig, Ok(())), 0);
+    end(&mut rig, 3);
+    assert_eq!((respond(&mut rig, Ok(())), rig.wake_in_ms), (4, None));
 }

@@ -64,7 +64,7 @@ impl State {
                 self.service_mut(service)?.backoff = *backoff;
             }
             Event::FailureRecorded { service, failure } => {
-                self.service_mut(service)?.last_failure = Some(failure.clone());
+                self.service_mut(service)?.record_failure(failure);
             }
             Event::DeploymentStarted { deployment, version, steps, rollback_of, author } => {
                 self.start_deployment(*deployment, *version, steps, *rollback_of);

@@ -127,6 +127,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         instances: OrdMap::new(),
         backoff: None,
         last_failure: None,
+        crashes: None,
         owner: None,
         keeps_volumes: false,
         failed_update: None,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use platform_state::conditions;
-use platform_state::webhooks::{Kind, Notification, NotifiedCondition};
+use platform_state::webhooks::{Kind, Notification, NotifiedCondition, plain_name};
 use statemachine::Time;
 
 use crate::event::Event;
@@ -72,9 +72,7 @@ fn of_condition(event: &conditions::Event) -> Option<Notification> {
     };
     let conditions::Problem { code, kind, object, owner, cause, .. } = event.problem().clone();
     let verb = if end.is_some() { "ended" } else { "begun" };
-    // Chat servers interpret markup, and frameworks choose the names of their volumes.
-    let name = object
-        .replace(|letter: char| !letter.is_alphanumeric() && !"/.:_-#()".contains(letter), "?");
+    let name = plain_name(&object);
     Some(Notification {
         kind: if end.is_some() { Kind::ConditionEnded } else { Kind::ConditionOpened },
         workload: owner.unwrap_or_default(),

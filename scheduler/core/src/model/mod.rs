@@ -4,6 +4,7 @@
 //! one is released.
 
 mod amounts;
+mod crashes;
 mod deployment;
 mod end_cause;
 mod equivalence;
@@ -38,6 +39,7 @@ mod trail;
 mod usage;
 mod volume_record;
 
+pub use crashes::Crashes;
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use end_cause::EndCause;
 pub use eviction::{EVICTIONS_MAX, Eviction, Ground, PREEMPTED, Victim, Workload};

@@ -41,6 +41,9 @@ pub struct Service {
     pub instances: OrdMap<Uuid, Arc<Instance>>,
     pub backoff: Option<Backoff>,
     pub last_failure: Option<Arc<Failure>>,
+    /// Requires feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crashes: Option<super::crashes::Crashes>,
     /// The principal that first defined it with persistent volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Principal>,

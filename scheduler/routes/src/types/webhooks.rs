@@ -5,12 +5,18 @@
 #[serde(deny_unknown_fields)]
 pub struct SetWebhook {
     pub url: String,
-    /// Such as `run-failed`. By default all but `run-succeeded`, `condition-opened` and `condition-ended`.
+    /// Such as `run-failed`. By default those of failures for the format `json`, and those of outages for the others.
     #[serde(default)]
     pub kinds: Vec<String>,
     /// Names of jobs and ids of services, each of which may end with `*`; all by default.
     #[serde(default)]
     pub workloads: Vec<String>,
+    /// `json`, which is the default, `slack`, `ntfy`, `alertmanager` or `heartbeat`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
+    /// The URL of the web UI in links; the leader's by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
 }
 
 /// Names, `*.DOMAIN`, addresses and networks. All but networks may have a port.
@@ -42,5 +48,9 @@ body! {
         pub dropped: u64,
         /// Why the latest delivery failed.
         pub failure: Option<String>,
+        pub format: String,
+        pub link: Option<String>,
+        /// The number of outages that have not ended.
+        pub outages: usize,
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct Logs {
     #[arg(long)]
     requests: bool,
 
-    /// Print the ingress's requests with a status of 5xx instead, with their causes
+    /// Print the ingress's requests that got a 5xx status or hung instead, with their causes
     #[arg(long, conflicts_with = "requests")]
     failed_requests: bool,
 

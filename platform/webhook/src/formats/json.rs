@@ -1,16 +1,11 @@
-//! The body of a webhook's request.
+//! The body in Mesolith's own format.
 
-use std::time::{Duration, UNIX_EPOCH};
-
-use platform_state::webhooks::Notification;
+use platform_state::webhooks::{Notification, Outage};
 use serde_json::{Value, json};
-use statemachine::Time;
 
-/// The last millisecond of the year 9999, the limit of RFC 3339.
-const LAST_MS: u64 = 253_402_300_799_999;
+use super::{Renderer, id, timestamp};
 
-/// Renders a notification as JSON. Chat servers show its `text`.
-pub fn payload(webhook: &str, notification: &Notification) -> String {
+pub(super) fn body(renderer: &Renderer<'_>, notification: &Notification) -> Value {
     let Notification {
         number,
         at,
@@ -23,12 +18,12 @@ pub fn payload(webhook: &str, notification: &Notification) -> String {
         deployment,
         message,
         condition,
+        outage,
     } = notification;
     let is_service = workload.starts_with('/');
     let mut body = json!({
-        // A restore from a backup uses the numbers again.
-        "id": format!("{}-{number}", at.0),
-        "webhook": webhook,
+        "id": id(*at, *number),
+        "webhook": renderer.webhook,
         "kind": kind.as_str(),
         "time": timestamp(*at),
         "text": summary,
@@ -46,14 +41,27 @@ pub fn payload(webhook: &str, notification: &Notification) -> String {
             "start": timestamp(condition.start),
             "end": condition.end.map(timestamp),
         })),
+        "outage": outage.as_deref().map(of_outage),
+        "link": outage.is_some().then(|| renderer.link_of(notification)),
     });
     if let Value::Object(fields) = &mut body {
         fields.retain(|_, it| !it.is_null());
     }
-    body.to_string()
+    body
 }
 
-fn timestamp(time: Time) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS));
-    humantime::format_rfc3339_millis(time).to_string()
+fn of_outage(outage: &Outage) -> Value {
+    let problems = outage.problems.iter().map(
+        |it| json!({"code": it.code, "kind": it.kind, "object": it.object, "cause": it.cause}),
+    );
+    json!({
+        "id": id(outage.start, outage.number),
+        "severity": outage.severity.as_str(),
+        "kind": outage.kind,
+        "object": outage.object,
+        "start": timestamp(outage.start),
+        "end": outage.end.map(timestamp),
+        "problems": problems.collect::<Vec<_>>(),
+        "omitted": outage.omitted,
+    })
 }
