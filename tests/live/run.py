@@ -17,9 +17,11 @@ from scenarios import (
     autoscaling,
     availability,
     backups,
+    backups_cost,
     backups_expiry,
     backups_faults,
     backups_features,
+    backups_mounts,
     backups_proof,
     backups_recovery,
     backups_restores,
@@ -348,6 +350,7 @@ ON_REQUEST |= {"swarm-comparison": bad_releases.run_swarm}
 ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_traefik.run}
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
+ON_REQUEST |= {"backups-cost": backups_cost.run, "backups-mounts": backups_mounts.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}

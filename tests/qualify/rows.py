@@ -93,7 +93,7 @@ def rows(seed: int) -> list[Row]:
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
         live("operations", "operations-proof"),
-        live("data", "backups-proof", "backups-faults", "backups-features", "patroni"),
+        live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "why"),

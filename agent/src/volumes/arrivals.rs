@@ -15,7 +15,7 @@ use backup::orders;
 use backup::restic::{Repository, Snapshot};
 use tokio::sync::Semaphore;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component};
+use super::host::{HOST_PATHS, Host, RECORDS, SPARSE_FILES, component};
 use super::kept::{self, CONFLICTS, Departure, REPLACED};
 use super::rsync::Pass;
 use super::work::Work;
@@ -92,9 +92,9 @@ pub(super) fn restore(
     let (arrival, repository) = (Arrival::open(host, name)?, host.open(repository)?);
     let extracted = arrival.0.join(uuid::Uuid::new_v4().to_string());
     // The data that it replaces on other disks is retained on this one.
-    let existing = volumes.iter().filter_map(|(it, _)| host.find(it).ok());
+    let existing = volumes.iter().filter_map(|(it, _)| host.find_complete(it).ok());
     let replaced =
-        existing.filter(|(it, _)| !it.disk.is_work_dirs()).map(|(_, it)| changes::bytes(&it));
+        existing.filter(|(it, own)| !host.is_renamed(it, own)).map(|(_, it)| changes::bytes(&it));
     host.check_space(snapshot.bytes.saturating_add(replaced.sum::<io::Result<u64>>()?))?;
     let (mut shown, mut is_probed) = (Instant::now(), false);
     let mut watch = || {
@@ -113,6 +113,12 @@ pub(super) fn restore(
     };
     repository.restore(&snapshot.id, &extracted, &mut watch)?;
     for (volume, saved) in volumes {
+        let path = extracted.join(RECORDS).join(HOST_PATHS).join(component(saved)?);
+        if let (Some(path), None) = (optional(fs::read_to_string(path))?, &volume.host_path) {
+            return Err(io::Error::other(format!(
+                "the backup is of the host path {path}; first deploy a service that mounts it with `backup: true`"
+            )));
+        }
         arrival.announce(volume)?;
         let renamed = fs::rename(extracted.join(component(saved)?), arrival.volume(&volume.id)?);
         renamed.map_err(|error| io::Error::other(format!("the backup lacks {saved}: {error}")))?;
@@ -166,13 +172,13 @@ pub(super) fn install(
         optional(fs::copy(arrival.record(&volume.id)?, record))?;
         // It is the source's, and may be absent.
         let _ = rustix::fs::removexattr(&data, GENERATION_XATTR);
-        if !volume.disk.is_work_dirs() {
+        if !host.is_renamed(volume, directory) {
             return fs::create_dir_all(arrival.0.join(INCOMPLETE).join(&volume.id));
         }
         set_aside(host, directory, departure(&former, volume)?)?;
         fs::rename(data, directory)
     })?;
-    // A PATH or MOUNT disk need not have space for both versions, so its volume is overwritten.
+    // A PATH or MOUNT disk need not have space for both versions, so its volume is overwritten. So is a host path.
     for (volume, directory) in &volumes {
         let (data, notes) =
             (arrival.data(host, &volume.id)?, arrival.0.join(INCOMPLETE).join(&volume.id));
@@ -222,7 +228,7 @@ pub(super) fn retire(
 /// Marks the volumes in the work directory as lacking their data. That waits for the disk, so the state must not be locked.
 fn mark_before_rename(host: &Host, wanted: &[orders::Volume]) -> io::Result<()> {
     let volumes = while_unused(host, wanted, |_, _| Ok(()))?;
-    for (volume, _) in volumes.iter().filter(|(it, _)| it.disk.is_work_dirs()) {
+    for (volume, _) in volumes.iter().filter(|(it, own)| host.is_renamed(it, own)) {
         host.directories.set_lacks_data(volume, true)?;
     }
     Ok(())

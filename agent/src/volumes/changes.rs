@@ -44,56 +44,82 @@ pub(super) fn each(
     (since, mapped): (i64, &BTreeSet<u64>),
     mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
+    files(root, (since, true), |path, it, is_renamed| {
+        let is_changed = is_renamed || it.ctime() >= since || mapped.contains(&it.ino());
+        if is_changed { visit(path, it) } else { Ok(()) }
+    })
+}
+
+/// Visits all regular files, each with whether a directory above it was renamed since a time. Unless it `is_strict`, it skips
+/// what it cannot read.
+pub(super) fn files(
+    root: &Path,
+    (since, is_strict): (i64, bool),
+    mut visit: impl FnMut(&Path, &Metadata, bool) -> io::Result<()>,
+) -> io::Result<()> {
     let identity = |it: &Metadata| (it.dev(), it.ino());
-    let mut pending = vec![(PathBuf::new(), identity(&root.metadata()?), false)];
-    while let Some((directory, expected, is_renamed)) = pending.pop() {
+    let open = |directory: &Path, expected: (u64, u64)| {
         let opened =
-            rustix::fs::open(root.join(&directory), OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+            rustix::fs::open(root.join(directory), OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
         let place = proc_fd_path(&opened);
         if identity(&place.metadata()?) != expected {
             return Err(io::Error::other("a directory was replaced during the copy"));
         }
-        for entry in fs::read_dir(place)? {
-            let entry = entry?;
-            let (it, path) = (entry.metadata()?, directory.join(entry.file_name()));
-            let is_changed = it.ctime() >= since;
+        fs::read_dir(place)
+    };
+    let mut pending = vec![(PathBuf::new(), identity(&root.metadata()?), false)];
+    while let Some((directory, expected, is_renamed)) = pending.pop() {
+        let entries = match open(&directory, expected) {
+            Err(_) if !is_strict => continue,
+            opened => opened?,
+        };
+        for entry in entries {
+            let (it, name) = match entry.and_then(|it| Ok((it.metadata()?, it.file_name()))) {
+                Err(_) if !is_strict => continue,
+                found => found?,
+            };
+            let path = directory.join(name);
             if it.is_dir() {
-                let has_moved =
-                    is_changed && (it.ctime(), it.ctime_nsec()) != (it.mtime(), it.mtime_nsec());
+                let has_moved = it.ctime() >= since
+                    && (it.ctime(), it.ctime_nsec()) != (it.mtime(), it.mtime_nsec());
                 pending.push((path, identity(&it), is_renamed || has_moved));
-            } else if it.is_file() && (is_changed || is_renamed || mapped.contains(&it.ino())) {
-                visit(&path, &it)?;
+            } else if it.is_file() {
+                visit(&path, &it, is_renamed)?;
             }
         }
     }
     Ok(())
 }
 
-/// Makes the next run of rsync update a file of a copy. No symbolic link is followed.
-pub(super) fn invalidate(copy: &Path, relative: &Path) -> io::Result<()> {
+/// Returns the regular file at a path of a copy. No symbolic link is followed.
+pub(super) fn find(copy: &Path, relative: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
     let (mut path, mut found) = (copy.to_owned(), None::<Metadata>);
     for component in relative.components() {
         if !matches!(component, Component::Normal(_)) || found.is_some_and(|it| !it.is_dir()) {
-            return Ok(());
+            return Ok(None);
         }
         path.push(component);
-        let Some(metadata) = optional(path.symlink_metadata())? else { return Ok(()) };
+        let Some(metadata) = optional(path.symlink_metadata())? else { return Ok(None) };
         found = Some(metadata);
     }
-    match found.filter(Metadata::is_file) {
+    Ok(found.filter(Metadata::is_file).map(|it| (path, it)))
+}
+
+/// Makes the next run of rsync update a file of a copy.
+pub(super) fn invalidate(copy: &Path, relative: &Path) -> io::Result<()> {
+    match find(copy, relative)? {
         // An update in place would change the other names too, which may no longer be links.
-        Some(it) if it.nlink() > 1 => fs::remove_file(path),
-        Some(_) => {
-            let time = Timespec { tv_sec: 1, tv_nsec: 1 };
-            Ok(utimensat(
-                CWD,
-                path,
-                &Timestamps { last_access: time, last_modification: time },
-                AtFlags::SYMLINK_NOFOLLOW,
-            )?)
-        }
+        Some((path, it)) if it.nlink() > 1 => fs::remove_file(path),
+        Some((path, _)) => set_modified(&path, (1, 1)),
         None => Ok(()),
     }
+}
+
+/// Sets the modification time of a file, in seconds and nanoseconds.
+pub(super) fn set_modified(path: &Path, (tv_sec, tv_nsec): (i64, i64)) -> io::Result<()> {
+    let time = Timespec { tv_sec, tv_nsec };
+    let times = Timestamps { last_access: time, last_modification: time };
+    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 #[cfg(test)]

@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_containers::replicas::Replicas;
+use agent_containers::storage::host_data::HostData;
 use agent_containers::storage::volume_directories::VolumeDirectories;
-use agent_containers::storage::volume_paths::DiskPath;
+use agent_containers::storage::volume_paths::{DiskPath, VolumePath};
 use agent_model::volume::{DiskSource, Volume};
+use agent_sys::mountinfo::{self, Mount};
 use backup::orders::{self, Order};
 use backup::restic::Repository;
 use protocol::tls::Tls;
@@ -21,6 +23,8 @@ use crate::runtime::event_loop::SharedData;
 pub(super) const RECORDS: &str = ".merges";
 /// The directory, in a backup's [`RECORDS`], with the lists of sparse files.
 pub(super) const SPARSE_FILES: &str = ".sparse";
+/// The directory, in a backup's [`RECORDS`], with a file for each volume that stands for a host path, which contains that path.
+pub(super) const HOST_PATHS: &str = ".paths";
 const TRASH: &str = ".trash";
 
 /// An agent's volumes and containers.
@@ -39,20 +43,70 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Returns a volume that the agent has, with its directory.
-    pub(super) fn find(&self, wanted: &orders::Volume) -> io::Result<(Volume, PathBuf)> {
+    fn volume(&self, wanted: &orders::Volume) -> io::Result<Volume> {
         let is_wanted = |it: &Volume| it.role == wanted.role && it.id == wanted.id;
         let volume =
             self.data.read().state.total.iter().filter_map(|it| Volume::of(it)).find(is_wanted);
         // The state has a new volume before its checkpoint is durable, and its directory is created afterwards.
-        let volume = volume.filter(|it| self.directories.is_desired(it)).ok_or_else(|| {
+        volume.filter(|it| self.directories.is_desired(it)).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::WouldBlock,
                 format!("the agent has no volume {}", wanted.id),
             )
-        })?;
+        })
+    }
+
+    /// Returns a volume that the agent has, with the directory of its data. It creates a missing directory.
+    pub(super) fn find(&self, wanted: &orders::Volume) -> io::Result<(Volume, PathBuf)> {
+        let volume = self.volume(wanted)?;
         let (directory, _) = self.directories.find_unguarded(&volume)?;
-        Ok((volume, directory))
+        let Some(path) = wanted.host_path.as_deref().map(Path::new) else {
+            return Ok((volume, directory));
+        };
+        HostData::new(&self.work_dir).check_disk(path)?;
+        if !path.exists() {
+            // The directory must not pass for the data.
+            self.directories.set_lacks_data(&volume, true)?;
+            fs::create_dir_all(path)?;
+        }
+        Ok((volume, self.resolve(path)?))
+    }
+
+    /// Like [`Self::find`], but fails unless the volume has its data.
+    pub(super) fn find_complete(&self, wanted: &orders::Volume) -> io::Result<(Volume, PathBuf)> {
+        self.replicas.check_complete(&wanted.id)?;
+        self.directories.check_present(&self.volume(wanted)?)?;
+        if let Some(path) = wanted.host_path.as_deref().map(Path::new) {
+            HostData::new(&self.work_dir).check(path)?;
+            self.resolve(path)?;
+        }
+        let (volume, directory) = self.find(wanted)?;
+        self.directories.check_data(&volume).map(|()| (volume, directory))
+    }
+
+    /// Resolves a host path, unless a restore of it would replace more than the files of one directory.
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        let failed =
+            |cause: &str| io::Error::other(format!("host path {} {cause}", path.display()));
+        let real = path.canonicalize().map_err(|error| failed(&format!("is unusable: {error}")))?;
+        let overlaps = |own: &PathBuf| {
+            own.canonicalize().is_ok_and(|it| it.starts_with(&real) || real.starts_with(it))
+        };
+        let is_below = |it: &Mount| it.mount_point != real && it.mount_point.starts_with(&real);
+        if !real.is_dir() {
+            Err(failed("is not a directory"))
+        } else if [&self.work_dir, &self.runtime_dir].into_iter().any(overlaps) {
+            Err(failed("overlaps the agent's directories"))
+        } else if mountinfo::all()?.iter().any(is_below) {
+            Err(failed("contains a mount point"))
+        } else {
+            Ok(real)
+        }
+    }
+
+    /// Returns whether a volume's data arrives and leaves by a rename of its directory.
+    pub(super) fn is_renamed(&self, volume: &Volume, directory: &Path) -> bool {
+        volume.disk.is_work_dirs() && directory == volume.directory(&self.work_dir)
     }
 
     pub(super) fn find_all(&self, wanted: &[orders::Volume]) -> io::Result<Vec<(Volume, PathBuf)>> {
@@ -122,6 +176,7 @@ impl Host {
 
 /// Rejects an id that is not a single path component.
 pub(super) fn component(id: &str) -> io::Result<&str> {
-    let is_name = agent_model::container_id::is_name(id) && id != RECORDS && id != SPARSE_FILES;
+    let is_name = agent_model::container_id::is_name(id)
+        && ![RECORDS, SPARSE_FILES, HOST_PATHS].contains(&id);
     is_name.then_some(id).ok_or_else(|| io::Error::other(format!("{id:?} is not a valid name")))
 }

@@ -8,10 +8,12 @@ mod changes;
 mod fetch;
 mod host;
 mod kept;
+mod manifest;
 mod pause;
 mod rsync;
 mod snapshot;
 pub(crate) mod source;
+mod staging;
 pub(crate) mod users;
 mod work;
 
@@ -122,7 +124,14 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
         Order::Backup { volumes, dumps, repository } => {
             return snapshot::back_up(host, (volumes, dumps), repository, work).map(Some);
         }
-        Order::Serve { .. } => rsync::check()?,
+        Order::Serve { volumes, .. } => {
+            rsync::check()?;
+            work.say("measuring the volumes");
+            // The target reports why a volume cannot be read.
+            let sizes = volumes.iter().map(|it| changes::bytes(&host.find_complete(it)?.1));
+            let bytes = sizes.sum::<io::Result<u64>>().ok();
+            return Ok(bytes.map(|bytes| Snapshot { bytes, ..Snapshot::default() }));
+        }
         Order::Fetch { arrival, volumes, source, is_final } => {
             fetch::fetch(host, (arrival, volumes), (source, *is_final), work)?;
         }

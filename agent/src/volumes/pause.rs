@@ -13,7 +13,7 @@ use agent_shim::cgroups::Tree;
 use agent_shim::runtime_directory::RuntimeDirectory;
 
 /// The longest pause.
-const LIMIT: Duration = Duration::from_secs(60);
+pub(super) const LIMIT: Duration = Duration::from_secs(60);
 /// How long processes may take to stop. One that waits for a disk stops afterwards.
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a container may take to respond again.
@@ -95,21 +95,22 @@ impl Pause {
             .then_some(())
             .ok_or_else(|| io::Error::other("a container was stopped during the snapshot"))
     }
+}
 
-    /// Returns the inodes that processes can change through memory.
-    pub(super) fn mapped_inodes(&self) -> BTreeSet<u64> {
-        let processes = self.trees.iter().flat_map(|(_, it)| it.processes().unwrap_or_default());
-        let mut inodes = BTreeSet::new();
-        for maps in processes.filter_map(|pid| fs::read(format!("/proc/{pid}/maps")).ok()) {
-            for line in String::from_utf8_lossy(&maps).lines() {
-                let mut fields = line.split_ascii_whitespace();
-                if fields.nth(1).is_some_and(|it| it.contains('w') && it.ends_with('s')) {
-                    inodes.extend(fields.nth(2).and_then(|it| it.parse::<u64>().ok()));
-                }
+/// Returns the inodes that the containers with these runtime directories can change through memory.
+pub(super) fn mapped_inodes(directories: impl Iterator<Item = PathBuf>) -> BTreeSet<u64> {
+    let trees = directories.filter_map(|it| tree_of(&it).ok());
+    let processes = trees.flat_map(|it| it.processes().unwrap_or_default());
+    let mut inodes = BTreeSet::new();
+    for maps in processes.filter_map(|pid| fs::read(format!("/proc/{pid}/maps")).ok()) {
+        for line in String::from_utf8_lossy(&maps).lines() {
+            let mut fields = line.split_ascii_whitespace();
+            if fields.nth(1).is_some_and(|it| it.contains('w') && it.ends_with('s')) {
+                inodes.extend(fields.nth(2).and_then(|it| it.parse::<u64>().ok()));
             }
         }
-        inodes
     }
+    inodes
 }
 
 impl Drop for Pause {

@@ -1,31 +1,32 @@
-//! Copies one instant of volumes while their tasks run, and stores that copy with restic.
+//! Backs up volumes: runs their dump commands, [stages](super::staging) one instant of them, and stores that with restic.
 
 use std::fs;
-use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use agent_containers::containerizer::hooks;
 use agent_model::volume::Volume;
-use agent_sys::file::optional;
 use backup::orders;
-use backup::program::{Running, Watch};
 use backup::restic::{Repository, Snapshot};
 use protocol::v1::TaskState;
 use task_checks::Hook;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component};
-use super::pause::{Pause, thaw_all};
-use super::rsync::Pass;
+use super::changes;
+use super::host::{HOST_PATHS, Host, RECORDS, component};
+use super::manifest::{Manifest, Stamps};
+use super::pause::thaw_all;
+use super::staging::{Stage, Taken};
 use super::work::Work;
-use super::{allocation, changes, rsync, users};
 
 const SNAPSHOTS: &str = ".snapshots";
-/// How often a pause is tried while containers start or stop, and the delay between the attempts.
-const ATTEMPTS_MAX: usize = 10;
-const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
+/// The directory with the manifest of each set of volumes, which is named after the lowest of their ids.
+const MANIFESTS: &str = ".manifests";
+/// The file with the paths that a base has.
+const BASE_LIST: &str = ".list";
+/// Another backup may still be writing a newer file among the manifests.
+const DRAFT_AGE_MAX: Duration = Duration::from_secs(3600);
 const DUMP_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 /// Removes what an earlier agent has left.
@@ -43,184 +44,158 @@ pub(super) fn back_up(
     work: &Work,
 ) -> io::Result<Snapshot> {
     let (began, repository) = (Instant::now(), host.open(repository)?);
-    wanted.iter().try_for_each(|it| host.replicas.check_complete(&it.id))?;
     work.say("opening the repository");
-    let (volumes, directories): (Vec<_>, Vec<_>) = host.find_all(wanted)?.into_iter().unzip();
-    volumes.iter().try_for_each(|it| host.directories.check_data(it))?;
-    std::thread::scope(|scope| {
+    let volumes = wanted.iter().map(|it| host.find_complete(it)).collect::<io::Result<Vec<_>>>()?;
+    let mut names = wanted.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
+    let manifest = host.create(MANIFESTS)?.join(names.iter().min().unwrap_or(&RECORDS));
+    names.push(RECORDS);
+    let parent = std::thread::scope(|scope| {
         // The disk is idle meanwhile. The snapshot flushes again, and reports any error.
-        let flushing =
-            || directories.iter().try_for_each(|it: &PathBuf| durable_file::sync_filesystem(it));
+        let flushing = || volumes.iter().try_for_each(|(_, it)| durable_file::sync_filesystem(it));
         std::thread::Builder::new().spawn_scoped(scope, flushing)?;
-        repository.open()
+        open(&repository, Manifest::read(&manifest))
     })?;
     let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
-    let mut copy = Copy { host, work, volumes, directories, target, is_sparse: false };
-    copy.dump(dumps)?;
-    copy.record_sparse_files()?;
-    let delay_ms = copy.take()?.duration_since(began).as_millis() as u64;
-    let mut names =
-        copy.volumes.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
-    names.push(RECORDS);
-    work.say(format!("storing {}MB", changes::bytes(&copy.target)? >> 20));
-    // While a reflink exists, even an overwrite needs space, so the copy must not outlast that space.
-    let mut watch = || work.check().and_then(|()| host.check_space(0));
-    Ok(Snapshot { delay_ms, ..repository.backup(&copy.target, &names, &mut watch)? })
+    let mut stage = Stage::new((host, work), volumes, target, parent);
+    dump(&stage, dumps)?;
+    stage.record_sparse_files()?;
+    record_host_paths(&stage.target, wanted)?;
+    let taken = take(&mut stage, &repository, &manifest)?;
+    let delay_ms = taken.at.duration_since(began).as_millis() as u64;
+    work.say(format!("storing {}MB", changes::bytes(&stage.target)? >> 20));
+    // After a failure, the next backup relies on nothing.
+    let (stored, mut next) = store(&stage, (&repository, &names), &taken)
+        .inspect_err(|_| drop(work.check().and_then(|()| fs::remove_file(&manifest))))?;
+    next.snapshot = Some(stored.id.clone());
+    keep(host, &next, &manifest);
+    Ok(Snapshot { delay_ms, ..stored })
 }
 
-/// A copy of volumes, which is deleted when it is dropped.
-struct Copy<'a> {
-    host: &'a Host,
-    work: &'a Work,
-    volumes: Vec<Volume>,
-    directories: Vec<PathBuf>,
-    target: PathBuf,
-    is_sparse: bool,
-}
-
-impl Drop for Copy<'_> {
-    fn drop(&mut self) {
-        self.host.discard(&self.target);
+/// Opens the repository, and returns the manifest unless its snapshot is missing.
+fn open(repository: &Repository, manifest: Manifest) -> io::Result<Manifest> {
+    match &manifest.snapshot {
+        Some(id) => Ok(if repository.has_snapshot(id)? { manifest } else { Manifest::default() }),
+        None => repository.open().map(|()| manifest),
     }
 }
 
-impl Copy<'_> {
-    fn containers(&self) -> std::collections::BTreeSet<(String, Option<String>)> {
-        users::containers(&self.host.data.read().state, &self.host.replicas, &self.volumes)
-    }
-
-    /// Returns whether a task has started, and is not being killed.
-    fn is_running(&self, id: &str) -> bool {
-        let data = self.host.data.read();
-        data.state
-            .tasks
-            .iter()
-            .any(|(key, task)| key.task_id == id && task.state() == TaskState::TaskRunning)
-    }
-
-    fn pairs(&self) -> impl Iterator<Item = (&Path, PathBuf)> {
-        self.directories
-            .iter()
-            .zip(&self.volumes)
-            .map(|(directory, volume)| (&**directory, self.target.join(&volume.id)))
-    }
-
-    fn dump(&self, dumps: &[(String, String)]) -> io::Result<()> {
-        for (prefix, command) in dumps {
-            let is_own = |(_, task): &(String, Option<String>)| {
-                task.as_ref().is_some_and(|it| it.starts_with(prefix) && self.is_running(it))
-            };
-            let Some((container, _)) = self.containers().into_iter().find(is_own) else { continue };
-            self.work.say("running the dump command");
-            let hook = Hook {
-                command: ["/bin/sh", "-c", command].map(str::to_owned).into(),
-                ..Hook::default()
-            };
-            let directory = self.host.runtime_dir.join(container);
-            let dumped = self.work.wait(async {
-                tokio::time::timeout(DUMP_TIMEOUT, hooks::run_in(&directory, &hook)).await?
-            });
-            dumped.map_err(|error| io::Error::other(format!("the dump has failed: {error}")))?;
-        }
-        Ok(())
-    }
-
-    fn record_sparse_files(&mut self) -> io::Result<()> {
-        let lists = self.target.join(RECORDS).join(SPARSE_FILES);
-        for (volume, directory) in self.volumes.iter().zip(&self.directories) {
-            let list = allocation::sparse_files(directory)?;
-            if !list.is_empty() {
-                self.is_sparse = true;
-                fs::create_dir_all(&lists)?;
-                fs::write(lists.join(component(&volume.id)?), list)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the instant that the copy shows.
-    fn take(&self) -> io::Result<Instant> {
-        let since = self
-            .directories
-            .iter()
-            .try_fold(i64::MAX, |since, it| changes::begin(it).map(|own| own.min(since)))?;
-        let has_reflinks = self.has_reflinks()?;
-        if !has_reflinks {
-            let bytes =
-                self.directories.iter().map(|it| changes::bytes(it)).sum::<io::Result<u64>>()?;
-            self.host.check_space(bytes)?;
-            self.work.say(format!("copying {}MB", bytes >> 20));
-            let mut watch = || self.work.check().and_then(|()| self.host.check_space(0));
-            let pass = Pass { is_sparse: self.is_sparse, ..Pass::FIRST };
-            self.pairs().try_for_each(|(from, to)| rsync::copy(from, &to, pass, &mut watch))?;
-        }
-        for _ in 1..ATTEMPTS_MAX {
-            let before = self.containers();
-            match self.finish(Some(since).filter(|_| !has_reflinks)) {
-                Err(error)
-                    if error.kind() == io::ErrorKind::NotFound || self.containers() != before =>
-                {
-                    std::thread::sleep(ATTEMPT_DELAY);
-                }
-                result => return result,
-            }
-        }
-        self.finish(Some(since).filter(|_| !has_reflinks))
-    }
-
-    fn has_reflinks(&self) -> io::Result<bool> {
-        let [original, clone] = [(); 2].map(|()| tempfile::tempfile_in(&self.target));
-        let (original, clone) = (original?, clone?);
-        let device = original.metadata()?.dev();
-        let is_beside =
-            self.directories.iter().all(|it| it.metadata().is_ok_and(|it| it.dev() == device));
-        Ok(is_beside && rustix::fs::ioctl_ficlone(clone, original).is_ok())
-    }
-
-    /// Pauses the containers, and updates the copy that began at `since`, or else clones all files.
-    fn finish(&self, since: Option<i64>) -> io::Result<Instant> {
-        let containers = self.containers();
-        let pause = Pause::begin(containers.iter().map(|(id, _)| self.host.runtime_dir.join(id)))?;
-        let (instant, mapped) = (Instant::now(), pause.mapped_inodes());
-        let mut watch = || {
-            if self.containers() != containers {
-                return Err(io::Error::other(
-                    "tasks keep starting or stopping during the snapshot",
-                ));
-            }
-            self.work.check().and_then(|()| pause.check()).and_then(|()| self.host.check_space(0))
+fn dump(stage: &Stage<'_>, dumps: &[(String, String)]) -> io::Result<()> {
+    // A task that is starting or being killed is passed over.
+    let is_running = |id: &str| {
+        let data = stage.host.data.read();
+        let mut tasks = data.state.tasks.iter();
+        tasks.any(|(key, task)| key.task_id == id && task.state() == TaskState::TaskRunning)
+    };
+    for (prefix, command) in dumps {
+        let is_own = |(_, task): &(String, Option<String>)| {
+            task.as_ref().is_some_and(|it| it.starts_with(prefix) && is_running(it))
         };
-        for (from, to) in self.pairs() {
-            if let Some(since) = since {
-                changes::each(from, (since, &mapped), |it, _| changes::invalidate(&to, it))?;
-                let pass = Pass { is_sparse: self.is_sparse, ..Pass::FINAL };
-                rsync::copy(from, &to, pass, &mut watch)?;
-            } else {
-                clone(from, &to, &mut watch)?;
-            }
-        }
-        fs::create_dir_all(self.target.join(RECORDS))?;
-        for volume in &self.volumes {
-            optional(fs::copy(
-                self.host.directories.merge_record(volume),
-                self.target.join(RECORDS).join(&volume.id),
-            ))?;
-        }
-        watch()?;
-        tracing::info!(
-            pause_ms = pause.elapsed().as_millis(),
-            containers = containers.len(),
-            "took a snapshot of volumes"
-        );
-        Ok(instant)
+        let Some((container, _)) = stage.containers().into_iter().find(is_own) else { continue };
+        stage.work.say("running the dump command");
+        let hook = Hook {
+            command: ["/bin/sh", "-c", command].map(str::to_owned).into(),
+            ..Hook::default()
+        };
+        let directory = stage.host.runtime_dir.join(container);
+        let dumped = stage.work.wait(async {
+            tokio::time::timeout(DUMP_TIMEOUT, hooks::run_in(&directory, &hook)).await?
+        });
+        dumped.map_err(|error| io::Error::other(format!("the dump has failed: {error}")))?;
     }
+    Ok(())
 }
 
-fn clone(from: &Path, to: &Path, watch: Watch<'_>) -> io::Result<()> {
-    if to.exists() {
-        agent_sys::remove::remove(to)?;
+fn record_host_paths(target: &Path, wanted: &[orders::Volume]) -> io::Result<()> {
+    let records = target.join(RECORDS).join(HOST_PATHS);
+    for (id, path) in wanted.iter().filter_map(|it| Some((&it.id, it.host_path.as_ref()?))) {
+        fs::create_dir_all(&records)?;
+        fs::write(records.join(id), path)?;
     }
-    let mut command = Command::new("cp");
-    command.args(["--archive", "--reflink=always", "--no-target-directory"]).args([from, to]);
-    Running::start("cp", command.stdin(Stdio::null()))?.finish(&[], watch)
+    Ok(())
+}
+
+/// Fills the stage. If the files that its parent lacks do not fit, it first stores a base as the new parent.
+fn take(stage: &mut Stage<'_>, repository: &Repository, manifest: &Path) -> io::Result<Taken> {
+    let (mut since, has_reflinks) = (stage.begin()?, stage.has_reflinks()?);
+    if !has_reflinks {
+        let mut need = stage.create_placeholders(since)?;
+        if stage.host.check_space(need.bytes).is_err() {
+            stage.host.check_space(need.unsettled_bytes)?;
+            let base = store_base(stage, repository, since)?;
+            keep(stage.host, &base, manifest);
+            (since, stage.parent) = (stage.begin()?, base);
+            need = stage.create_placeholders(since)?;
+        }
+        stage.copy_live(since, need.bytes)?;
+    }
+    stage.take(since, has_reflinks)
+}
+
+/// Has restic read the running volumes, and returns the manifest of the files that have not changed meanwhile.
+fn store_base(stage: &Stage<'_>, repository: &Repository, since: i64) -> io::Result<Manifest> {
+    stage.work.say("storing the files that do not change");
+    let mut before = Stamps::new();
+    stage.scan_live(since, |_, it| before.extend(it.stamp.map(|stamp| (it.key, stamp))))?;
+    let links = stage.host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
+    let stored = link(&links, &stage.volumes)
+        .and_then(|()| repository.backup_base(&links, BASE_LIST, &mut || stage.work.check()));
+    stage.host.discard(&links);
+    let mut base = Manifest::of_base(stored?)?;
+    stage.scan_live(since, |_, it| {
+        if it.stamp.is_some() && before.get(&it.key) == it.stamp.as_ref() {
+            base.insert(&it);
+        }
+    })?;
+    Ok(base)
+}
+
+/// Gives the volumes the paths that they have in a backup. restic follows a link only above the listed paths.
+fn link(links: &Path, volumes: &[(Volume, PathBuf)]) -> io::Result<()> {
+    let mut list = BufWriter::new(fs::File::create(links.join(BASE_LIST))?);
+    for (volume, directory) in volumes {
+        std::os::unix::fs::symlink(directory, links.join(&volume.id))?;
+        for entry in fs::read_dir(directory)? {
+            list.write_all(Path::new(&volume.id).join(entry?.file_name()).as_os_str().as_bytes())?;
+            list.write_all(b"\0")?;
+        }
+    }
+    list.flush()
+}
+
+/// Stores the stage, and returns its snapshot and its manifest.
+fn store(
+    stage: &Stage<'_>,
+    (repository, names): (&Repository, &[&str]),
+    taken: &Taken,
+) -> io::Result<(Snapshot, Manifest)> {
+    let (next, expected) = stage.parent.prepare((&stage.target, names), &taken.stamps)?;
+    // While a reflink exists, even an overwrite needs space, so the copy must not outlast that space.
+    let mut watch = || stage.work.check().and_then(|()| stage.host.check_space(0));
+    let parent = stage.parent.snapshot.as_deref();
+    let (snapshot, new_files) = repository.backup(&stage.target, names, parent, &mut watch)?;
+    // restic reads the placeholders without an error if it cannot load a part of the parent.
+    if parent.is_some() && new_files > expected {
+        return Err(io::Error::other(
+            "restic cannot read the previous backup; the next attempt reads all files",
+        ));
+    }
+    let _ = taken.allocated_bytes;
+    Ok((snapshot, next))
+}
+
+/// Writes a manifest, and deletes those of volumes that the agent no longer has. Without it, the next backup reads all files.
+fn keep(host: &Host, manifest: &Manifest, path: &Path) {
+    if let Err(error) = manifest.write(path) {
+        tracing::warn!(%error, "cannot record the files of a backup");
+    }
+    let volumes: Vec<_> =
+        host.data.read().state.total.iter().filter_map(|it| Volume::of(it)).collect();
+    for entry in fs::read_dir(host.path(MANIFESTS)).into_iter().flatten().flatten() {
+        let age =
+            entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
+        let is_new = age.is_none_or(|it| it < DRAFT_AGE_MAX);
+        if !is_new && volumes.iter().all(|it| entry.file_name() != it.id.as_str()) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }

@@ -52,9 +52,7 @@ pub(crate) fn respond(
     (step, since): (&str, i64),
     request: Incoming,
 ) -> io::Result<Body> {
-    let (volume, directory) = host.find(wanted)?;
-    host.replicas.check_complete(&volume.id)?;
-    host.directories.check_data(&volume)?;
+    let (volume, directory) = host.find_complete(wanted)?;
     let content = match step {
         "rsync" => return connect(&directory, ticket, request),
         "begin" => {

@@ -112,7 +112,7 @@ pub(super) async fn follow(leader: &Leader, since_ms: u64) -> anyhow::Result<()>
     let started = Started { at_ms: overview.now_ms, transfers, skipped: Vec::new() };
     restore::announce(&started);
     transfers::follow(leader, &started.transfers).await?;
-    let subjects = read(leader, None).await?.subjects;
+    let backup::api::Overview { subjects, unrestorable, .. } = read(leader, None).await?;
     let lost: Vec<_> = subjects
         .iter()
         .filter(|it| it.host.is_none() && it.name.starts_with('/'))
@@ -123,6 +123,7 @@ pub(super) async fn follow(leader: &Leader, since_ms: u64) -> anyhow::Result<()>
         "no backup has {}; `mesolith service wipe` starts a service without its data",
         lost.join(", ")
     );
+    ensure!(unrestorable.is_empty(), "the restore cannot start {}", unrestorable.join("; "));
     say("all volumes are restored");
     Ok(())
 }

@@ -76,6 +76,9 @@ pub struct LaunchMessage {
     /// Identifies the owner of that login. Its tasks share the images that any of its logins has pulled.
     #[serde(skip_serializing_if = "is_default")]
     pub login_owner: Option<String>,
+    /// The host paths that must not be created. The legacy form lacks them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub required_paths: Vec<String>,
     /// The sources of volumes, by their index in `ContainerInfo.volumes`.
     #[serde(skip_serializing_if = "is_default")]
     pub mounts: BTreeMap<usize, Mount>,

@@ -117,8 +117,22 @@ pub struct Overview {
     pub transfers: Vec<Transfer>,
     /// The latest drill of each volume that has had one, oldest first.
     pub drills: Vec<Drill>,
-    /// The services that no restore can start, because an absent host may have data that no backup has. Each has its remedy.
+    /// The services that no restore can start, because an absent host has or may have data that no backup has. Each has its remedy.
     pub unrestorable: Vec<String>,
+    /// The writable mounts that no backup includes.
+    pub unprotected: Vec<Unprotected>,
+}
+
+/// A writable mount that backups leave out.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "UnprotectedMount")]
+pub struct Unprotected {
+    /// The id of its service, or the name of its job in that form.
+    pub workload: String,
+    /// The path in the container.
+    pub path: String,
+    pub reason: String,
 }
 
 /// Something that backups protect.

@@ -23,6 +23,9 @@ pub type Report = BTreeMap<String, Status>;
 pub struct Volume {
     pub role: String,
     pub id: String,
+    /// The directory of the host that has its data, in place of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_path: Option<String>,
 }
 
 /// The agent that a move copies from.
@@ -61,6 +64,19 @@ pub enum Order {
 }
 
 impl Order {
+    /// Lists the volumes whose data it reads or replaces in place.
+    pub fn volumes_mut(&mut self) -> Vec<&mut Volume> {
+        match self {
+            Self::Backup { volumes, .. } | Self::Install { volumes, .. } => {
+                volumes.iter_mut().collect()
+            }
+            Self::Restore { volumes, .. } | Self::Reinstate { volumes, .. } => {
+                volumes.iter_mut().map(|it| &mut it.0).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the directory that its data waits in.
     pub fn arrival(&self) -> Option<&str> {
         match self {
@@ -81,7 +97,7 @@ impl Order {
 pub enum Status {
     /// The text describes the progress.
     Running(String),
-    /// A backup has its snapshot.
+    /// A backup has its snapshot, and [`Order::Serve`] one with only the size of its volumes.
     Done(Option<Snapshot>),
     Failed(String),
 }

@@ -22,6 +22,9 @@ pub const JOURNAL: &str = "journal.tar";
 pub const KEYS: &str = "keys.json";
 pub const BLOB: &str = "blob";
 
+/// The tag of a snapshot of running volumes, which is no backup. It only lets the next one skip the unchanged files.
+const BASE: &str = "base";
+
 const SCHEMES: [&str; 7] = ["/", "s3:", "sftp:", "rest:", "b2:", "azure:", "gs:"];
 /// How long the storage may take to respond at all. restic retries for much longer.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(12);
@@ -185,22 +188,58 @@ impl Repository {
         }
     }
 
-    /// Stores some entries of a directory. A file that cannot be read fails it.
+    /// Stores some entries of a directory, and returns how many files its `parent` lacks. A file that cannot be read fails it.
+    /// restic does not read a file whose size and modification time are those in the parent.
     pub fn backup(
         &self,
         directory: &Path,
         names: &[&str],
+        parent: Option<&str>,
         watch: Watch<'_>,
-    ) -> io::Result<Snapshot> {
+    ) -> io::Result<(Snapshot, u64)> {
+        let flags = parent.map_or(vec!["--force"], |id| vec!["--parent", id, "--ignore-inode"]);
+        self.store(directory, (&flags, names), watch)
+    }
+
+    /// Stores the paths in a `list`, each before a zero byte, as the parent of a backup.
+    pub fn backup_base(
+        &self,
+        directory: &Path,
+        list: &str,
+        watch: Watch<'_>,
+    ) -> io::Result<String> {
+        let flags = ["--force", "--tag", BASE, "--files-from-raw", list];
+        self.store(directory, (&flags, &[]), watch).map(|(snapshot, _)| snapshot.id)
+    }
+
+    /// Lists the snapshots of [`Self::backup_base`].
+    pub fn base_ids(&self, watch: Watch<'_>) -> io::Result<Vec<String>> {
+        Ok(self.list(&["--no-lock", "--tag", BASE], watch)?.into_iter().map(|it| it.0).collect())
+    }
+
+    /// Returns whether a snapshot exists. Fails like [`Self::open`].
+    pub fn has_snapshot(&self, id: &str) -> io::Result<bool> {
+        let found = self.run_briefly(&["--no-lock", "cat", "snapshot", id]);
+        found.map(|()| true).or_else(|_| self.open().map(|()| false))
+    }
+
+    fn store(
+        &self,
+        directory: &Path,
+        (flags, names): (&[&str], &[&str]),
+        watch: Watch<'_>,
+    ) -> io::Result<(Snapshot, u64)> {
         self.unlocked(watch, |watch| {
             let mut output = tempfile::tempfile()?;
-            let mut command = self.command(&["backup", "--force", "--quiet", "--json", "--"]);
+            let mut command = self.command(&["backup"]);
+            command.args(flags).args(["--quiet", "--json", "--"]);
             Running::start(
                 "restic",
                 command.args(names).current_dir(directory).stdout(output.try_clone()?),
             )?
             .finish(&[], watch)?;
-            summary(&program::read(&mut output)?)
+            let text = program::read(&mut output)?;
+            Ok((summary(&text)?, new_files(&text)?))
         })
     }
 
@@ -348,4 +387,15 @@ fn summary(output: &str) -> io::Result<Snapshot> {
     let snapshot = output.lines().rev().find_map(|it| serde_json::from_str::<Snapshot>(it).ok());
     let is_id = |it: &Snapshot| !it.id.is_empty() && it.id.bytes().all(|it| it.is_ascii_hexdigit());
     snapshot.filter(is_id).ok_or_else(|| io::Error::other("restic has not named its snapshot"))
+}
+
+fn new_files(output: &str) -> io::Result<u64> {
+    #[derive(Deserialize)]
+    struct Counts {
+        files_new: u64,
+    }
+    let counts = output.lines().rev().find_map(|it| serde_json::from_str::<Counts>(it).ok());
+    counts
+        .map(|it| it.files_new)
+        .ok_or_else(|| io::Error::other("restic has not counted its files"))
 }

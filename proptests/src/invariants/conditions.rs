@@ -64,6 +64,8 @@ pub fn mismatch(
     });
     let unverified =
         (hangs_verification && is_overdue).then(|| Code::BACKUP_OVERDUE.key("(verification)"));
+    let has_unprotected =
+        scheduler_core::volumes::unprotected::unprotected(state).iter().any(|it| it.is_at_risk);
     let may_remain = |problem: &Problem| match &*problem.kind {
         "host" => absent().any(|agent| {
             agent.description.hostname == problem.object
@@ -72,6 +74,7 @@ pub fn mismatch(
         }),
         "cluster" => state.is_restore_unconfirmed,
         "backup" if Some(problem.key()) == unverified => true,
+        "group" if *problem.code == *Code::BACKUPS_OFF.name && has_unprotected => true,
         "group" | "backup" => absent().next().is_some() || !platform.backups.failures.is_empty(),
         "certificate" => {
             platform.ingress.failures.contains_key(&problem.object)

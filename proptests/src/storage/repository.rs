@@ -156,6 +156,7 @@ impl Adapter<Backups> for BackupAdapter {
         let location =
             state.platform.backups.policy.as_ref().map(|policy| policy.repository.to_string());
         Reports {
+            free_bytes: std::collections::BTreeMap::new(),
             units: units(state, view.cluster).into(),
             agents: lock(&self.0.0).hosts.reports(),
             access: location.ok_or_else(|| "backups are off".to_owned()),

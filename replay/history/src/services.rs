@@ -156,6 +156,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),
         Event::RestoreConfirmationRequired {} => it.text("new_volumes", "held"),
+        Event::HostsAbandoned { at } => it.text("abandoned_at", moment::text(*at)),
         Event::RestoreConfirmed {} => it.text("new_volumes", "allowed"),
         Event::StrayContactChanged { agent, absent } => {
             it.text("agent_id", names.agent(*agent)).list("absent", absent.iter())

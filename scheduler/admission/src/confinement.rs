@@ -8,7 +8,7 @@ use platform_state::images::{REGISTRY, Reference, namespace_of};
 use platform_state::namespaces::{ShareMode, prefix_of};
 use scheduler_core::template::{
     Container, ExternalVolume, Image, IpcMode, Linux, Mount, MountSource, Network, PortReference,
-    Probe, Template, Vantage, Variable,
+    Probe, Template, Vantage, Variable, VolumeKind,
 };
 
 use crate::context::Context;
@@ -176,6 +176,7 @@ impl<'a> Review<'a> {
             pre_stop: _,
             expands_hostname: _,
             prints_digest: _,
+            required_paths: _,
             kill_grace_period: _,
             tty: _,
         } = container;
@@ -278,6 +279,10 @@ impl<'a> Review<'a> {
                         ),
                     );
                 }
+            }
+            // The agent would read and replace the directory as root.
+            MountSource::Group(volume) if volume.kind == Some(VolumeKind::HostPath) => {
+                self.refuse(field, "it backs up a path of the host; use a persistent volume");
             }
             MountSource::Volume(_)
             | MountSource::Group(_)

@@ -63,6 +63,7 @@ const OF_LEVEL_7: &[&str] = &[
     "template.containers.mounts.source.group.kind",
     "template.containers.mounts.source.group.prunes",
     "template.containers.printsDigest",
+    "template.containers.requiredPaths",
     "template.containers.resources.networkBandwidth",
     "template.pod.resources.networkBandwidth",
     "template.network.cluster.private",

@@ -67,6 +67,7 @@ pub(crate) fn of(
             .cloned()
             .collect(),
         prints_digest: container.prints_digest,
+        required_paths: container.required_paths.clone(),
         post_start: container.post_start.iter().map(hook).collect(),
         pre_stop: container.pre_stop.iter().map(hook).collect(),
         secret_variables: secret_variables.collect(),

@@ -45,6 +45,7 @@ pub(crate) fn render(
         pre_stop: _,
         expands_hostname: _,
         prints_digest: _,
+        required_paths: _,
         kill_grace_period,
         tty,
         linux,

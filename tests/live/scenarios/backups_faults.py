@@ -104,7 +104,7 @@ def check_full_disk(site: Site, gate: Gate) -> None:
     site.step("the disk fills up while a snapshot is stored")
     before, disk = found(site, "cloned"), site.owner("/team/cloned/data").work_dir
     assert disk.is_mount()
-    with gate.closed("^restic .* backup --force"), tempfile.TemporaryFile(dir=disk) as filler:
+    with gate.closed("^restic .* backup --[fp]"), tempfile.TemporaryFile(dir=disk) as filler:
         backup = start(site, "backup", "now", "team/cloned")
         gate.hold()
         # The host's reserve is 2 GB.
@@ -128,7 +128,7 @@ def kill_when_locked(pid: int, repository: Path) -> None:
 def check_killed_restic(site: Site, gate: Gate, repository: Path, key: str) -> None:
     site.step("restic is killed")
     site.admin("backup", "now")
-    with gate.closed("^restic .* backup --force"):
+    with gate.closed("^restic .* backup --[fp]"):
         backup = start(site, "backup", "now", "team/shop")
         pid = gate.hold()
     kill_when_locked(pid, repository)

@@ -306,6 +306,7 @@ admin    PUT    /api/backups/settings {"repository": "none"}
 admin    DELETE /api/backups/settings
 admin    POST   /api/backups/requests {}
 operator POST   /api/backups/requests {"path": "zebra"}
+operator POST   /api/backups/cancellations {"path": "zebra"}
 operator POST   /api/backups/restores {"path": "zebra"}
 member   GET    /api/backups/files?volume=/zebra/data&file=a
 admin    POST   /api/backups/drills {}

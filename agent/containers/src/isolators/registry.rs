@@ -56,6 +56,7 @@ use super::volume::image::ImageVolumes;
 use super::volume::sandbox_path::SandboxPaths;
 use super::volume::secret::SecretVolumes;
 use crate::storage::agent_directories::AgentDirectories;
+use crate::storage::host_data::HostData;
 use crate::storage::volume_directories::VolumeDirectories;
 
 /// Every isolator, in the order in which its hooks run. External isolators follow these.
@@ -117,6 +118,7 @@ const ISOLATORS: &[Entry] = &[
         Box::new(HostPaths {
             creatable: it.config.docker.host_path_volume_force_creation.clone(),
             allows_agent_directories: it.config.options.allow_agent_host_paths,
+            data: HostData::new(&it.config.work_dir),
         })
     }),
     Entry::IfNeeded(|it| {

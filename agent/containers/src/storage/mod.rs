@@ -2,6 +2,7 @@
 
 pub(crate) mod agent_directories;
 pub(crate) mod confined_path;
+pub mod host_data;
 pub(crate) mod merge;
 pub mod root_volumes;
 pub(crate) mod sandbox;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use backup::api::{Move, Overview, Selection, Settings, Started};
 use bytes::Bytes;
 use http::Response;
-use platform_state::backups::{Command, Policy, Transfer};
+use platform_state::backups::{Command, Failure, Policy, Transfer};
 use platform_state::restores;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
@@ -23,6 +23,7 @@ use crate::frontends::http::leader;
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::backups::{overview, settings};
+use crate::service::master::Master;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     // Only the leader knows the progress.
@@ -39,6 +40,7 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
         ENABLE_BACKUPS(settings) => enable(call, &settings).await?,
         DISABLE_BACKUPS => disable(call).await?,
         REQUEST_BACKUP(selection) => request(call, &selection).await?,
+        CANCEL_BACKUP(selection) => cancel_backup(call, &selection).await?,
         RESTORE_VOLUMES(selection) => restore::handle(call, selection).await?,
         REQUEST_DRILL(selection) => request_drill(call, &selection).await?,
         KEPT_COPIES => copies::list(call).await?,
@@ -109,6 +111,31 @@ async fn request(call: &Call<'_>, selection: &Selection) -> Result<Started, ApiE
         .get(path.as_str())
         .copied();
     Ok(Started { at_ms: at.unwrap_or(call.master.now()).0, ..Started::default() })
+}
+
+/// Fails the backups under a path that run or wait. The controller then withdraws their orders.
+async fn cancel_backup(call: &Call<'_>, selection: &Selection) -> Result<(), ApiError> {
+    let path = authorized(call, selection)?;
+    let find = move |master: &Master, context: Context<'_>| {
+        let (assignments, mut keys) = (master.feed.assignments.borrow().clone(), Vec::new());
+        for unit in units(context.state, context.view.cluster) {
+            let volumes: Vec<_> = unit.parts.iter().flat_map(Part::volumes).collect();
+            if volumes.iter().any(|it| it.is_under(&path)) {
+                let allowed = volumes
+                    .iter()
+                    .filter(|it| check_change_path(context.permissions, &it.owner).is_ok());
+                keys.extend(allowed.map(|it| Arc::<str>::from(&*it.key())));
+            }
+        }
+        keys.retain(|key| assignments.progress.contains_key(&**key));
+        (keys, context.view.now)
+    };
+    let (subjects, at) = call.read(find).await?;
+    if subjects.is_empty() {
+        return Err(ApiError::Conflict("no backup of its volumes is running".into()));
+    }
+    let failure = Failure { at, cause: "it was cancelled".into() };
+    call.commit(Command::RecordBackupFailure { subjects, failure }.into()).await
 }
 
 fn check_request(context: Context<'_>, path: &str) -> Result<(), ApiError> {

@@ -32,7 +32,7 @@ pub(super) fn statuses(master: &Master) -> BTreeMap<AgentId, BTreeMap<String, Ag
 
 /// Builds the agents' messages. It omits an order whose secrets cannot be decrypted, which the next round fails.
 pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> feed::Assignments {
-    let Assignments { policy, orders, progress, stalled } = assignments;
+    let Assignments { policy, orders, host_paths, progress, stalled } = assignments;
     let repository =
         policy.and_then(|policy| Some(settings::repositories(master, &policy).ok()?.volumes));
     let mut rendered = feed::Assignments { term, orders: BTreeMap::new(), progress, stalled };
@@ -41,6 +41,10 @@ pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> fe
             .into_iter()
             .filter_map(|(name, order)| Some((name, message(order, repository.clone())?)));
         rendered.orders.entry(agent).or_default().extend(messages);
+    }
+    let all = rendered.orders.values_mut().flat_map(|orders| orders.values_mut());
+    for volume in all.flat_map(Order::volumes_mut) {
+        volume.host_path = host_paths.get(&volume.id).map(ToString::to_string);
     }
     rendered
 }
@@ -107,5 +111,6 @@ fn ticket(session: Session, arrival: &str) -> String {
 }
 
 fn volume_of(resource: &Resource) -> Option<Volume> {
-    resource.volume_id().map(|(role, id)| Volume { role: role.to_string(), id: id.to_string() })
+    let (role, id) = resource.volume_id()?;
+    Some(Volume { role: role.to_string(), id: id.to_string(), host_path: None })
 }

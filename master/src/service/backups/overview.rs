@@ -8,6 +8,7 @@ use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
 use scheduler_core::services::unreported_data;
 use scheduler_core::volumes::units::{Part, Unit};
+use scheduler_core::volumes::unprotected::{unprotected, unrestorable};
 use statemachine::{AgentId, Time};
 
 use crate::service::builtin::volume_units;
@@ -113,7 +114,7 @@ pub(crate) fn subjects(
         }
     };
     for unit in &*volume_units(master, scheduler, view.cluster) {
-        unit.parts.iter().filter(|it| is_shown(it)).for_each(|it| add(unit, it));
+        unit.parts.iter().filter(|it| !it.is_marker() && is_shown(it)).for_each(|it| add(unit, it));
     }
     subjects.sort_by(|a, b| a.name.cmp(&b.name));
     if is_shown(&Part::default()) {
@@ -197,9 +198,30 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         backups: backups.collect(),
         transfers: transfers.map(describe).collect(),
         drills: drills(master, context, is_shown),
-        unrestorable: unreported_data(context.state, path)
-            .filter(|(service, _)| may_view(service.as_str()))
-            .map(|(service, hold)| format!("{service}: {}", hold.describe(context.view)))
-            .collect(),
+        unrestorable: waiting(master, context, path),
+        unprotected: unprotected_mounts(context, path),
     }
+}
+
+/// Describes the services under `path` that no restore can start.
+fn waiting(master: &Master, context: Context<'_>, path: &str) -> Vec<String> {
+    let (state, cluster) = (context.state, context.view.cluster);
+    let unreported = unreported_data(state, path)
+        .map(|(service, hold)| (service.to_string(), hold.describe(context.view)));
+    let unsaved = unrestorable((state, cluster), &volume_units(master, state, cluster), path);
+    let shown = unreported.chain(unsaved).filter(|(id, _)| may_view_path(context.permissions, id));
+    shown.map(|(id, cause)| format!("{id}: {cause}")).collect()
+}
+
+fn unprotected_mounts(context: Context<'_>, path: &str) -> Vec<api::Unprotected> {
+    let all = unprotected(context.state).into_iter();
+    let shown =
+        all.filter(|it| it.is_under(path) && may_view_path(context.permissions, &it.owner()));
+    shown
+        .map(|it| api::Unprotected {
+            workload: it.owner(),
+            reason: it.cause.describe(),
+            path: it.path,
+        })
+        .collect()
 }

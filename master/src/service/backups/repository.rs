@@ -42,11 +42,14 @@ pub(super) fn perform(
             return Ok(Done::Verified(stored));
         }
         Task::Delete(backups) => {
+            // No backup runs now, so none needs these as its parent.
+            let bases = volumes.base_ids(watch)?;
             for (repository, has_volumes) in [(volumes, true), (cluster, false)] {
                 let own =
                     backups.iter().filter(|backup| backup.volumes().is_empty() != has_volumes);
-                repository
-                    .forget(&own.map(|backup| &*backup.snapshot).collect::<Vec<_>>(), watch)?;
+                let bases = bases.iter().filter(|_| has_volumes).map(String::as_str);
+                let ids: Vec<_> = own.map(|backup| &*backup.snapshot).chain(bases).collect();
+                repository.forget(&ids, watch)?;
             }
         }
     }

@@ -29,7 +29,12 @@ struct TableChange {
 pub(crate) fn encode_update(update: Update) -> Vec<u8> {
     let Change { index, snapshot_for, mut set, mut removed, started_probes, ended_probes } =
         update.change;
-    let orders = update.volume_orders.as_ref().and_then(Json::of);
+    let mut orders = update.volume_orders;
+    // Such an agent would copy the empty volume that stands for a host path, and report success.
+    if let Some(all) = &mut orders {
+        all.retain(|_, order| order.volumes_mut().iter().all(|it| it.host_path.is_none()));
+    }
+    let orders = orders.as_ref().and_then(Json::of);
     set.extend(orders.map(|orders| (VOLUME_ORDERS_KEY.to_owned(), orders)));
     set.extend(
         started_probes

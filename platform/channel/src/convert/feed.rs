@@ -23,7 +23,7 @@ variants!(orders::Order => VolumeOrder in volume_order {
     Install { arrival, volumes },
     Retire { volumes, may_be_newer },
 });
-fields!(orders::Volume => Volume { role, id });
+fields!(orders::Volume => Volume { role, id, host_path });
 fields!(orders::Source => Source { address, hostname, uses_tls, ticket });
 fields!(restic::Repository => Repository { url, password, environment, is_read_only } local cache);
 fields!(restic::Snapshot => Snapshot { id, bytes, delay_ms });

@@ -207,7 +207,7 @@ impl Generator {
     }
 
     fn volume(&mut self) -> Volume {
-        Volume { role: self.text(), id: self.text() }
+        Volume { role: self.text(), id: self.text(), host_path: None }
     }
 
     fn snapshot(&mut self) -> Snapshot {

@@ -141,6 +141,9 @@ impl<'a> Reader<'a> {
                     .require_level_7("A private or shared network, or a volume's kind or pruning,"),
             );
         }
+        if template.containers.iter().any(|container| !container.required_paths.is_empty()) {
+            self.require(self.context.require_level_7("requiredPaths"));
+        }
         if template.has_site_settings() && !self.context.view.has_level_6() {
             let cause = "these settings of a route or a health check require feature level 6; finish upgrading the masters";
             self.report.error((source.locate)("template"), cause);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use platform_state::secrets::is_digest;
 use scheduler_core::model::Path;
-use scheduler_core::template::{Container, File, MountSource, Template};
+use scheduler_core::template::{Container, File, MountSource, Template, VolumeKind};
 
 use super::{Errors, NAME_BYTES_MAX, PATH_BYTES_MAX, is_label};
 use crate::schema::ITEMS_MAX;
@@ -83,6 +83,14 @@ pub(super) fn check_mounts(template: &Template, container: &Container, error: Er
                     &field,
                     "a group volume needs a plain name such as \"data\", and a size in MB",
                 );
+            }
+            MountSource::Group(it)
+                if it.kind == Some(VolumeKind::HostPath)
+                    && !template
+                        .written_host_paths()
+                        .any(|own| it.origin.as_deref() == Some(own)) =>
+            {
+                error(&field, "its origin must be a host path that the definition mounts writable");
             }
             MountSource::Group(it) if !it.seed.is_empty() && !it.no_copy => {
                 error(&field, "a seed requires noCopy");

@@ -6,10 +6,12 @@ use scheduler_core::template::{
 };
 
 use super::application::Kind;
-use super::context::{Context, Draft, EXTENSION};
+use super::context::{Context, Draft, EXTENSION, add};
 use super::existing::{Backing, Home};
 use super::identity::{ANCHOR_PREFIX, anchors, describe, group_name};
+use super::index::User;
 use super::names::{label, name_of_kind};
+use super::volumes::users;
 use crate::node::Node;
 
 /// Where a container has the empty volume that keeps it on its agent.
@@ -80,18 +82,80 @@ pub(super) fn host<'a>(
     if let Some(it) = propagation.filter(|it| it.as_str().ends_with("shared")) {
         context.error(it, "not supported; remove it");
     }
+    if let Some(it) = mount.get("bind").and_then(|it| it.get("create_host_path"))
+        && it.as_str() == "false"
+    {
+        if context.target.existing.lacks_level_7 {
+            context.warn(it, "ignored until the masters are upgraded to feature level 7");
+        } else {
+            add(&mut draft.container.required_paths, path.into());
+        }
+    }
     if !is_system_path(path) {
         draft.is_exclusive |= !mount.is_set("read_only");
-        let own = context.extension(mount, &["seed", "shared", "size"]);
-        if context.flag(own, "shared") != Some(true) {
+        let own = context.extension(mount, &["backup", "seed", "shared", "size"]);
+        let is_shared = context.flag(own, "shared") == Some(true);
+        if !is_shared {
             draft.host_paths.push((path.into(), mount.clone()));
+        }
+        // A snapshot must pause every writer.
+        let is_requested = |(_, it): &User<'_>| {
+            it.get(EXTENSION).is_some_and(|own| own.str_of("backup") == "true")
+        };
+        let is_saved = context.flag(own, "backup") == Some(true)
+            || !mount.is_set("read_only") && users(context, mount).iter().any(is_requested);
+        if is_saved {
+            back_up(context, draft, (mount, path), is_shared);
         }
     }
     draft.show(mount, MountSource::Host(path.into()));
 }
 
+/// Mounts the empty volume that stands for a host path in backups.
+fn back_up(
+    context: &mut Context<'_>,
+    draft: &mut Draft<'_>,
+    (mount, path): (&Node, &str),
+    is_shared: bool,
+) {
+    let (name, existing) = (name_of_kind(path, VolumeKind::HostPath), &context.target.existing);
+    let other = context.volumes.entry(name.clone()).or_insert_with(|| path.into()).clone();
+    let is_spread = draft.instances() > 1
+        && draft.node.get("deploy").is_some_and(|it| it.get("placement").is_some());
+    let obstacle = if existing.lacks_level_7 {
+        "that requires feature level 7; finish upgrading the masters"
+    } else if mount.is_set("read_only") {
+        "this mount is read-only; set `backup` on a writable one"
+    } else if is_shared || draft.is_global() || is_spread {
+        "several agents have it; use a named volume, or back it up in another way"
+    } else if other != path || existing.origin(&name).is_some_and(|it| it != path) {
+        "another path has the same name on the cluster; rename one"
+    } else {
+        let (kind, origin) = (Some(VolumeKind::HostPath), Some(path.to_owned()));
+        let volume = describe(context, &name, VolumeKind::HostPath, path);
+        let volume = GroupVolume { kind, origin, no_copy: true, ..volume };
+        let (path, source) = (format!("{ANCHOR_PATH}-{name}"), MountSource::Group(volume.into()));
+        return add(
+            &mut draft.container.mounts,
+            Mount { path, source, read_only: true, mode: None },
+        );
+    };
+    context.error(mount, format!("cannot back up {path}: {obstacle}"));
+}
+
+/// Returns whether a service mounts a path that only some agents have.
+pub(super) fn has_host_path(context: &Context<'_>, service: &Node) -> bool {
+    let mut mounts = service.items_of("volumes").iter();
+    mounts.any(|it| agent_path(context, it).is_some())
+}
+
 /// Returns whether a mount writes to data that only one agent has.
 fn is_written(context: &Context<'_>, mount: &Node) -> bool {
+    agent_path(context, mount).is_some() && !mount.is_set("read_only")
+}
+
+/// Returns the source of a mount, if it is a path that only one agent has.
+fn agent_path<'a: 'm, 'm>(context: &Context<'a>, mount: &'m Node) -> Option<&'m str> {
     let source = mount.str_of("source");
     let path = match mount.str_of("type") {
         "bind" if !is_local(context, mount) => Some(source),
@@ -99,7 +163,7 @@ fn is_written(context: &Context<'_>, mount: &Node) -> bool {
         _ => None,
     };
     let is_shared = mount.get(EXTENSION).is_some_and(|it| it.str_of("shared") == "true");
-    path.is_some_and(|it| !(is_system_path(it) || is_shared || mount.is_set("read_only")))
+    path.filter(|it| !(is_system_path(it) || is_shared))
 }
 
 /// Returns whether a rule distributes instances, instead of selecting agents.

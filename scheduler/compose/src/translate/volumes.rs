@@ -8,7 +8,7 @@ use scheduler_core::template::{
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add, megabytes};
-use super::host_paths::{ANCHOR_PATH, bound_device, host};
+use super::host_paths::{ANCHOR_PATH, bound_device, has_host_path, host};
 use super::identity::{EXTERNAL_PREFIX, describe, find_named, group_name, new_name};
 use super::index::User;
 use super::names::{name_of_kind, volume_name};
@@ -46,13 +46,19 @@ pub(super) fn named<'a>(
     let own = context.extension(volume, &["host", "size"]);
     let host = own.and_then(|it| it.get("host"));
     context.ignore(volume, &["labels"], "volumes have no labels; remove them");
-    if let Some(it) = host {
-        draft.constrain(it, "hostname", "IS", it.as_str());
-    }
     let (given, is_external) = (volume.str_of("name"), volume.is_set("external"));
     let found = find_named(context.project, &context.target.existing, (key, volume));
     let is_elsewhere = !["", "local"].contains(&volume.str_of("driver"))
         || volume.entries_of("driver_opts").any(|(key, _)| key != "size");
+    // Only a volume of the cluster can move, and not while its users have files on its host.
+    let can_move = !(is_elsewhere
+        || is_external && found.is_none()
+        || draft.is_global()
+        || context.target.existing.has_older_masters
+        || host.is_some() && has_host_path(context, draft.node));
+    if let Some(it) = host.filter(|_| !can_move) {
+        draft.constrain(it, "hostname", "IS", it.as_str());
+    }
     if let Some(name) = found.as_ref().filter(|_| is_elsewhere) {
         return context.error(mount, format!("it would lack the data of the cluster's volume '{name}'; export and wipe that first"));
     } else if is_elsewhere
@@ -64,7 +70,8 @@ pub(super) fn named<'a>(
     }
     context.ignore(volume, &["driver_opts"], "a volume has no size limit");
     if let Some(described) = identify(context, draft, mount, (key, volume), found) {
-        let mut described = GroupVolume { no_copy, ..described };
+        let host = host.filter(|_| can_move).map(|it| it.as_str().to_owned());
+        let mut described = GroupVolume { no_copy, host, ..described };
         if no_copy {
             set_seed(context, (draft.name, mount.str_of("target")), &mut described, true);
         }
@@ -184,7 +191,7 @@ fn docker_volume<'a>(
         // Its users share files only on one agent.
         let anchor = describe(
             context,
-            &name_of_kind("tmpfs", VolumeKind::Anonymous),
+            &name_of_kind(VolumeKind::TMPFS_PREFIX, VolumeKind::Anonymous),
             VolumeKind::Anonymous,
             "",
         );

@@ -219,8 +219,10 @@ fn only_the_single_writer_of_a_volume_stops_first() {
         assert_eq!(volume(&own)["exclusive"] == true, is_exclusive, "{keys}");
         assert_eq!(own["update"]["maximumSurge"] == 0.0, is_exclusive, "{keys}");
     }
+    let pinned = definition("volumes: ['pinned:/a']");
+    assert!(volume(&pinned)["host"] == "one" && pinned["placement"]["constraints"].is_null());
     assert_eq!(
-        definition("volumes: ['pinned:/a']")["placement"]["constraints"],
+        definition("volumes: ['pinned:/a', '/srv:/b']")["placement"]["constraints"],
         json!([{"field": "hostname", "operator": "IS", "value": "one"}])
     );
 }
@@ -463,4 +465,25 @@ fn no_key_is_dropped_silently() {
         "x-note: {a: 1}",
     ];
     assert_eq!(unchanged, defaults);
+}
+
+#[test]
+fn a_host_path_can_be_required_and_backed_up() {
+    let mount =
+        |keys: &str| format!("volumes: [{{type: bind, source: /srv/db, target: /d, {keys}}}]");
+    assert_eq!(
+        container(&mount("bind: {create_host_path: false}"))["requiredPaths"],
+        json!(["/srv/db"])
+    );
+    let saved = container(&mount("x-mesolith: {backup: true}"));
+    let marker = &saved["mounts"][0]["source"]["group"];
+    assert_eq!(
+        json!([marker["name"], marker["kind"], marker["origin"]]),
+        json!(["srv-db.host", "hostPath", "/srv/db"])
+    );
+    for keys in
+        ["read_only: true, x-mesolith: {backup: true}", "x-mesolith: {backup: true, shared: true}"]
+    {
+        assert!(web(&mount(keys)).is_err_and(|it| it.contains("cannot back up /srv/db")), "{keys}");
+    }
 }

@@ -13,7 +13,12 @@ mod tests;
 mod transfers;
 mod volumes;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::backups::{self, Phase};
 use scheduler_core::services::{Command, Rejection};
+use scheduler_core::volumes::units::Unit;
 use scheduler_core::volumes::{driver, failover};
 
 use self::context::Context;
@@ -68,6 +73,7 @@ impl Controller for Backups {
                 context.round.is_due(next);
             }
         }
+        context.assignments.host_paths = host_paths(context.state, reports);
         Some(context.assignments)
     }
 
@@ -76,7 +82,28 @@ impl Controller for Backups {
         let Command::Platform(platform_state::Command::Backups(command)) = command else {
             return None;
         };
-        driver::after_rejection(command, &rejection.to_string())
-            .map(|next| Command::Platform(next.into()))
+        let next = match (command, rejection) {
+            // The target of a move cannot start a service, which therefore keeps running.
+            (
+                backups::Command::AdvanceTransfer { number, phase: Phase::Stopping(_) },
+                Rejection::Invalid { cause, .. },
+            ) => Some(backups::Command::AdvanceTransfer {
+                number: *number,
+                phase: Phase::Failed(cause.as_str().into()),
+            }),
+            _ => driver::after_rejection(command, &rejection.to_string()),
+        };
+        next.map(|next| Command::Platform(next.into()))
     }
+}
+
+/// Finds the volumes that stand for host paths. Only a transfer has the id of one that no agent has.
+fn host_paths(state: &backups::State, reports: &Reports) -> BTreeMap<String, Arc<str>> {
+    let mut paths = BTreeMap::new();
+    for (part, path) in reports.units.iter().flat_map(Unit::host_paths) {
+        let transferred = state.active().flat_map(|(_, it)| &it.volumes).map(|it| it.0.clone());
+        let volumes = part.volumes().chain(transferred.filter(|it| it.labels() == part.labels));
+        paths.extend(volumes.map(|it| (it.id().to_owned(), path.clone())));
+    }
+    paths
 }

@@ -15,6 +15,8 @@ pub struct Reports {
     pub units: Arc<[Unit]>,
     /// The status of each agent's orders, by their names.
     pub agents: BTreeMap<AgentId, BTreeMap<String, AgentStatus>>,
+    /// The free space of each agent's work directory.
+    pub free_bytes: BTreeMap<AgentId, u64>,
     /// A fingerprint of the repository's location and secrets, or why they are unavailable.
     pub access: Result<String, String>,
     /// Whether `mesolith init --restore` has left work for this master.
@@ -85,6 +87,8 @@ pub struct Assignments {
     pub policy: Option<Arc<Policy>>,
     /// By their names.
     pub orders: BTreeMap<AgentId, BTreeMap<String, AgentOrder>>,
+    /// The paths that have the data of volumes, by the ids of those.
+    pub host_paths: BTreeMap<String, Arc<str>>,
     /// What users see, by the subject of a backup or the number of a transfer.
     pub progress: BTreeMap<String, String>,
     /// The subjects whose backup has waited or run for an hour, or for two intervals. Without an earlier backup, they are overdue.
@@ -128,7 +132,7 @@ pub struct Peer {
 pub enum AgentStatus {
     /// The text describes the progress.
     Running(String),
-    /// A backup has its snapshot.
+    /// A backup has its snapshot, and the source of a move one with only the size of its volumes.
     Done(Option<Snapshot>),
     Failed(String),
 }

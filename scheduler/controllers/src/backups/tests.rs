@@ -74,6 +74,7 @@ impl Site {
         let reports = Reports {
             units: units(self.rig.harness.state(), self.rig.harness.cluster()).into(),
             agents: [(AGENT, self.statuses.clone())].into(),
+            free_bytes: BTreeMap::new(),
             access: Ok(self.state().policy.as_ref().expect("a policy").repository.to_string()),
             is_recovering: self.is_recovering,
         };
@@ -364,4 +365,19 @@ fn the_next_leader_repeats_a_requested_drill_and_a_silent_agent_fails_it() {
     assert_eq!(site.drill(), None);
     let drills = &site.rig.harness.state().platform.restores.drills;
     assert_eq!(drills.values().filter(|drill| drill.failure.is_some()).count(), 1);
+}
+
+#[test]
+fn a_cancelled_backup_is_withdrawn() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let name = site.agent_order().expect("an order");
+    site.statuses = [(name, AgentStatus::Running("dumping".into()))].into();
+    let subjects = site.settle().progress.into_keys().filter(|it| it.contains("data"));
+    let failure =
+        backups::Failure { at: site.rig.harness.host.view().now, cause: "cancelled".into() };
+    site.rig.request(Command::RecordBackupFailure {
+        subjects: subjects.map(Into::into).collect(),
+        failure,
+    });
+    assert_eq!(site.agent_order(), None);
 }

@@ -76,6 +76,19 @@ impl Agents for Context<'_, '_> {
         self.follow(target, name, order)
     }
 
+    fn measured_bytes(&self, (number, transfer): (u64, &Transfer)) -> Option<u64> {
+        let Source::Agent(source) = transfer.source else { return None };
+        let name = format!("serve-{number}-{}-{}", transfer.at.0, self.peer(source)?.session.0);
+        match self.reports.agents.get(&source)?.get(&name)? {
+            AgentStatus::Done(measured) => measured.as_ref().map(|it| it.bytes),
+            AgentStatus::Running(_) | AgentStatus::Failed(_) => None,
+        }
+    }
+
+    fn free_bytes(&self, agent: AgentId) -> Option<u64> {
+        self.reports.free_bytes.get(&agent).copied()
+    }
+
     fn retire(&mut self, agent: AgentId, volumes: &[Resource], may_be_newer: bool) -> Progress {
         let latest = self.state.transfers.get_max().map_or(0, |newest| newest.0);
         let first = volumes.iter().find_map(Resource::volume_id).map_or("", |(_, id)| id);

@@ -1,8 +1,9 @@
-//! Has agents back up the volumes that are due, one unit at a time on each.
+//! Has agents back up the volumes that are due, one unit of each team at a time on each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use platform_state::backups::{Content, Transfer, Volume};
+use platform_state::namespaces::prefix_of;
 use scheduler_core::model::Path;
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::failover::next_backup;
@@ -16,12 +17,17 @@ use super::orders::{AgentOrder, AgentStatus};
 const SILENCE_MAX_MS: u64 = 30_000;
 /// The next attempt reuses what restic has uploaded by then.
 pub(super) const TIMEOUT_MS: u64 = 24 * HOUR_MS;
+/// How many backups an agent starts within [`HEAD_START_MS`]. Older ones do not count, so a slow one delays no other team.
+const STARTS_MAX: usize = 2;
+const HEAD_START_MS: u64 = 10_000;
 /// A rollout that takes longer is stuck, and its data needs backups.
 const ROLLOUT_MAX_MS: u64 = 600_000;
 
 #[derive(Debug)]
 struct Attempt {
     at: Time,
+    /// The controller's uptime at its start.
+    began_ms: u64,
     /// Unique, because an agent's report on an earlier order of this name would count.
     name: String,
     /// The fingerprint of the repository that it writes to.
@@ -33,7 +39,8 @@ struct Attempt {
 /// The running backups.
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
-    running: BTreeMap<AgentId, Attempt>,
+    /// By their agent, and the top-level group of their volumes.
+    running: BTreeMap<(AgentId, String), Attempt>,
     has_waiting: bool,
 }
 
@@ -51,32 +58,40 @@ impl Attempts {
 
     pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, may_start: bool) {
         let (state, reports, now) = (context.state, context.reports, context.now);
-        self.running.retain(|agent, attempt| {
+        self.running.retain(|(agent, _), attempt| {
             // A transfer is about to replace or remove the directories that it copies.
             let is_held = state
                 .running()
                 .any(|it| it.phase.is_holding() && affects(it, *agent, &attempt.volumes));
             let is_enabled = state.policy.as_ref().is_some_and(|policy| !policy.is_paused);
-            reports.access.as_ref() == Ok(&attempt.access) && is_enabled && !is_held
+            // `backup cancel` records a failure.
+            let is_cancelled = attempt.volumes.iter().any(|volume| {
+                state.failures.get(&*volume.key()).is_some_and(|it| it.at >= attempt.at)
+            });
+            reports.access.as_ref() == Ok(&attempt.access)
+                && is_enabled
+                && !is_held
+                && !is_cancelled
         });
         self.has_waiting = false;
         let absent = absent_agents(context);
         for Due { unit, agent, volumes } in due(context) {
             let is_transferred = state.running().any(|transfer| affects(transfer, agent, &volumes));
+            let team = volumes.first().map_or("", |volume| prefix_of(&volume.owner));
+            let key = (agent, team.to_owned());
             match (&reports.access, context.connected(agent)) {
                 _ if is_transferred => show(context, &volumes, "waiting for its move or restore"),
                 (Err(cause), _) => fail(context, &volumes, now, cause),
                 (_, None) if absent.contains(&agent) => {
                     fail(context, &volumes, now, "its agent is not connected");
                 }
-                (Ok(access), Some(_)) if may_start && !self.running.contains_key(&agent) => {
+                (Ok(access), Some(_)) if may_start && self.admits(context, &key) => {
                     let resources = volumes.iter().map(|volume| volume.resource.clone()).collect();
                     let order = AgentOrder::Backup { volumes: resources, dumps: unit.dumps() };
-                    let name = format!("backup-{}-{}", now.0, context.round.uptime_ms);
-                    self.running.insert(
-                        agent,
-                        Attempt { at: now, name, access: access.clone(), volumes, order },
-                    );
+                    let name = format!("backup-{}-{}-{}", now.0, context.round.uptime_ms, key.1);
+                    let (access, began_ms) = (access.clone(), context.round.uptime_ms);
+                    let attempt = Attempt { at: now, began_ms, name, access, volumes, order };
+                    self.running.insert(key, attempt);
                 }
                 _ => {
                     self.has_waiting = true;
@@ -86,7 +101,15 @@ impl Attempts {
         }
         // The cluster's backup must include those that this round records.
         self.has_waiting |= !self.running.is_empty();
-        self.running.retain(|agent, attempt| attempt.continues(context, *agent));
+        self.running.retain(|(agent, _), attempt| attempt.continues(context, *agent));
+    }
+
+    /// Returns whether a backup of a team can start on an agent.
+    fn admits(&self, context: &mut Context<'_, '_>, key: &(AgentId, String)) -> bool {
+        let neighbors = self.running.iter().filter(|((agent, _), _)| *agent == key.0);
+        let mut is_young = |it: &Attempt| !context.round.has_uptime(it.began_ms + HEAD_START_MS);
+        !self.running.contains_key(key)
+            && neighbors.filter(|(_, it)| is_young(it)).count() < STARTS_MAX
     }
 }
 

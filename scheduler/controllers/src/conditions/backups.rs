@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::backups::{self, CLUSTER, DELETION, Failure, REPOSITORY};
 use platform_state::conditions::{Code, Problem};
 use platform_state::namespaces::prefix_of;
-use scheduler_core::volumes::units::{Part, units};
+use scheduler_core::volumes::units::{Part, Purpose, units};
+use scheduler_core::volumes::unprotected::unprotected;
 use scheduler_core::{State, View};
 use statemachine::Time;
 
@@ -54,15 +55,22 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     let units = units(state, view.cluster);
     let parts: Vec<&Part> = units
         .iter()
-        .flat_map(|unit| unit.parts.iter().filter(|part| !unit.is_excluded(part)))
+        .flat_map(|unit| unit.parts.iter().filter(|it| !it.is_marker() && !unit.is_excluded(it)))
         .collect();
     match &state.platform.backups.policy {
         Some(policy) if policy.is_rehearsal => {}
         Some(policy) if !policy.is_paused => {
             overdue(state, view, &parts, findings);
             failed_drills(state, &parts, findings);
+            let mounts = unprotected(state).into_iter().filter(|it| it.is_at_risk);
+            unsaved(mounts.map(|it| it.owner()), "`mesolith backup status`", findings);
         }
-        _ => unprotected(&parts, findings),
+        _ => {
+            let anchors = units.iter().flat_map(|it| &it.parts);
+            let all = parts.into_iter().chain(anchors.filter(|it| it.purpose == Purpose::Anchor));
+            let owners = all.flat_map(|it| it.resources.iter().map(|_| it.owner.to_string()));
+            unsaved(owners, "`mesolith backup enable --help`", findings);
+        }
     }
 }
 
@@ -79,15 +87,15 @@ fn failed_drills(state: &State, parts: &[&Part], findings: &mut Findings) {
     }
 }
 
-fn unprotected(parts: &[&Part], findings: &mut Findings) {
-    let mut counts = BTreeMap::<&str, usize>::new();
-    for part in parts.iter().filter(|part| !part.resources.is_empty()) {
-        *counts.entry(prefix_of(&part.owner)).or_default() += part.resources.len();
+/// Reports the groups with volumes that get no backups, given the owner of each.
+fn unsaved(owners: impl Iterator<Item = String>, help: &str, findings: &mut Findings) {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for owner in owners {
+        *counts.entry(prefix_of(&owner).into()).or_default() += 1;
     }
     for (group, count) in counts {
-        let cause =
-            format!("{count} volume(s) get no backups; see `mesolith backup enable --help`");
-        findings.add(Code::BACKUPS_OFF.of(&format!("/{group}"), &cause).owned_by(group));
+        let cause = format!("{count} volume(s) get no backups; see {help}");
+        findings.add(Code::BACKUPS_OFF.of(&format!("/{group}"), &cause).owned_by(&group));
     }
 }
 

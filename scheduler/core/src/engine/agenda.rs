@@ -304,6 +304,7 @@ impl Agenda {
             Event::VolumesRetained { retained } => self.agents.extend([retained.instance.agent]),
             Event::RestoreDetected { .. }
             | Event::RestoreConfirmationRequired {}
+            | Event::HostsAbandoned { .. }
             | Event::RestoreConfirmed {} => {
                 self.workloads.extend(services(state));
                 self.workloads.extend(state.jobs.keys().cloned().map(Workload::Job));

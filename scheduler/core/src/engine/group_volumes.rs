@@ -19,7 +19,8 @@ use crate::placement::{
 };
 use crate::queue::eventual_copies;
 use crate::services::{Rejection, volume_owner};
-use crate::volumes::group::{agent_of, companions, group_of, missing, records, users};
+use crate::template::GroupVolume;
+use crate::volumes::group::{agent_of, companions, find, group_of, missing, records, users};
 use crate::volumes::members::member_agents;
 use crate::volumes::{group_volume_on, site};
 
@@ -118,8 +119,14 @@ impl Step<'_> {
         let rank = |agent: &&Arc<Agent>| {
             let free = regular_quantities(agent);
             let memory = free.get(&Name::Mem);
-            let eligible =
-                others.iter().filter(|(it, _)| is_eligible(view, &it.needs.constraints, agent));
+            let is_elsewhere = |it: &GroupVolume| {
+                it.host.as_deref().is_some_and(|host| *host != *agent.description.hostname)
+                    && find(state, group, &it.name).is_none()
+            };
+            let eligible = others.iter().filter(|(it, _)| {
+                is_eligible(view, &it.needs.constraints, agent)
+                    && !it.template.group_volumes().any(is_elsewhere)
+            });
             let has_room = [Name::Cpus, Name::Mem, Name::Gpus, crate::model::BANDWIDTH.clone()]
                 .iter()
                 .all(|name| {

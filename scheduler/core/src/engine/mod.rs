@@ -108,6 +108,7 @@ pub struct Scheduler {
     reports: task_slots::Reports,
     preparations: preparation::Preparations,
     successors: successors::Requests,
+    move_preparations: preparation::MovePreparations,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
@@ -127,6 +128,7 @@ impl Scheduler {
             reports: task_slots::Reports::new(),
             preparations: BTreeMap::new(),
             successors: BTreeMap::new(),
+            move_preparations: BTreeMap::new(),
             followers: BTreeMap::new(),
             state,
             options,

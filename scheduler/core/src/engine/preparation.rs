@@ -1,9 +1,10 @@
-//! Keeps an outdated instance running until an agent has [prepared](task_preparation) its replacement.
+//! Keeps an instance that is outdated, or whose volumes move, running until an agent has [prepared](task_preparation) its replacement.
 //!
 //! Requests and verdicts are the leader's memory. A new leader repeats the requests, and finds the images pulled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use platform_state::backups::Transfer;
 use platform_state::namespaces::prefix_of;
 use statemachine::resources::{Name, Ranges, Resource, Resources, Value};
 use statemachine::{AgentId, Session, Time};
@@ -14,8 +15,9 @@ use super::{Scheduler, Step};
 use crate::host::Launch;
 use crate::model::{Amounts, Instance, InstanceTask, Path, Service, Uuid, Version, Workload};
 use crate::placement::Site;
-use crate::services::{Plan, prepared_task, replaced_by, successor};
+use crate::services::{Plan, Rejection, prepared_task, replaced_by, successor};
 use crate::volumes::site;
+use crate::volumes::transfers::instances;
 
 /// The interval at which an unanswered request is repeated.
 const RETRY_MS: u64 = 2000;
@@ -24,6 +26,9 @@ const ANY_PORT: u16 = 31_000;
 
 /// The latest request to each agent, for the services that are being updated.
 pub(super) type Preparations = BTreeMap<Path, BTreeMap<AgentId, Request>>;
+
+/// The latest request to the target of each move, by the move's number and a service that it stops.
+pub(super) type MovePreparations = BTreeMap<(u64, Path), (AgentId, Request)>;
 
 #[derive(Debug)]
 pub(super) struct Request {
@@ -44,6 +49,12 @@ impl Scheduler {
     ) -> Option<()> {
         let Verdict { task, version, error } = verdict;
         let (service, ..) = replaced_by(&self.state, &task)?;
+        for ((_, id), (target, request)) in &mut self.move_preparations {
+            let is_latest = (request.version, request.session) == (Time(version), session);
+            if *id == service.id && *target == agent && is_latest {
+                request.result.get_or_insert(error.clone().map_or(Ok(()), Err));
+            }
+        }
         let request = self.preparations.get_mut(&service.id)?.get_mut(&agent)?;
         ((request.version, request.session) == (Time(version), session)).then(|| {
             request.result.get_or_insert(error.map_or(Ok(()), Err));
@@ -105,6 +116,61 @@ impl Step<'_> {
         }
         self.scheduler.preparations.insert(service.id.clone(), requests);
         Ok(())
+    }
+
+    /// Has the target of a move prepare the services with images that the move stops. Returns [`Rejection::Conflict`] while that
+    /// runs, and [`Rejection::Invalid`] if one cannot start there.
+    pub(super) fn prepare_move(
+        &mut self,
+        (number, transfer): (u64, &Transfer),
+        target: AgentId,
+    ) -> Result<(), Rejection> {
+        let mut requests = std::mem::take(&mut self.scheduler.move_preparations);
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        requests.retain(|(own, _), _| state.platform.backups.active().any(|it| it.0 == *own));
+        let agent = view.cluster.agents.get(&target);
+        let pending = || Err(Rejection::Conflict("the target is preparing the services".into()));
+        let (mut result, mut orders) = (Ok(()), Vec::new());
+        for (service, instance) in instances(state, |it| transfer.includes(it)) {
+            let version = service.target().unwrap_or(&service.current);
+            if version.spec.template.containers.iter().all(|it| it.image.is_none()) {
+                continue;
+            }
+            let Some((agent, session)) = agent.and_then(|it| Some((it, it.session()?))) else {
+                result = pending();
+                break;
+            };
+            let key = (number, service.id.clone());
+            let latest = requests.get(&key).filter(|(asked, it)| {
+                (*asked, it.session, it.version) == (target, session, version.at)
+            });
+            match latest.map(|(_, request)| request) {
+                Some(Request { result: Some(Ok(())), .. }) => continue,
+                Some(Request { result: Some(Err(error)), .. }) => {
+                    let (id, host) = (service.id.clone(), &agent.description.hostname);
+                    let cause = format!("agent {host} cannot start {id}: {error}");
+                    result = Err(Rejection::Invalid { id, field: "target", cause });
+                    break;
+                }
+                Some(request) if view.now.0.abs_diff(request.sent_at.0) < RETRY_MS => {}
+                _ => {
+                    let Some(order) = self.preparation_of((service, &**version), instance, target)
+                    else {
+                        continue;
+                    };
+                    orders.push(order);
+                    let request =
+                        Request { version: version.at, session, sent_at: view.now, result: None };
+                    requests.insert(key, (target, request));
+                }
+            }
+            result = pending();
+        }
+        self.scheduler.move_preparations = requests;
+        for order in orders {
+            self.host.order(target, order);
+        }
+        result
     }
 
     /// Builds the request for an instance's replacement. Its resources are nominal, and include no volumes.

@@ -27,6 +27,13 @@ impl Step<'_> {
                 let transfer = state.platform.backups.transfers.get(number).cloned();
                 transfer.map_or(Ok(()), |it| self.change_owner(&it, *target))?;
             }
+            Command::AdvanceTransfer { number, phase: Phase::Stopping(target) } => {
+                let transfer = state.platform.backups.transfers.get(number).cloned();
+                if let Some(transfer) = transfer.filter(|it| matches!(it.source, Source::Agent(_)))
+                {
+                    self.prepare_move((*number, &*transfer), *target)?;
+                }
+            }
             Command::AdvanceTransfer { number, phase: Phase::Failed(_) } => {
                 let transfer = state.platform.backups.transfers.get(number).cloned();
                 if let Some(transfer) =

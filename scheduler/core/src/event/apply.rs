@@ -188,6 +188,7 @@ impl State {
             }
             Event::RestoreDetected { at } => self.note_restore(*at),
             Event::RestoreConfirmationRequired {} => self.is_restore_unconfirmed = true,
+            Event::HostsAbandoned { at } => self.abandoned_at = Some(*at),
             Event::RestoreConfirmed {} => self.is_restore_unconfirmed = false,
             Event::StrayContactChanged { agent, absent } => {
                 self.absent_strays.remove(agent);

@@ -185,6 +185,8 @@ events! {
     RestoreConfirmationRequired {},
     /// An operator declared that no further agent will bring volumes that the backup lacks. Requires feature level 7.
     RestoreConfirmed {},
+    /// The restore of the whole cluster gave up the former hosts at this time. Requires feature level 7.
+    HostsAbandoned { at: Time },
     /// These tasks of services that a restore has lost are out of contact. None are once their agent has returned.
     StrayContactChanged { agent: AgentId, absent: Vec<TaskId> },
     /// A job was created or changed. `next` is its next slot.

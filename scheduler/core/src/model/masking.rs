@@ -70,6 +70,7 @@ fn mask_container(container: &mut Container) {
         linux: _,
         expands_hostname: _,
         prints_digest: _,
+        required_paths: _,
     } = container;
     mask_command(command);
     mask(labels.values_mut().chain(default_arguments));

@@ -86,6 +86,9 @@ pub struct State {
     /// Whether an agent that the restored backup lacks may still bring volumes. Only an operator can rule that out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_restore_unconfirmed: bool,
+    /// When the restore of the whole cluster gave up the former hosts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub abandoned_at: Option<Time>,
     /// The tasks of services that a restore has lost, on each agent that is out of contact.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub absent_strays: OrdMap<AgentId, Vec<TaskId>>,

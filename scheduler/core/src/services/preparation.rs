@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::backups::{Phase, Source};
 use statemachine::agent::Agent;
 use statemachine::{AgentId, TaskId};
 
@@ -10,6 +11,7 @@ use crate::model::{ActionKind, Instance, Scale, Service, Spec, State, Version};
 use crate::placement::{Requirement, copies_when_empty, is_eligible};
 use crate::template::Container;
 use crate::volumes::site;
+use crate::volumes::users::reservations;
 
 /// Separates the id of a running task from the position of a container in its replacement.
 const SEPARATOR: &str = ".next";
@@ -93,13 +95,22 @@ pub(super) fn preparer<'a>(
     })
 }
 
-/// Returns the definition of a prepared task, if a running deployment or a lease lets this agent prepare it.
+/// Returns the definition of a prepared task, if a running deployment, a move or a lease lets this agent prepare it.
 pub fn prepared_on<'a>(
     (state, view): (&'a State, View<'_>),
     agent: AgentId,
     task: &str,
 ) -> Option<(&'a Spec, &'a Container)> {
     let (service, instance, position) = replaced_by(state, task)?;
+    let is_moved = state.platform.backups.active().any(|(_, it)| {
+        it.phase == Phase::Copying(agent)
+            && matches!(it.source, Source::Agent(_))
+            && reservations(state, service, instance).any(|labels| it.includes(labels))
+    });
+    if is_moved {
+        let spec = &service.target().unwrap_or(&service.current).spec;
+        return Some((spec, spec.template.containers.get(position)?));
+    }
     let mut leases = state.platform.failover.leases_of(service.id.as_str());
     if !service.is_removed && leases.any(|(_, lease)| lease.successor == Some(agent)) {
         let spec = &*service.current.spec;

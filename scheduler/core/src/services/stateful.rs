@@ -11,6 +11,7 @@ use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version}
 use crate::placement::Pinned;
 use crate::volumes::failover::is_fenced;
 use crate::volumes::group::{former_writer, lost_writer};
+use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
     Lack, Resize, UNCONFIRMED, former_tasks, host_ports, is_lost, is_taken, locate, strays,
@@ -45,6 +46,8 @@ pub enum DataHold {
     Unkept(AgentId),
     /// Its volumes are being moved or restored.
     Transfer,
+    /// The restore of the whole cluster has lost files of its former hosts that no backup includes.
+    Unsaved,
 }
 
 impl DataHold {
@@ -100,6 +103,7 @@ impl DataHold {
             Self::Transfer => {
                 "its volumes are being moved or restored; see `mesolith backup status`".into()
             }
+            Self::Unsaved => unsaved_data_hold("SERVICE"),
             Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(
                 "an instance on {} may still write to the volume; once it cannot, run `mesolith service \
@@ -244,6 +248,9 @@ pub(super) fn launches(
 ) -> Launches {
     let spec = &version.spec;
     let mut launches = Launches { fresh: missing, ..Launches::default() };
+    if missing > 0 && lacks_unsaved_data(state, service) {
+        return Launches { hold: Some(DataHold::Unsaved), ..Launches::default() };
+    }
     if !spec.needs.is_stateful() && !spec.is_exclusive {
         return launches;
     }

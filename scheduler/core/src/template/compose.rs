@@ -1,6 +1,6 @@
 //! Finds the paths of the agent in which a template keeps data, and checks whether Compose can express it.
 
-use super::{Command, MountSource, Template};
+use super::{Command, MountSource, Template, VolumeKind};
 
 /// The paths that every agent has, and that hold no data of a service.
 const SYSTEM_PATHS: [&str; 9] = [
@@ -41,6 +41,15 @@ impl Template {
                 Some(path.as_str())
             }
             _ => None,
+        })
+    }
+
+    /// Iterates over those that no volume of the kind [`VolumeKind::HostPath`] stands for.
+    pub fn unsaved_host_paths(&self) -> impl Iterator<Item = &str> {
+        self.written_host_paths().filter(|path| {
+            !self.group_volumes().any(|it| {
+                it.kind == Some(VolumeKind::HostPath) && it.origin.as_deref() == Some(*path)
+            })
         })
     }
 

@@ -42,6 +42,9 @@ pub struct Container {
     pub ports: Vec<Port>,
     #[serde(skip_serializing_if = "is_default")]
     pub mounts: Vec<Mount>,
+    /// The host paths of its mounts that the agent must not create if they are missing.
+    #[serde(skip_serializing_if = "is_default")]
+    pub required_paths: Vec<String>,
     /// Fetched into the sandbox before the command starts.
     #[serde(skip_serializing_if = "is_default")]
     pub artifacts: Vec<Artifact>,

@@ -15,6 +15,7 @@ impl Template {
         if let Network::Cluster(network) = &mut self.network {
             (network.private, network.shared) = (false, Vec::new());
         }
+        self.containers.iter_mut().for_each(|container| container.required_paths.clear());
         for mount in self.containers.iter_mut().flat_map(|container| &mut container.mounts) {
             if let MountSource::Group(volume) = &mut mount.source {
                 volume.kind = None;

@@ -19,11 +19,15 @@ pub enum VolumeKind {
     Anchor,
     /// Data without a name in the file. The origin of a replica's data is the id of its service.
     Anonymous,
+    /// An empty volume that stands for the host path in its origin. Backups and restores use that path instead.
+    HostPath,
 }
 
 impl VolumeKind {
     /// Starts the name of an anchor.
     pub const ANCHOR_PREFIX: &str = "host-paths";
+    /// Starts the name of the empty anonymous volume that keeps the users of a tmpfs on one agent.
+    pub const TMPFS_PREFIX: &str = "tmpfs";
     /// Starts the origin of an external volume.
     pub const EXTERNAL_PREFIX: &str = "external:";
 
@@ -34,7 +38,18 @@ impl VolumeKind {
             Self::Directory | Self::Anchor => ".bind",
             Self::File => "--file.bind",
             Self::Anonymous => ANONYMOUS_SUFFIX,
+            Self::HostPath => ".host",
         }
+    }
+
+    /// Returns whether a volume of this kind only keeps the users of a tmpfs together.
+    pub fn joins_tmpfs(self, name: &str) -> bool {
+        self == Self::Anonymous && name.strip_suffix(ANONYMOUS_SUFFIX) == Some(Self::TMPFS_PREFIX)
+    }
+
+    /// Returns whether an instance's volume with this name and size in MB only keeps it on its agent.
+    pub fn anchors_instance(name: &str, megabytes: f64) -> bool {
+        name == Self::ANCHOR_PREFIX && megabytes <= 1.0
     }
 
     /// Returns whether it stands for a path of the client.

@@ -40,6 +40,7 @@ mod supervision;
 mod takeover;
 mod task_slots;
 mod transfers;
+mod unprotected;
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use platform_state::backups::{Command, Phase, Source, Transfer};
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
-use super::targets::{choose_target, has_volume};
+use super::targets::{choose_target_with_space, has_volume};
 use super::transfers::{blocker, former_copies, is_connected, may_be_newer, running_job};
 use super::units::Unit;
 use crate::host::View;
@@ -46,6 +46,16 @@ pub trait Agents {
 
     /// Has former copies set aside. They do not expire if they `may_be_newer` than the owner's.
     fn retire(&mut self, agent: AgentId, volumes: &[Resource], may_be_newer: bool) -> Progress;
+
+    /// Returns the disk space that the volumes of a move take, once its source has measured that.
+    fn measured_bytes(&self, _transfer: (u64, &Transfer)) -> Option<u64> {
+        None
+    }
+
+    /// Returns the free space of an agent's work directory, if it has reported that.
+    fn free_bytes(&self, _agent: AgentId) -> Option<u64> {
+        None
+    }
 }
 
 /// The result of one round.
@@ -56,9 +66,14 @@ pub struct Outcome {
     pub progress: Vec<(u64, String)>,
 }
 
-/// What one leadership retains between rounds: since when each transfer has waited for an agent.
+/// What one leadership retains between rounds, by the number of a transfer.
 #[derive(Debug, Default)]
-pub struct Driver(BTreeMap<u64, Time>);
+pub struct Driver {
+    /// Since when it has waited for an agent.
+    absences: BTreeMap<u64, Time>,
+    /// The measured size of a move.
+    sizes: BTreeMap<u64, u64>,
+}
 
 /// What a transfer does in one round.
 enum Step {
@@ -71,7 +86,7 @@ enum Step {
 impl Driver {
     /// Returns when the next wait for an agent ends.
     pub fn next_due(&self) -> Option<Time> {
-        self.0.values().min().map(|since| since.after_ms(ABSENCE_MAX_MS + 1))
+        self.absences.values().min().map(|since| since.after_ms(ABSENCE_MAX_MS + 1))
     }
 
     /// Runs one round.
@@ -82,21 +97,39 @@ impl Driver {
         agents: &mut dyn Agents,
     ) -> Outcome {
         let (earlier, mut outcome, mut has_chosen) =
-            (std::mem::take(&mut self.0), Outcome::default(), false);
+            (std::mem::take(&mut self.absences), Outcome::default(), false);
+        self.sizes.retain(|number, _| state.platform.backups.active().any(|it| it.0 == *number));
         for (number, transfer) in state.platform.backups.active() {
             let transfer: &Transfer = transfer;
             // It may have completed in the lost history. Repeating a restore would discard the writes since then.
             let is_doubtful =
                 state.restored_at.is_some_and(|it| transfer.at < it && it <= view.now)
                     && !crate::planted("LostRestoreRepeated");
+            let measured = agents.measured_bytes((number, transfer));
+            let is_new_size = measured.is_some_and(|it| self.sizes.insert(number, it).is_none());
+            let bytes = match transfer.source {
+                Source::Backup { bytes, .. } => Some(bytes),
+                Source::Agent(_) => self.sizes.get(&number).copied(),
+            };
+            let lacks_space =
+                |agent| agents.free_bytes(agent).zip(bytes).is_some_and(|(free, it)| free <= it);
+            let choose = || choose_target_with_space(state, view, units, transfer, &lacks_space);
             let step = match transfer.phase {
                 Phase::Waiting | Phase::Copying(_) | Phase::Stopping(_) if is_doubtful => failure(
                     "the masters were restored from a backup; run the command again if you still need it",
                 ),
                 // Each choice must see the previous one.
-                Phase::Waiting if !has_chosen => choose_target(state, view, units, transfer)
+                Phase::Waiting if !has_chosen => choose()
                     .inspect(|_| has_chosen = true)
                     .map_or_else(Step::Wait, |it| Step::Enter(Phase::Copying(it))),
+                // The target was chosen by the reserved size, which is no limit.
+                Phase::Copying(target)
+                    if is_new_size
+                        && lacks_space(target)
+                        && choose().is_ok_and(|it| !lacks_space(it)) =>
+                {
+                    Step::Enter(Phase::Waiting)
+                }
                 Phase::Copying(target) | Phase::Stopping(target) => {
                     copy((state, view), (number, transfer), target, agents)
                 }
@@ -111,11 +144,15 @@ impl Driver {
                     outcome.commands.push(Command::AdvanceTransfer { number, phase });
                 }
                 Step::Absent => {
-                    self.0.insert(number, since);
+                    self.absences.insert(number, since);
                     outcome.progress.push((number, UNCONFIRMED.into()));
                 }
                 Step::Wait(progress) => outcome.progress.push((number, progress)),
                 Step::Enter(phase) => {
+                    if let (Phase::Stopping(_), Source::Agent(_)) = (&phase, &transfer.source) {
+                        // The scheduler rejects this phase until the target can start the services.
+                        outcome.progress.push((number, "pulling the images".into()));
+                    }
                     outcome.commands.push(Command::AdvanceTransfer { number, phase });
                 }
             }

@@ -16,7 +16,7 @@ use crate::model::{
     Workload, children_prefix,
 };
 use crate::placement::{Demand, Site, exceeded_limit, is_eligible, volume_name};
-use crate::template::{GroupVolume, Template};
+use crate::template::{GroupVolume, Template, VolumeKind};
 
 /// Returns the group whose volumes a template mounts.
 pub(crate) fn group_of(template: &Template) -> Option<Path> {
@@ -295,6 +295,9 @@ fn holder<'a>(
     let group = &volume.service;
     let agent = agent_of(view, volume).and_then(|it| view.cluster.agents.get(&it));
     let agent = agent.ok_or_else(|| {
+        if volume.kind == Some(VolumeKind::Anchor) {
+            return super::unprotected::lost_anchor_hold(group.as_str(), name);
+        }
         format!(
             "the volume '{name}' is lost: it was on agent {}; start that agent with its work \
              directory, run `mesolith service restore {group}`, or start with an empty one after `mesolith service wipe {group} {name}`",

@@ -24,6 +24,7 @@ pub(crate) mod targets;
 pub mod transfers;
 pub mod trials;
 pub mod units;
+pub mod unprotected;
 pub(crate) mod users;
 
 pub(crate) use adopt::{adoptions, destroyed_namesake, found_on, retention, strays};

@@ -155,6 +155,17 @@ pub(crate) fn choose_target(
     units: &[Unit],
     transfer: &Transfer,
 ) -> Result<AgentId, String> {
+    choose_target_with_space(state, view, units, transfer, &|_| false)
+}
+
+/// Like [`choose_target`], and prefers an agent of which it is not known that it `lacks_space` for the data.
+pub(super) fn choose_target_with_space(
+    state: &State,
+    view: View<'_>,
+    units: &[Unit],
+    transfer: &Transfer,
+    lacks_space: &dyn Fn(AgentId) -> bool,
+) -> Result<AgentId, String> {
     let (silent, unit) = (silent_agents(state), unit_of(units, transfer));
     let kept = keeper((state, view), unit, transfer).filter(|it| !silent.contains(it));
     if let Some(agent) = companion(state, units, transfer).or(kept) {
@@ -223,7 +234,7 @@ pub(crate) fn choose_target(
         // It may have failed together with the former leader.
         let is_awaited = !agent.connection.is_connected();
         let free_memory = regular_quantities(agent).get(&Name::Mem).0;
-        (is_awaited, neighbors, arriving(agent).len(), -free_memory)
+        (lacks_space(agent.id), is_awaited, neighbors, arriving(agent).len(), -free_memory)
     };
     let best = suitable.iter().copied().filter(has_room).min_by_key(rank);
     Ok(best.ok_or(if suitable.is_empty() { NONE_SUITABLE } else { NO_CAPACITY })?.id)

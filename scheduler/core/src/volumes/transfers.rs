@@ -13,10 +13,11 @@ use super::group::writers;
 use super::holding::locate;
 use super::matching::{Pairs, is_present, newest};
 use super::targets::{choose_target, silent_agents};
-use super::units::{Part, Unit, owners};
+use super::units::{Part, Purpose, Unit, owners};
 use super::users::reservations;
 use crate::host::View;
 use crate::model::{Instance, Service, State, Workload};
+use crate::template::VolumeKind;
 
 pub(crate) fn is_connected(cluster: &statemachine::State, agent: AgentId) -> bool {
     cluster.agents.get(&agent).is_some_and(|it| it.connection.is_connected())
@@ -40,6 +41,12 @@ pub fn plan_move(
         return Err(format!("{name} belongs to a Mesos framework, which must replace it"));
     } else if unit.parts.iter().any(|it| it.agent != Some(agent)) {
         return Err(format!("{name} is used with a volume that is lost or on another host"));
+    } else if unit
+        .parts
+        .iter()
+        .any(|it| matches!(it.purpose, Purpose::Anchor | Purpose::HostPath(_)))
+    {
+        return Err(format!("{name} belongs to a service with files in a path of its host"));
     }
     let mut transfer =
         Transfer { at: view.now, source: Source::Agent(agent), volumes, phase: Phase::Waiting };
@@ -71,10 +78,12 @@ pub fn plan_restore(
     let silent = silent_agents(state);
     for unit in &selected {
         let home = unit.agent().filter(|it| is_connected(cluster, *it) && !silent.contains(it));
-        let parts: Vec<&Part> =
-            unit.parts.iter().filter(|it| home.is_none() || it.is_under(path)).collect();
+        let parts = unit.parts.iter().filter(|it| !unit.is_unrestorable(it));
+        let parts: Vec<&Part> = parts.filter(|it| home.is_none() || it.is_under(path)).collect();
         let found = newest(units, &parts, &catalog);
-        for part in &parts {
+        let unused = unit.host_paths().filter(|(it, _)| unit.is_unrestorable(it));
+        skipped.extend(unused.map(|(_, it)| format!("no service mounts {it} with `backup: true`")));
+        for part in parts.iter().filter(|it| !it.is_marker()) {
             let is_paired = |name: &&Arc<str>| {
                 found
                     .iter()
@@ -117,7 +126,12 @@ pub fn plan_return(
                 (&it.owner, it.index, &it.name) == (&saved.owner, saved.index, &saved.name)
             }) || is_present(saved, units)
         };
-        let absent = backup.volumes().iter().filter(|it| is_wanted(it) && !is_known(it));
+        // An anchor without its files would start its users empty.
+        let is_anchor = |it: &Volume| {
+            !it.owner.is_empty() && VolumeKind::of_unrecorded(&it.name, None) == VolumeKind::Anchor
+        };
+        let absent = backup.volumes().iter();
+        let absent = absent.filter(|it| is_wanted(it) && !is_known(it) && !is_anchor(it));
         let pairs: Vec<_> = absent.map(|it| (it.clone(), it.id().into())).collect();
         transfers.extend((!pairs.is_empty()).then(|| restore_of(backup, pairs, Phase::Waiting)));
     }

@@ -10,8 +10,9 @@ use statemachine::resources::Resource;
 
 use super::holding::locate;
 use super::users::{group_records, reservations};
-use crate::model::{Instance, Path, Spec, State, StopCause, Workload};
-use crate::placement::{reserved_by, volume_name};
+use crate::model::{Instance, Path, Spec, State, StopCause, VolumeOwner, Workload};
+use crate::placement::{reserved_by, size, volume_name};
+use crate::template::VolumeKind;
 
 /// The label that keeps a service's volumes out of backups, with the value `off`.
 pub const LABEL: &str = "mesolith.backup";
@@ -33,6 +34,20 @@ pub struct Part {
     pub users: BTreeSet<Arc<str>>,
     /// The host of another framework's volume.
     pub host: Option<Arc<str>>,
+    pub purpose: Purpose,
+}
+
+/// What the volumes of a [`Part`] are for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    #[default]
+    Data,
+    /// It is empty, and keeps its users on the agent of their host paths.
+    Anchor,
+    /// It is empty, and keeps the users of a tmpfs on one agent.
+    Tmpfs,
+    /// Its data is in this path of its agent.
+    HostPath(Arc<str>),
 }
 
 /// Volumes that are connected through the workloads that mount them.
@@ -66,6 +81,11 @@ impl Part {
         }
     }
 
+    /// Returns whether it has no data, and only places its users. Nothing reports it as saved.
+    pub fn is_marker(&self) -> bool {
+        matches!(self.purpose, Purpose::Anchor | Purpose::Tmpfs)
+    }
+
     /// Returns whether `path` names its owner, one of its users, or a group above them.
     pub fn is_under(&self, path: &str) -> bool {
         is_any_under(self.users.iter().chain([&self.owner]), path)
@@ -80,20 +100,45 @@ fn label<'a>(spec: &'a Spec, key: &str) -> Option<&'a str> {
         .map(|it| &**it)
 }
 
+/// Returns whether a definition keeps its data out of backups.
+pub(super) fn has_opted_out(spec: &Spec) -> bool {
+    label(spec, LABEL) == Some("off")
+}
+
 impl Unit {
     /// Returns the agent that has its volumes, unless all are lost.
     pub fn agent(&self) -> Option<AgentId> {
         self.parts.iter().find_map(|it| it.agent)
     }
 
-    /// Returns whether every service that mounts a part has opted out of backups.
+    /// Returns whether backups leave out a part: if every service that mounts it has opted out, or if it
+    /// [cannot be restored](Self::is_unrestorable).
     pub fn is_excluded(&self, part: &Part) -> bool {
         let spec = |id: &Arc<str>| self.users.get(&Workload::Service(id.parse().ok()?));
-        !part.users.is_empty()
-            && part
-                .users
-                .iter()
-                .all(|id| spec(id).is_some_and(|it| label(it, LABEL) == Some("off")))
+        self.is_unrestorable(part)
+            || !part.users.is_empty()
+                && part.users.iter().all(|id| spec(id).is_some_and(|it| has_opted_out(it)))
+    }
+
+    /// Returns whether a restore must leave a part alone. An anchor of files that no backup has would start its users empty.
+    /// The writers of a host path can be stopped only while they mount its volume.
+    pub fn is_unrestorable(&self, part: &Part) -> bool {
+        let has_unsaved = |spec: &Arc<Spec>| spec.template.unsaved_host_paths().next().is_some();
+        match part.purpose {
+            Purpose::Anchor => {
+                self.host_paths().next().is_none() || self.users.values().any(has_unsaved)
+            }
+            Purpose::HostPath(_) => self.users.is_empty(),
+            Purpose::Data | Purpose::Tmpfs => false,
+        }
+    }
+
+    /// Iterates over the host paths that backups include, each after the part that stands for it.
+    pub fn host_paths(&self) -> impl Iterator<Item = (&Part, &Arc<str>)> {
+        self.parts.iter().filter_map(|part| match &part.purpose {
+            Purpose::HostPath(path) => Some((part, path)),
+            _ => None,
+        })
     }
 
     /// Lists the volumes that a backup on an agent includes. A definition that cannot run may connect those of several agents.
@@ -146,7 +191,7 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
             holding.map(|it| it.agent.id),
             holding.into_iter().flat_map(super::Holding::volumes).cloned().collect(),
         );
-        let part = Part {
+        let mut part = Part {
             labels: labels.clone(),
             owner: owner.as_str().into(),
             index: instance.index,
@@ -155,6 +200,7 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
             resources,
             ..Part::default()
         };
+        part.purpose = purpose(state, (owner, instance), &part);
         builder.positions.insert(labels, builder.units.len());
         builder.units.push(Unit { parts: vec![part], ..Unit::default() });
     }
@@ -192,6 +238,31 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
     builder.units.retain(|it| !it.parts.is_empty());
     builder.units.extend(of_frameworks(state, cluster, &builder.positions));
     builder.units
+}
+
+fn purpose(state: &State, (owner, instance): (&Path, &Instance), part: &Part) -> Purpose {
+    let [name] = &part.names[..] else { return Purpose::Data };
+    let Some(record) = state.retained.get(&instance.id).filter(|it| it.owner == VolumeOwner::Group)
+    else {
+        let defined = || Some(state.services.get(owner)?.current.spec.needs.volumes.first()?.size);
+        let megabytes = part.resources.first().map(size).or_else(defined);
+        let is_anchor = megabytes.is_some_and(|it| VolumeKind::anchors_instance(name, it.to_f64()));
+        return if is_anchor { Purpose::Anchor } else { Purpose::Data };
+    };
+    // A restore of the journal can lose the kind, which the definitions then have.
+    let mounted = || {
+        let users = super::group::users(state, owner).into_iter();
+        let mut all = users.flat_map(|(_, spec, _)| spec.template.group_volumes());
+        all.find(|it| it.name == **name && it.kind == Some(VolumeKind::HostPath))?.origin.as_deref()
+    };
+    let origin = record.origin.as_deref();
+    let path = record.kind.map_or_else(mounted, |it| origin.filter(|_| it == VolumeKind::HostPath));
+    match (path, record.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(name, origin))) {
+        (Some(path), _) => Purpose::HostPath(path.into()),
+        (None, VolumeKind::Anchor) => Purpose::Anchor,
+        (None, kind) if kind.joins_tmpfs(name) => Purpose::Tmpfs,
+        (None, _) => Purpose::Data,
+    }
 }
 
 fn of_frameworks(

@@ -118,6 +118,8 @@ routes! {
     DISABLE_BACKUPS = DELETE "api/backups/settings", () => (), Administrator, SMALL, Safe;
     /// Back up volumes or the whole cluster now
     REQUEST_BACKUP = POST "api/backups/requests", backups::Selection => backups::Started, Member, SMALL, Repeated;
+    /// Cancel the running and waiting backups of volumes
+    CANCEL_BACKUP = POST "api/backups/cancellations", backups::Selection => (), Member, SMALL, Repeated;
     /// Restore volumes from their backups
     RESTORE_VOLUMES = POST "api/backups/restores", backups::Selection => backups::Started, Member, SMALL, Repeated;
     /// Read one file or directory of a volume's backup as a tar archive

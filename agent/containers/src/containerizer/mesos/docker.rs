@@ -127,7 +127,10 @@ impl Components {
                     .acquire(
                         &container.id,
                         source,
-                        container.docker.has_root_authority && !container.message.is_confined,
+                        (
+                            container.docker.has_root_authority && !container.message.is_confined,
+                            container.message.is_typed && !container.message.is_job,
+                        ),
                     )
                     .await
                     .map_err(unavailable(&source.name))?,

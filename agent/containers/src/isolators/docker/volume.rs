@@ -25,6 +25,7 @@ use super::plugin::Plugin;
 use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
+use crate::storage::host_data::HostData;
 
 /// Replaces `/` in the name of a record. Volume names contain no spaces.
 const SLASH: &str = " ";
@@ -36,6 +37,7 @@ pub(crate) struct DockerVolumes {
     records: PathBuf,
     plugin_dirs: Vec<PathBuf>,
     changes_owner: bool,
+    data: HostData,
 }
 
 /// Returns the Docker volume that is the source of `volume`, if any.
@@ -61,15 +63,16 @@ impl DockerVolumes {
             records,
             plugin_dirs: flags.docker_plugin_dirs.clone(),
             changes_owner: flags.docker_volume_chown,
+            data: HostData::new(work_dir),
         }
     }
 
-    /// Creates the volume if it is missing, and returns its directory on the host.
+    /// Creates the volume if it is missing, and returns its directory on the host. One that a service has used is not created again.
     pub(crate) async fn acquire(
         &self,
         container_id: &str,
         volume: &DockerVolume,
-        may_mount: bool,
+        (may_mount, is_service): (bool, bool),
     ) -> io::Result<PathBuf> {
         let options: BTreeMap<_, _> = volume
             .driver_options
@@ -87,6 +90,11 @@ impl DockerVolumes {
         if ["", LOCAL].contains(&driver) {
             let mount = LocalMount::parse(options.into_iter()).map_err(io::Error::other)?;
             return block_in_place(|| match mount {
+                None if is_service => {
+                    let data = self.local.join(&volume.name).join("_data");
+                    self.data.check(&data)?;
+                    self.create_local(&volume.name).inspect(|_| self.data.remember(&data))
+                }
                 None => self.create_local(&volume.name),
                 Some(mount) if may_mount => self.mount_local(container_id, &volume.name, mount),
                 Some(_) => Err(io::Error::other(

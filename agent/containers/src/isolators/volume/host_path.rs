@@ -22,6 +22,7 @@ use protocol::v1::volume::source;
 use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
+use crate::storage::host_data::HostData;
 
 #[derive(Debug, Default)]
 pub(crate) struct HostPaths {
@@ -29,9 +30,26 @@ pub(crate) struct HostPaths {
     pub(crate) creatable: Vec<PathBuf>,
     /// Whether root tasks may mount the agent's directories.
     pub(crate) allows_agent_directories: bool,
+    pub(crate) data: HostData,
 }
 
 impl HostPaths {
+    /// Rejects a task of the built-in scheduler whose path must exist, or has lost its data.
+    fn check_data(&self, container: &Container, path: &str) -> Result<(), IsolateError> {
+        if !container.message.is_typed {
+            return Ok(());
+        }
+        let checked = self.data.check(Path::new(path));
+        checked.map_err(|error| IsolateError::Refused(format!("host path {error}")))?;
+        if container.message.required_paths.iter().any(|it| it == path) && !Path::new(path).exists()
+        {
+            return Err(IsolateError::Refused(format!(
+                "host path '{path}' does not exist, and `create_host_path` is false; mount its disk, or run `mkdir -p {path}` on this host"
+            )));
+        }
+        Ok(())
+    }
+
     /// Creates a missing directory for a DOCKER container, or where the operator allows it.
     fn create_missing(&self, path: &Path, spec: &Spec) -> io::Result<()> {
         let may_create = spec.docker.is_some() || !self.creatable.is_empty();
@@ -99,7 +117,9 @@ impl Isolator for HostPaths {
 
     fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let paths = container.volumes().filter_map(named_by);
-        for path in paths.filter(|path| !is_omitted(container, path)).map(Path::new) {
+        for path in paths.filter(|path| !is_omitted(container, path)) {
+            self.check_data(container, path)?;
+            let path = Path::new(path);
             let may_create = (spec.docker.is_some() || !self.creatable.is_empty())
                 && !container.is_confined()
                 && path.extension().is_none_or(|extension| extension != "sock");
@@ -116,6 +136,7 @@ impl Isolator for HostPaths {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             if let Some(path) = named_by(volume).filter(|path| !is_omitted(container, path)) {
+                self.check_data(container, path)?;
                 // In the place of a missing shared directory, a new one would keep the results on this host.
                 if !container.is_confined() {
                     self.create_missing(Path::new(path), spec).map_err(|source| {
@@ -127,6 +148,9 @@ impl Isolator for HostPaths {
                 }
                 let shows_all = self.allows_agent_directories && spec.has_root_authority();
                 mount_host_path(container, volume, path, shows_all, spec)?;
+                if container.message.is_typed && !container.message.is_job {
+                    self.data.remember(Path::new(path));
+                }
             }
         }
         Ok(())

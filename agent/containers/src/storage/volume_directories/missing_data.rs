@@ -25,8 +25,24 @@ pub const ARRIVAL_ROLES: &str = "roles";
 const MARKS: &str = "meta/missing-data";
 
 impl VolumeDirectories {
-    /// Fails if a move or a restore has left a volume without its data.
+    /// Fails if the directory that a volume had has disappeared. It is not created again, so that it can be put back.
+    pub fn check_present(&self, volume: &Volume) -> io::Result<()> {
+        let (since, directory) = (self.generation(volume), volume.directory(&self.work_dir));
+        let tracked = lock(&self.volume_list).existing.get(volume).cloned();
+        let has_existed = tracked.is_some_and(|it| it.disk.is_some() && it.since == since);
+        if !has_existed || directory.exists() || self.is_marked(volume, since)? {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the volume's directory is missing, or its disk is not mounted; put it back, run `mesolith service restore`, \
+             or start empty after `mkdir '{}'` on this host",
+            directory.display()
+        )))
+    }
+
+    /// Fails if a volume has lost its directory, or a move or a restore has left it without its data.
     pub fn check_data(&self, volume: &Volume) -> io::Result<()> {
+        self.check_present(volume)?;
         let lacks_data = self.is_marked(volume, self.generation(volume))?;
         // On the work directory's disk, the data arrives and leaves in one rename.
         let directory = volume.directory(&self.work_dir);

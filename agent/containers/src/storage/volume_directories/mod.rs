@@ -211,6 +211,8 @@ impl VolumeDirectories {
         // A framework can be offered a restored volume as soon as it is created.
         let is_in = |part: &str| self.any_arrival(part, volume, Path::exists);
         let is_awaited = is_in("data");
+        self.reconcile(&volume.disk);
+        self.check_present(volume)?;
         let (path, directory) = self.find_unguarded(volume)?;
         if is_awaited && (is_in(INCOMPLETE) || fs::read_dir(&path)?.next().is_none()) {
             return Err(io::Error::other("the volume's data is being restored"));
@@ -218,7 +220,7 @@ impl VolumeDirectories {
         self.check_data(volume).map(|()| (path, directory))
     }
 
-    /// Like [`Self::find`], also for an empty volume whose data is about to be installed.
+    /// Like [`Self::find`], also for an empty or missing volume whose data is about to be installed.
     pub fn find_unguarded(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
         self.reconcile(&volume.disk);
         let work = self.state_of(&volume.disk);
@@ -370,7 +372,9 @@ impl VolumeDirectories {
             _ => {}
         }
         let since = tracked_volume.map_or(since, |tracked_volume| tracked_volume.since);
-        if !directory.exists() && self.is_expected(volume) {
+        let has_existed =
+            tracked_volume.is_some_and(|tracked_volume| tracked_volume.disk.is_some());
+        if !directory.exists() && (has_existed || self.is_expected(volume)) {
             self.mark(volume, since)?;
         }
         fs::create_dir_all(&directory)?;

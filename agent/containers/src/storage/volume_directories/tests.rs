@@ -277,3 +277,20 @@ fn a_marked_volume_in_the_work_directory_is_refused_only_once_it_is_empty() {
     agent.check_data(&volume).expect_err("its data has left");
     agent.find(&volume).expect_err("its directory is new");
 }
+
+#[test]
+fn a_directory_that_was_moved_away_is_not_replaced_by_an_empty_one() {
+    let fixture = Fixture::new();
+    let (volume, away) = (Fixture::volume("a"), fixture.0.path().join("away"));
+    let directory = volume.directory(fixture.0.path());
+    fixture.check(&[("a", 1)], &[]);
+    fs::rename(&directory, &away).expect("moved");
+    let error = fixture.agent(&[("a", 1)]).find(&volume).expect_err("it is missing");
+    assert!(error.to_string().contains("mkdir") && !directory.exists(), "{error}");
+    fs::rename(&away, &directory).expect("moved");
+    fixture.check(&[("a", 1)], &["a"]);
+    // A restore creates the directory, and then fails.
+    remove(&directory).expect("removed");
+    fixture.agent(&[("a", 1)]).find_unguarded(&volume).expect("created");
+    fixture.agent(&[("a", 1)]).find(&volume).expect_err("it is empty");
+}

@@ -15,7 +15,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use backup::api::{self, Overview, Selection, Settings, Subject};
+use backup::api::{self, Overview, Selection, Settings, Subject, Unprotected};
 use clap::{Args, Subcommand};
 
 use self::secrets::KeyFlag;
@@ -77,10 +77,11 @@ pub(super) enum Verb {
     /// Restored masters cannot know the hosts that joined after their backup, so they create no empty volume until this
     /// command. Afterwards, an instance whose data is on such a host starts empty if that host is still absent.
     ConfirmRestore(Masters),
-    /// Cancel a move or a restore. Its volumes stay as they are
+    /// Cancel a move, a restore or a running backup. Its volumes stay as they are
     Cancel {
-        /// Its number, from `backup status`
-        number: u64,
+        /// The number of a move or a restore, from `backup status`, or the service, project or namespace of a backup
+        #[arg(value_name = "NUMBER|PATH")]
+        target: String,
         #[command(flatten)]
         masters: Masters,
     },
@@ -173,11 +174,19 @@ impl Verb {
             Self::Drill(it) => {
                 drills::run(&it.masters.leader(), it.path).await.context("the drill has failed")
             }
-            Self::Cancel { number, masters } => masters
+            Self::Cancel { target, masters } if target.parse::<u64>().is_ok() => masters
                 .leader()
-                .call(routes::CANCEL_TRANSFER.at(&number.to_string()))
+                .call(routes::CANCEL_TRANSFER.at(&target))
                 .await
                 .context("cannot cancel the transfer"),
+            Self::Cancel { target, masters } => {
+                let selection = Selection { path: Some(target), ..Selection::default() };
+                masters
+                    .leader()
+                    .call(routes::CANCEL_BACKUP.with(&selection))
+                    .await
+                    .context("cannot cancel the backup")
+            }
         }
     }
 }
@@ -257,6 +266,9 @@ pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()>
 
 /// Waits for new backups of everything under a path, and returns the time of the last.
 async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
+    for Unprotected { workload, path, reason } in read(leader, path.as_deref()).await?.unprotected {
+        say(&format!("{workload}: {path} is not saved: {reason}"));
+    }
     let selection = Selection { path, ..Selection::default() };
     let since = Some(leader.call(routes::REQUEST_BACKUP.with(&selection)).await?.at_ms);
     let mut shown = BTreeMap::new();
@@ -265,7 +277,7 @@ async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
             read(leader, selection.path.as_deref()).await?;
         ensure!(is_enabled, "backups were turned off");
         subjects.retain(|it| !it.is_excluded && it.name != api::VERIFICATION);
-        ensure!(!subjects.is_empty(), "its volumes have opted out of backups");
+        ensure!(!subjects.is_empty(), "it has no volume that backups include");
         // The cluster's backup counts once it lists those of the volumes.
         let newest = subjects.iter().filter_map(|it| it.last_ms).max().max(since);
         let is_done = |it: &Subject| match it.name.as_str() {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::ensure;
-use backup::api::{Backup, Drill, Overview, Subject, Transfer};
+use backup::api::{Backup, Drill, Overview, Subject, Transfer, Unprotected};
 use serde::Serialize;
 
 use crate::table::{self, Row, or_dash};
@@ -36,6 +36,14 @@ impl Row for Subject {
         let (host, last) =
             (self.host.clone().unwrap_or_default(), self.last_ms.map(time_ms).unwrap_or_default());
         vec![self.name.clone(), or_dash(&host), or_dash(&last), state(self)]
+    }
+}
+
+impl Row for Unprotected {
+    const HEADINGS: &'static [&'static str] = &["UNPROTECTED", "MOUNT", "REASON"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.workload.clone(), self.path.clone(), self.reason.clone()]
     }
 }
 
@@ -90,6 +98,7 @@ impl fmt::Display for Report<'_> {
             subjects,
             transfers,
             drills,
+            unprotected,
             ..
         } = self.0;
         let schedule = match (is_enabled, is_rehearsal) {
@@ -116,6 +125,7 @@ impl fmt::Display for Report<'_> {
             ],
         )?;
         details::section(out, subjects)?;
+        details::section(out, unprotected)?;
         let recent = transfers
             .iter()
             .enumerate()

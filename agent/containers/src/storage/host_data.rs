@@ -1,0 +1,96 @@
+//! Remembers the host paths that services have mounted, so that none starts on a new directory in the place of its data.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use agent_sys::file::optional;
+use agent_sys::mountinfo::{self, Mount};
+use ring::digest::{SHA256, digest};
+
+/// The directory with a file for each path, which contains the mount point of that path's filesystem.
+const RECORDS: &str = "meta/host-paths";
+/// The paths whose files do not outlast a reboot.
+const VOLATILE: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
+/// Hosts delete its old entries.
+const TEMPORARY: &str = "/tmp";
+
+/// The records of one agent.
+#[derive(Clone, Debug, Default)]
+pub struct HostData(PathBuf);
+
+impl HostData {
+    pub fn new(work_dir: &Path) -> Self {
+        Self(work_dir.join(RECORDS))
+    }
+
+    fn record_of(&self, path: &Path) -> PathBuf {
+        let hash = digest(&SHA256, path.components().collect::<PathBuf>().as_os_str().as_bytes());
+        let number = hash.as_ref().iter().take(8).fold(0, |all, it| all << 8 | u64::from(*it));
+        self.0.join(format!("{number:016x}"))
+    }
+
+    /// Fails if a service has used a path, and its disk is not mounted. Returns whether one has.
+    pub fn check_disk(&self, path: &Path) -> io::Result<bool> {
+        let record = self.record_of(path);
+        let Some(recorded) = optional(fs::read(&record))? else { return Ok(false) };
+        let (recorded, mounts) = (PathBuf::from(OsString::from_vec(recorded)), mountinfo::all()?);
+        let has_moved = mount_of(path, &mounts).is_some_and(|it| it.mount_point != recorded);
+        let is_empty = || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
+        let cause = if !has_moved {
+            return Ok(true);
+        } else if mounts.iter().all(|it| it.mount_point != recorded) {
+            "which is not mounted; mount it"
+        } else if is_empty() {
+            "and is now an empty directory on another; copy the data there"
+        } else {
+            return Ok(true);
+        };
+        Err(io::Error::other(format!(
+            "{} was on the filesystem at {}, {cause}, or continue without that data after `rm {}` on this host",
+            path.display(),
+            recorded.display(),
+            record.display()
+        )))
+    }
+
+    /// Fails if a service has used a path, and it or its disk is missing.
+    pub fn check(&self, path: &Path) -> io::Result<()> {
+        if !self.check_disk(path)? || path.starts_with(TEMPORARY) || path.exists() {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "{0} is missing, although a service has used it; put it back, or start empty after `mkdir -p {0}` on this host",
+            path.display()
+        )))
+    }
+
+    /// Records that a service uses a path. A failure, as on a full disk, must not keep that from starting.
+    pub(crate) fn remember(&self, path: &Path) {
+        let write = || {
+            let (mounts, record) = (mountinfo::all()?, self.record_of(path));
+            let mount =
+                mount_of(path, &mounts).filter(|it| !["tmpfs", "ramfs"].contains(&&*it.kind));
+            let Some(mount) = mount.filter(|_| !VOLATILE.iter().any(|it| path.starts_with(it)))
+            else {
+                return optional(fs::remove_file(&record)).map(drop);
+            };
+            let content = mount.mount_point.as_os_str().as_bytes();
+            if fs::read(&record).is_ok_and(|it| it == content) {
+                return Ok(());
+            }
+            fs::create_dir_all(&self.0)?;
+            durable_file::sync_parent(&self.0)?;
+            durable_file::Writer::durable().concurrent().replace(&record, content)
+        };
+        if let Err(error) = write() {
+            tracing::warn!(path = %path.display(), %error, "cannot record the use of a host path");
+        }
+    }
+}
+
+/// Returns the mount that has a path, or would have it.
+fn mount_of<'a>(path: &Path, mounts: &'a [Mount]) -> Option<&'a Mount> {
+    mountinfo::mount_at(&path.ancestors().find_map(|it| it.canonicalize().ok())?, mounts)
+}

@@ -1,0 +1,268 @@
+//! Copies one instant of volumes while their tasks run.
+//!
+//! A file that the previous snapshot has is not copied. A *placeholder* stands for it: a hole with its size and time, which rsync
+//! and restic both take for unchanged.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use agent_model::volume::Volume;
+use agent_sys::file::optional;
+use backup::program::{Running, Watch};
+
+use super::host::{Host, RECORDS, SPARSE_FILES, component};
+use super::manifest::{Found, Horizon, Manifest, Stamps, scan};
+use super::pause::{self, Pause, mapped_inodes};
+use super::rsync::Pass;
+use super::work::Work;
+use super::{allocation, changes, rsync, users};
+
+/// How often a pause is tried while containers start or stop, and the delay between the attempts.
+const ATTEMPTS_MAX: usize = 10;
+const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
+/// No pause begins that is expected to take longer.
+const EXPECTED_PAUSE_MAX: Duration = Duration::from_secs(pause::LIMIT.as_secs() * 5 / 6);
+
+/// A copy of volumes, which is deleted when it is dropped.
+pub(super) struct Stage<'a> {
+    pub(super) host: &'a Host,
+    pub(super) work: &'a Work,
+    /// Each with the directory of its data.
+    pub(super) volumes: Vec<(Volume, PathBuf)>,
+    pub(super) target: PathBuf,
+    pub(super) parent: Manifest,
+    is_sparse: bool,
+    /// The inodes of the placeholders.
+    placeholders: BTreeSet<u64>,
+}
+
+/// The disk space of the files that must be copied.
+#[derive(Default)]
+pub(super) struct Need {
+    pub(super) bytes: u64,
+    /// The part that no parent could spare.
+    pub(super) unsettled_bytes: u64,
+}
+
+/// The volumes at the instant that a copy shows.
+pub(super) struct Taken {
+    pub(super) at: Instant,
+    pub(super) stamps: Stamps,
+    pub(super) allocated_bytes: u64,
+}
+
+impl Drop for Stage<'_> {
+    fn drop(&mut self) {
+        self.host.discard(&self.target);
+    }
+}
+
+impl<'a> Stage<'a> {
+    pub(super) fn new(
+        (host, work): (&'a Host, &'a Work),
+        volumes: Vec<(Volume, PathBuf)>,
+        target: PathBuf,
+        parent: Manifest,
+    ) -> Self {
+        Self {
+            host,
+            work,
+            volumes,
+            target,
+            parent,
+            is_sparse: false,
+            placeholders: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn containers(&self) -> BTreeSet<(String, Option<String>)> {
+        let volumes: Vec<_> = self.volumes.iter().map(|it| it.0.clone()).collect();
+        users::containers(&self.host.data.read().state, &self.host.replicas, &volumes)
+    }
+
+    fn mapped_inodes(&self) -> BTreeSet<u64> {
+        mapped_inodes(self.containers().iter().map(|(id, _)| self.host.runtime_dir.join(id)))
+    }
+
+    /// Flushes the volumes, and returns the time from which changes count.
+    pub(super) fn begin(&self) -> io::Result<i64> {
+        let mut directories = self.volumes.iter().map(|it| &it.1);
+        directories.try_fold(i64::MAX, |since, it| changes::begin(it).map(|own| own.min(since)))
+    }
+
+    /// Visits the files while the tasks run, each with the directory of its volume's copy.
+    pub(super) fn scan_live(
+        &self,
+        since: i64,
+        mut visit: impl FnMut(&Path, Found<'_>),
+    ) -> io::Result<()> {
+        let horizon = Horizon { since, mapped: &self.mapped_inodes(), is_paused: false };
+        self.volumes.iter().try_for_each(|(volume, directory)| {
+            let copy = self.target.join(&volume.id);
+            scan((&volume.id, directory), horizon, |file| {
+                visit(&copy, file);
+                self.work.check()
+            })
+        })
+    }
+
+    pub(super) fn record_sparse_files(&mut self) -> io::Result<()> {
+        let lists = self.target.join(RECORDS).join(SPARSE_FILES);
+        for (volume, directory) in &self.volumes {
+            let list = allocation::sparse_files(directory)?;
+            if !list.is_empty() {
+                self.is_sparse = true;
+                fs::create_dir_all(&lists)?;
+                fs::write(lists.join(component(&volume.id)?), list)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_reflinks(&self) -> io::Result<bool> {
+        let [original, clone] = [(); 2].map(|()| tempfile::tempfile_in(&self.target));
+        let (original, clone) = (original?, clone?);
+        let device = original.metadata()?.dev();
+        let is_beside =
+            self.volumes.iter().all(|(_, it)| it.metadata().is_ok_and(|it| it.dev() == device));
+        Ok(is_beside && rustix::fs::ioctl_ficlone(clone, original).is_ok())
+    }
+
+    /// Creates the placeholders. It must precede rsync, which copies symbolic links.
+    pub(super) fn create_placeholders(&mut self, since: i64) -> io::Result<Need> {
+        let (mut need, mut inodes) = (Need::default(), Vec::new());
+        self.scan_live(since, |copy, file| {
+            // rsync copies a file whose placeholder is missing or lacks its time.
+            if !self.parent.has(&file) || create_placeholder(copy, &file, &mut inodes).is_err() {
+                need.bytes += file.allocated_bytes();
+                need.unsettled_bytes += file.stamp.map_or(file.allocated_bytes(), |_| 0);
+            }
+        })?;
+        self.placeholders.extend(inodes);
+        Ok(need)
+    }
+
+    /// Copies the other files while the tasks run, and fails if a pause would be too short for those that change meanwhile.
+    pub(super) fn copy_live(&self, since: i64, bytes: u64) -> io::Result<()> {
+        self.host.check_space(bytes)?;
+        self.work.say(format!("copying {}MB", bytes >> 20));
+        let (began, pass) = (Instant::now(), Pass { is_sparse: self.is_sparse, ..Pass::FIRST });
+        let mut watch = || self.work.check().and_then(|()| self.host.check_space(0));
+        for (volume, directory) in &self.volumes {
+            rsync::copy(directory, &self.target.join(&volume.id), pass, &mut watch)?;
+        }
+        let (elapsed, mut changed) = (began.elapsed(), 0);
+        if elapsed <= EXPECTED_PAUSE_MAX || self.containers().is_empty() {
+            return Ok(());
+        }
+        self.scan_live(since, |_, it| changed += u64::from(it.is_changed) * it.allocated_bytes())?;
+        let expected = elapsed.mul_f64(changed.min(bytes) as f64 / bytes.max(1) as f64);
+        if expected <= EXPECTED_PAUSE_MAX {
+            return Ok(());
+        }
+        let cause = format!(
+            "{}MB of files keep changing, and copying them would pause their services for about {} seconds, so nothing was paused; \
+             use a filesystem with reflinks",
+            changed >> 20,
+            expected.as_secs()
+        );
+        Err(io::Error::new(io::ErrorKind::TimedOut, cause))
+    }
+
+    /// Completes the copy that began at `since` in a pause.
+    pub(super) fn take(&self, since: i64, has_reflinks: bool) -> io::Result<Taken> {
+        for _ in 1..ATTEMPTS_MAX {
+            let before = self.containers();
+            match self.finish(since, has_reflinks) {
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound || self.containers() != before =>
+                {
+                    std::thread::sleep(ATTEMPT_DELAY);
+                }
+                result => return result,
+            }
+        }
+        self.finish(since, has_reflinks)
+    }
+
+    /// Pauses the containers, and updates the copy or else clones all files.
+    fn finish(&self, since: i64, has_reflinks: bool) -> io::Result<Taken> {
+        let containers = self.containers();
+        let directories = || containers.iter().map(|(id, _)| self.host.runtime_dir.join(id));
+        let pause = Pause::begin(directories())?;
+        let mut taken = Taken { at: Instant::now(), stamps: Stamps::new(), allocated_bytes: 0 };
+        let horizon = Horizon { since, mapped: &mapped_inodes(directories()), is_paused: true };
+        let mut watch = || {
+            if self.containers() != containers {
+                return Err(io::Error::other(
+                    "tasks keep starting or stopping during the snapshot",
+                ));
+            }
+            self.work.check().and_then(|()| pause.check()).and_then(|()| self.host.check_space(0))
+        };
+        for (volume, from) in &self.volumes {
+            let to = self.target.join(&volume.id);
+            scan((&volume.id, from), horizon, |file| {
+                taken.stamps.extend(file.stamp.map(|stamp| (file.key, stamp)));
+                taken.allocated_bytes += file.allocated_bytes();
+                if has_reflinks || self.parent.has(&file) { Ok(()) } else { self.renew(&to, &file) }
+            })?;
+            if has_reflinks {
+                clone(from, &to, &mut watch)?;
+            } else {
+                let pass = Pass { is_sparse: self.is_sparse, ..Pass::FINAL };
+                rsync::copy(from, &to, pass, &mut watch)?;
+            }
+        }
+        fs::create_dir_all(self.target.join(RECORDS))?;
+        for (volume, _) in &self.volumes {
+            optional(fs::copy(
+                self.host.directories.merge_record(volume),
+                self.target.join(RECORDS).join(&volume.id),
+            ))?;
+        }
+        watch()?;
+        tracing::info!(
+            pause_ms = pause.elapsed().as_millis(),
+            containers = containers.len(),
+            "took a snapshot of volumes"
+        );
+        Ok(taken)
+    }
+
+    /// Makes rsync copy a file that the parent lacks, unless the copy has its content.
+    fn renew(&self, copy: &Path, file: &Found<'_>) -> io::Result<()> {
+        // rsync may have linked a new name to a placeholder.
+        if !self.placeholders.is_empty()
+            && let Some((path, it)) = changes::find(copy, file.path)?
+            && self.placeholders.contains(&it.ino())
+        {
+            return fs::remove_file(path);
+        }
+        if file.is_changed { changes::invalidate(copy, file.path) } else { Ok(()) }
+    }
+}
+
+fn create_placeholder(copy: &Path, file: &Found<'_>, inodes: &mut Vec<u64>) -> io::Result<()> {
+    let path = copy.join(file.path);
+    let created = File::create(&path).or_else(|_| {
+        fs::create_dir_all(path.parent().unwrap_or(copy)).and_then(|()| File::create(&path))
+    })?;
+    inodes.push(created.metadata()?.ino());
+    created.set_len(file.metadata.len())?;
+    created.set_modified(file.metadata.modified()?)
+}
+
+fn clone(from: &Path, to: &Path, watch: Watch<'_>) -> io::Result<()> {
+    if to.exists() {
+        agent_sys::remove::remove(to)?;
+    }
+    let mut command = Command::new("cp");
+    command.args(["--archive", "--reflink=always", "--no-target-directory"]).args([from, to]);
+    Running::start("cp", command.stdin(Stdio::null()))?.finish(&[], watch)
+}

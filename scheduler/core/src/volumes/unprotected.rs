@@ -1,0 +1,201 @@
+//! Finds the writable mounts that no backup includes, and the services that wait because of that.
+
+use std::collections::BTreeSet;
+
+use platform_state::backups::is_any_under;
+
+use super::transfers::is_connected;
+use super::units::{Part, Purpose, Unit, has_opted_out};
+use crate::model::{Path, Service, Spec, State, Workload};
+use crate::template::{Mount, MountSource, Template, VolumeKind};
+
+/// Why no backup has the files of a mount.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    HostPath(String),
+    /// A local Docker volume with this name, as each instance of a global service has.
+    AgentVolume(String),
+    /// A volume with this name of a plugin or a file server.
+    External(String),
+    /// The definition declares that its files are no data.
+    Scratch,
+    Memory,
+    /// Its files are deleted with the container.
+    Temporary,
+}
+
+/// A writable mount that backups leave out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unprotected {
+    pub workload: Workload,
+    /// The path in the container.
+    pub path: String,
+    pub cause: Cause,
+    /// Whether the definition has not said that its files need no backup, and only a host has them.
+    pub is_at_risk: bool,
+}
+
+impl Cause {
+    /// Describes it, with the remedy if there is one.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::HostPath(path) => format!(
+                "{path} is a host path; use a named volume, or give its mount `x-mesolith: {{backup: true}}`"
+            ),
+            Self::AgentVolume(name) => {
+                format!("each agent has its own volume {name}, which the cluster does not manage")
+            }
+            Self::External(name) => format!("{name} is an external volume; back up its storage"),
+            Self::Scratch => "it is marked as scratch".into(),
+            Self::Memory => "it is in memory".into(),
+            Self::Temporary => "its files are deleted with the container".into(),
+        }
+    }
+
+    fn is_on_host(&self) -> bool {
+        matches!(self, Self::HostPath(_) | Self::AgentVolume(_))
+    }
+}
+
+impl Unprotected {
+    /// Returns the id of its service, or the name of its job in that form.
+    pub fn owner(&self) -> String {
+        match &self.workload {
+            Workload::Service(id) => id.to_string(),
+            Workload::Job(name) => format!("/{}", name.replace('.', "/")),
+        }
+    }
+
+    /// Returns whether `path` names its workload, or a group above it.
+    pub fn is_under(&self, path: &str) -> bool {
+        is_any_under([self.owner().into()].iter(), path)
+    }
+}
+
+fn cause(template: &Template, mount: &Mount) -> Option<Cause> {
+    let is_persistent = template.volumes.iter().any(|it| mount.shows(it));
+    match &mount.source {
+        _ if mount.read_only || is_persistent => None,
+        MountSource::Host(path) if path.starts_with('/') => {
+            let is_unsaved = template.unsaved_host_paths().any(|it| it == path);
+            is_unsaved.then(|| Cause::HostPath(path.clone()))
+        }
+        MountSource::External(it) => Some(match it.options.get("type") {
+            _ if it.driver != "local" => Cause::External(it.name.clone()),
+            Some(kind) if kind == "tmpfs" => Cause::Memory,
+            _ if it.options.is_empty() => Cause::AgentVolume(it.name.clone()),
+            _ => Cause::External(it.name.clone()),
+        }),
+        MountSource::Host(_) | MountSource::Scratch(_) => Some(Cause::Temporary),
+        MountSource::Directory(_) => mount.has_metadata().then_some(Cause::Temporary),
+        MountSource::Volume(_)
+        | MountSource::Group(_)
+        | MountSource::Secret(_)
+        | MountSource::File(_) => None,
+    }
+}
+
+/// Lists the mounts of a definition that backups leave out, by their paths.
+fn mounts(spec: &Spec) -> Vec<(String, Cause)> {
+    let mut found: Vec<_> =
+        spec.lifecycle.scratch.iter().map(|path| (path.clone(), Cause::Scratch)).collect();
+    for container in &spec.template.containers {
+        let own = container.mounts.iter();
+        found.extend(own.filter_map(|it| Some((it.path.clone(), cause(&spec.template, it)?))));
+        for parameter in container.image.iter().flat_map(|it| &it.parameters) {
+            let (first, rest) = parameter.value.split_once(':').unwrap_or((&parameter.value, ""));
+            let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
+            found.extend(match &*parameter.key {
+                "tmpfs" => Some((first.into(), Cause::Memory)),
+                "volume" if options.split(',').any(|it| it == "ro") => None,
+                "volume" if target.is_empty() => {
+                    (!spec.lifecycle.keeps_containers).then(|| (first.into(), Cause::Temporary))
+                }
+                "volume" if crate::template::is_system_path(first) => None,
+                "volume" if first.starts_with('/') => {
+                    Some((target.into(), Cause::HostPath(first.into())))
+                }
+                "volume" => Some((target.into(), Cause::AgentVolume(first.into()))),
+                _ => None,
+            });
+        }
+    }
+    found
+}
+
+/// Lists the mounts of all services and jobs that backups leave out. Volumes that have opted out are [excluded](Unit::is_excluded).
+pub fn unprotected(state: &State) -> Vec<Unprotected> {
+    let services = state.services.values().filter(|it| !it.is_removed);
+    let services = services.map(|it| (Workload::Service(it.id.clone()), &*it.current.spec));
+    let jobs = state.jobs.values().filter(|it| !it.is_removed);
+    let jobs = jobs.map(|it| (Workload::Job(it.name.clone()), &*it.spec.task));
+    let mut found = Vec::new();
+    for (workload, spec) in services.chain(jobs) {
+        // A job's host path is usually a shared directory for its results.
+        let is_wanted = matches!(workload, Workload::Service(_)) && !has_opted_out(spec);
+        found.extend(mounts(spec).into_iter().map(|(path, cause)| Unprotected {
+            workload: workload.clone(),
+            is_at_risk: is_wanted && cause.is_on_host(),
+            path,
+            cause,
+        }));
+    }
+    found
+}
+
+/// Returns whether the restore of the whole cluster has left a service without files that only its former hosts had, and
+/// no operator has restarted it since. A service with an anchor waits for that volume instead.
+pub(crate) fn lacks_unsaved_data(state: &State, service: &Service) -> bool {
+    let Some(at) = state.abandoned_at else { return false };
+    let spec = &service.current.spec;
+    let has_anchor = spec.template.group_volumes().any(|it| {
+        it.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&it.name, None)) == VolumeKind::Anchor
+    }) || (spec.template.volumes.iter())
+        .any(|it| VolumeKind::anchors_instance(&it.name, it.size as f64));
+    !has_anchor
+        && service.versions.values().any(|it| it.at <= at)
+        && service.versions.values().all(|it| it.restarted_at <= at)
+        && mounts(spec).iter().any(|(_, cause)| cause.is_on_host())
+}
+
+/// Describes why a service waits that [`lacks_unsaved_data`].
+pub(crate) fn unsaved_data_hold(service: &str) -> String {
+    format!(
+        "the cluster was restored, and no backup has its host paths or per-agent volumes; copy their files to the \
+         host or accept that they are empty, then run `mesolith service restart {service}`"
+    )
+}
+
+/// Describes why the users of a lost anchor wait.
+pub(crate) fn lost_anchor_hold(group: &str, name: &str) -> String {
+    format!(
+        "the host of its host paths is lost, and no backup has their files; start that host, or copy the files to \
+         another or accept that they are empty, then run `mesolith service wipe {group} {name}`"
+    )
+}
+
+/// Lists the services and groups under `path` that no restore can start because their files have no backup, with the remedy.
+pub fn unrestorable(
+    (state, cluster): (&State, &statemachine::State),
+    units: &[Unit],
+    path: &str,
+) -> BTreeSet<(String, String)> {
+    let is_selected = |id: &Path| is_any_under([id.as_str().into()].iter(), path);
+    let services = state.services.values().filter(|it| !it.is_removed && is_selected(&it.id));
+    let held = services.filter(|it| lacks_unsaved_data(state, it));
+    let mut found: BTreeSet<_> =
+        held.map(|it| (it.id.to_string(), unsaved_data_hold(it.id.as_str()))).collect();
+    let is_lost = |part: &&Part| {
+        part.purpose == Purpose::Anchor
+            && !part.users.is_empty()
+            && part.is_under(path)
+            && !part.agent.is_some_and(|it| is_connected(cluster, it))
+    };
+    for unit in units {
+        for part in unit.parts.iter().filter(is_lost).filter(|it| unit.is_unrestorable(it)) {
+            let name = part.index.map_or_else(|| part.names.join(""), |it| it.to_string());
+            found.insert((part.owner.to_string(), lost_anchor_hold(&part.owner, &name)));
+        }
+    }
+    found
+}
