@@ -185,7 +185,7 @@ fn the_typed_dialect_carries_kept_copies_and_their_orders() {
         ("2".to_owned(), Order::Discard { copy: "a".into() }),
     ];
     let volume_orders = Some(orders.into());
-    let update = Update { change: network::feed::Change::default(), volume_orders };
+    let update = Update { volume_orders, ..Update::default() };
     let received =
         Dialect::Typed.decode_update(Dialect::Typed.encode_update(update.clone()).into());
     assert_eq!(received.expect("valid"), Some(update));

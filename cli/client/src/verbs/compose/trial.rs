@@ -134,6 +134,7 @@ fn isolate(
     service.id = rename(&service.id).context("it is not in the project")?;
     service.dependencies = service.dependencies.iter().filter_map(|it| rename(it)).collect();
     (service.lifecycle.autoscale, service.lifecycle.homes) = (None, None);
+    service.lifecycle.failover = None;
     service.template.routes.clear();
     match &mut service.template.network {
         Network::Cluster(network) => {
