@@ -15,6 +15,9 @@ use crate::service::feed;
 use crate::service::master::Master;
 use crate::sessions::token;
 
+/// The role of the volumes of a drill. No real role can have this name.
+const DRILL_ROLE: &str = "-drill";
+
 pub(super) fn statuses(master: &Master) -> BTreeMap<AgentId, BTreeMap<String, AgentStatus>> {
     let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (agent, report) in master.feed.reports(|reports| &reports.volumes) {
@@ -42,11 +45,21 @@ pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> fe
             .filter_map(|(name, order)| Some((name, message(order, repository.clone())?)));
         rendered.orders.entry(agent).or_default().extend(messages);
     }
-    let all = rendered.orders.values_mut().flat_map(|orders| orders.values_mut());
-    for volume in all.flat_map(Order::volumes_mut) {
-        volume.host_path = host_paths.get(&volume.id).map(ToString::to_string);
+    for order in rendered.orders.values_mut().flat_map(|orders| orders.values_mut()) {
+        add_host_paths(order, &host_paths);
     }
     rendered
+}
+
+fn add_host_paths(order: &mut Order, paths: &BTreeMap<String, Arc<str>>) {
+    let path_of = |id: &str| paths.get(id).map(ToString::to_string);
+    order.volumes_mut().into_iter().for_each(|volume| volume.host_path = path_of(&volume.id));
+    // An agent extracts the backup of a host path only for a volume that has one. Only an installation writes there.
+    if let Order::Restore { volumes, .. } = order {
+        for (volume, saved) in volumes.iter_mut().filter(|(it, _)| it.role == DRILL_ROLE) {
+            volume.host_path = path_of(saved);
+        }
+    }
 }
 
 fn message(order: AgentOrder, repository: Option<Repository>) -> Option<Order> {
@@ -70,7 +83,11 @@ fn message(order: AgentOrder, repository: Option<Repository>) -> Option<Order> {
             // No agent has volumes of these names, so the extraction concerns none of its own.
             let named = volumes.iter().enumerate().map(|(position, saved)| {
                 (
-                    Volume { role: "drill".into(), id: format!("{arrival}-{position}") },
+                    Volume {
+                        role: DRILL_ROLE.into(),
+                        id: format!("{arrival}-{position}"),
+                        host_path: None,
+                    },
                     saved.to_string(),
                 )
             });

@@ -136,8 +136,9 @@ fn drills(
 ) -> Vec<api::Drill> {
     let (state, mut found) = (&context.state.platform.restores, Vec::new());
     for unit in &*volume_units(master, context.state, context.view.cluster) {
-        let protected =
-            unit.parts.iter().filter(|part| !state.drills.is_empty() && !unit.is_excluded(part));
+        let protected = unit.parts.iter().filter(|part| {
+            !state.drills.is_empty() && !part.is_marker() && !unit.is_excluded(part)
+        });
         for volume in protected.flat_map(Part::volumes) {
             let drill = state.drills.get(&*volume.key()).filter(|it| is_shown(&volume, it.at));
             found.extend(drill.map(|drill| api::Drill {

@@ -179,7 +179,8 @@ fn the_typed_dialect_carries_kept_copies_and_their_orders() {
     let received =
         Dialect::Typed.decode_reports(Dialect::Typed.encode_reports(reports.clone()).into());
     assert_eq!(received.expect("valid"), reports);
-    let volumes = vec![(Volume { role: "shop".into(), id: "db".into() }, "a".into())];
+    let volumes =
+        vec![(Volume { role: "shop".into(), id: "db".into(), host_path: None }, "a".into())];
     let orders = [
         ("1".to_owned(), Order::Reinstate { arrival: "1-2".into(), volumes }),
         ("2".to_owned(), Order::Discard { copy: "a".into() }),

@@ -80,7 +80,8 @@ fn is_scheduled(context: &mut Context<'_, '_>) -> bool {
 fn newest<'r, 'a>(context: &Context<'r, 'a>) -> Vec<(&'a Arc<Backup>, &'r Unit, Vec<Volume>)> {
     let (reports, state, mut existing) = (context.reports, context.state, BTreeMap::new());
     for unit in reports.units.iter() {
-        let protected = unit.parts.iter().filter(|part| !unit.is_excluded(part));
+        let protected =
+            unit.parts.iter().filter(|part| !part.is_marker() && !unit.is_excluded(part));
         let volumes = protected.flat_map(|part| part.volumes());
         existing.extend(volumes.map(|it| (it.key().into_owned(), (unit, it))));
     }
