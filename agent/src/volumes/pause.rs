@@ -91,9 +91,13 @@ impl Pause {
             );
             return Err(io::Error::new(io::ErrorKind::TimedOut, cause));
         }
-        self.is_frozen()?
-            .then_some(())
-            .ok_or_else(|| io::Error::other("a container was stopped during the snapshot"))
+        // A process that joins, such as a health check, is frozen too. Until then the cgroup reports that it is freezing.
+        for (file, _, thawed) in self.trees.iter().map(|(_, it)| it.freezer()) {
+            if fs::read_to_string(file)?.trim() == thawed {
+                return Err(io::Error::other("a container was stopped during the snapshot"));
+            }
+        }
+        Ok(())
     }
 }
 

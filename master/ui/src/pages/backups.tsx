@@ -6,7 +6,7 @@ import { Card, Empty, Load, Properties, Tabs, Time } from "../components/basics"
 import { paged } from "../components/builtin";
 import { type Column, Rows, Table } from "../components/table";
 import { bytes, dateTime, duration, sentence } from "../format";
-import type { BackupDrill, BackupOverview, BackupSubject, KeptCopies, KeptCopy, VolumeBackup, VolumeTransfer } from "../responses";
+import type { BackupDrill, BackupOverview, BackupSubject, KeptCopies, KeptCopy, UnprotectedMount, VolumeBackup, VolumeTransfer } from "../responses";
 
 /** The number of ended transfers that are shown. */
 const ENDED_MAX = 5;
@@ -167,8 +167,14 @@ const TRANSFER_COLUMNS: Column<VolumeTransfer>[] = [
   ],
 ];
 
+const UNPROTECTED_COLUMNS: Column<UnprotectedMount>[] = [
+  ["workload", "Service or job", (it) => <Names names={[it.workload]} />],
+  ["path", "Mount", (it) => <code>{it.path}</code>],
+  ["reason", "Reason", (it) => sentence(it.reason), "wide"],
+];
+
 function Summary({ overview, result }: { overview: BackupOverview; result: Result<BackupOverview> }): VNode {
-  const { isEnabled, isRehearsal, intervalMs, retentionMs, repository, transfers, drills } = overview;
+  const { isEnabled, isRehearsal, intervalMs, retentionMs, repository, transfers, drills, unprotected } = overview;
   const off = isRehearsal ? "Off, because this cluster is a rehearsal" : "Off. An administrator runs “mesolith backup enable”.";
   const recent = transfers.filter((it, position) => !["done", "failed"].includes(it.phase) || position + ENDED_MAX >= transfers.length);
   return (
@@ -194,6 +200,11 @@ function Summary({ overview, result }: { overview: BackupOverview; result: Resul
           ]}
         />
       </div>
+      {unprotected.length > 0 && (
+        <Card name="Data that no backup has">
+          <Rows columns={UNPROTECTED_COLUMNS} rows={unprotected} empty="" isList />
+        </Card>
+      )}
     </div>
   );
 }

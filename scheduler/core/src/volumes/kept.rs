@@ -169,7 +169,13 @@ fn check_target(view: View<'_>, unit: &Unit, transfer: &Transfer) -> Result<(), 
     let target = transfer.phase.target().filter(|it| is_connected(view.cluster, *it));
     let agent = target.and_then(|it| view.cluster.agents.get(&it));
     let agent = agent.ok_or("the agent of the copy is not connected")?;
-    if unit.parts.iter().all(|part| part.agent == Some(agent.id)) {
+    let is_named = |part: &&Part| transfer.includes(&part.labels);
+    if let Some(part) = unit.parts.iter().filter(is_named).find(|it| unit.is_unrestorable(it)) {
+        return Err(format!(
+            "a volume of {} stands for a host path that cannot be restored now",
+            part.owner
+        ));
+    } else if unit.parts.iter().all(|part| part.agent == Some(agent.id)) {
         return Ok(());
     }
     let host = &agent.description.hostname;

@@ -8,7 +8,7 @@ use statemachine::resources::Name;
 use task_preparation::replica::CAPABILITY;
 
 use super::transfers::is_connected;
-use super::units::Unit;
+use super::units::{Part, Purpose, Unit};
 use crate::host::View;
 use crate::model::State;
 use crate::placement::{is_eligible, regular_quantities};
@@ -37,7 +37,9 @@ pub fn redirect(
     restores: &[Transfer],
     (from, to): (&str, &str),
 ) -> (Vec<Transfer>, Vec<String>) {
-    let parts = || units.iter().flat_map(|unit| &unit.parts).filter(|part| *part.owner == *to);
+    // A host path may be the original's.
+    let is_own = |part: &&Part| *part.owner == *to && part.purpose == Purpose::Data;
+    let parts = || units.iter().flat_map(|unit| &unit.parts).filter(is_own);
     let (mut transfers, mut skipped) = (Vec::new(), Vec::new());
     for restore in restores {
         let mut by_agent = BTreeMap::<AgentId, Vec<_>>::new();

@@ -7,7 +7,7 @@ use backup::api::Selection;
 use compose::Names;
 use routes::types::{ChangeProject, DefineGroup, DefineRelease, ReleasePlan, ServiceState};
 use scheduler_admission::definition::ServiceDefinition;
-use scheduler_core::template::{MountSource, Network};
+use scheduler_core::template::{MountSource, Network, VolumeKind};
 
 use super::inspect::details;
 use super::project::{Deployed, ProjectFlags};
@@ -162,6 +162,11 @@ fn isolate(
         container.ports.iter_mut().for_each(|port| (port.host, port.service) = (None, None));
         for mount in &mut container.mounts {
             match &mut mount.source {
+                MountSource::Group(volume) if volume.kind == Some(VolumeKind::HostPath) => {
+                    bail!(
+                        "its backups have a host path, which the copy would share with the original"
+                    );
+                }
                 MountSource::Group(volume) => to.clone_into(&mut volume.group),
                 MountSource::Host(path) if path.starts_with('/') && !mount.read_only => {
                     bail!("it would write to the host's {path}, like the original");
