@@ -25,6 +25,7 @@ from scenarios import (
     backups_proof,
     backups_recovery,
     backups_restores,
+    backups_repository,
     bad_releases,
     batch_queue,
     channel,
@@ -353,6 +354,8 @@ ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2s
 ON_REQUEST |= {"backups-cost": backups_cost.run, "backups-mounts": backups_mounts.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
+ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": backups_repository.run_owner}
+ON_REQUEST |= {"backups-append-only": backups_repository.run_append_only}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 

@@ -34,6 +34,7 @@ tests/live/run upgrade-managed channel-mixed private-networks-mixed node-upgrade
 """
 # What a live scenario needs first, with the functions of tests/qualify/tools.
 SETUP = {
+    "backups-append-only": "conda_package rclone",
     "backups-proof": "conda_package seaweedfs",
     "compose-benchmark": "docker_compose",
     "compose-proof": "docker_compose",
@@ -94,6 +95,7 @@ def rows(seed: int) -> list[Row]:
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
         live("operations", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
+        live("repository", "backups-repository", "backups-owner", "backups-append-only"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "why"),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use agent_containers::containerizer::hooks;
 use agent_model::volume::Volume;
+use backup::listing::{DELAY_MS, tag};
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
 use protocol::v1::TaskState;
@@ -43,7 +44,7 @@ pub(super) fn back_up(
     repository: &Repository,
     work: &Work,
 ) -> io::Result<Snapshot> {
-    let (began, repository) = (Instant::now(), host.open(repository)?);
+    let (began, mut repository) = (Instant::now(), host.open(repository)?);
     work.say("opening the repository");
     let volumes = wanted.iter().map(|it| host.find_complete(it)).collect::<io::Result<Vec<_>>>()?;
     let mut names = wanted.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
@@ -62,6 +63,7 @@ pub(super) fn back_up(
     record_host_paths(&stage.target, wanted)?;
     let taken = take(&mut stage, &repository, &manifest)?;
     let delay_ms = taken.at.duration_since(began).as_millis() as u64;
+    repository.tags.push(tag(DELAY_MS, delay_ms));
     work.say(format!("storing {}MB", changes::bytes(&stage.target)? >> 20));
     // After a failure, the next backup relies on nothing.
     let (stored, mut next) = store(&stage, (&repository, &names), &taken)
@@ -172,14 +174,15 @@ fn store(
     // While a reflink exists, even an overwrite needs space, so the copy must not outlast that space.
     let mut watch = || stage.work.check().and_then(|()| stage.host.check_space(0));
     let parent = stage.parent.snapshot.as_deref();
-    let (snapshot, new_files) = repository.backup(&stage.target, names, parent, &mut watch)?;
+    let (snapshot, new_files) =
+        repository.backup(&stage.target, names, (parent, taken.allocated_bytes), &mut watch)?;
     // restic reads the placeholders without an error if it cannot load a part of the parent.
     if parent.is_some() && new_files > expected {
+        repository.mark_incomplete(&snapshot.id, &mut || stage.work.check())?;
         return Err(io::Error::other(
             "restic cannot read the previous backup; the next attempt reads all files",
         ));
     }
-    let _ = taken.allocated_bytes;
     Ok((snapshot, next))
 }
 

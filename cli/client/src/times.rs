@@ -13,7 +13,7 @@ pub(crate) fn since(text: &str) -> Result<u64, String> {
 }
 
 /// Parses the end of a range, which includes the whole second, minute or day.
-pub(crate) fn until(text: &str) -> Result<u64, String> {
+pub fn until(text: &str) -> Result<u64, String> {
     let time = parse(text, SystemTime::now())?;
     Ok(milliseconds(time.since_epoch.saturating_add(time.precision)) - 1)
 }

@@ -112,8 +112,9 @@ impl Init {
                 if mode == start::Mode::Systemd {
                     crate::node::packages::install_missing()?;
                 }
-                let authority =
-                    self.recovery.download(location, &host).context("cannot restore the backup")?;
+                let authority = Box::pin(self.recovery.download(location, &host))
+                    .await
+                    .context("cannot restore the backup")?;
                 std::fs::write(host.work_dir.join(RESTORED), location)?;
                 authority
             }

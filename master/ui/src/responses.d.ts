@@ -36,8 +36,11 @@ export type Backoff = { factor: number; initial: Seconds; maximum: Seconds; };
 export type BackupOverview = {
   backups: Array<VolumeBackup>;
   intervalMs: number;
+  isAppendOnly: boolean;
   isEnabled: boolean;
+  isPrunedExternally: boolean;
   isRehearsal: boolean;
+  isStorageUnreadable: boolean;
   nowMs: number;
   repository: string | null;
   retentionMs: number;

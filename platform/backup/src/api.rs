@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::listing::Listed;
+
 /// The file in a node's directory that makes its master complete the restore of a cluster. It holds a [`Recovery`].
 pub const RECOVERY_FILE: &str = "recovery.json";
 
@@ -28,6 +30,32 @@ pub struct Settings {
     pub environment: BTreeMap<String, String>,
     pub interval_ms: Option<u64>,
     pub retention_ms: Option<u64>,
+    /// Whether the storage denies deletions to these credentials. Without it, the same repository keeps its setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub append_only: Option<bool>,
+    /// What deletes the expired backups from append-only storage. Without it, the same repository keeps its setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pruning: Option<Pruning>,
+    /// Whether this cluster becomes the repository's owner, in place of another copy of itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub take_over: bool,
+}
+
+/// A way into a repository that may delete. Agents never receive it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "BackupPruning")]
+pub struct Pruning {
+    /// The location at which the masters reach the same repository.
+    pub repository: String,
+    /// The credentials, as restic's environment variables.
+    pub environment: BTreeMap<String, String>,
+}
+
+impl std::fmt::Debug for Pruning {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pruning").field("repository", &self.repository).finish_non_exhaustive()
+    }
 }
 
 impl std::fmt::Debug for Settings {
@@ -41,6 +69,12 @@ impl std::fmt::Debug for Settings {
 pub struct Recovery {
     pub settings: Settings,
     pub is_rehearsal: bool,
+    /// The latest time of the backups that the volumes are restored from.
+    #[serde(default)]
+    pub at_ms: Option<u64>,
+    /// The snapshots of the repositories `cluster` and `volumes`, unless the second could not be read.
+    #[serde(default)]
+    pub snapshots: Option<[Vec<Listed>; 2]>,
 }
 
 /// What a restore needs besides the journal.
@@ -51,6 +85,9 @@ pub struct Keys {
     pub keyring: String,
     /// The CA of a managed cluster, as in `node/authority.json`.
     pub authority: Option<serde_json::Value>,
+    /// The addresses of a managed cluster's masters.
+    #[serde(default)]
+    pub masters: Vec<String>,
 }
 
 /// Selects the volumes of a service, or of everything in a group.
@@ -108,6 +145,12 @@ pub struct Overview {
     pub is_rehearsal: bool,
     /// Only administrators see it.
     pub repository: Option<String>,
+    /// Whether the storage denies deletions to agents.
+    pub is_append_only: bool,
+    /// Whether the snapshots of expired backups are left to another program.
+    pub is_pruned_externally: bool,
+    /// Whether the parameter `stored` has asked for only the backups that the repository has, and it could not be read.
+    pub is_storage_unreadable: bool,
     pub interval_ms: u64,
     pub retention_ms: u64,
     /// Each volume and, for administrators, the cluster and the verification of the repository.

@@ -1,5 +1,9 @@
 //! Selects the environment variables with which restic authenticates to one kind of storage.
 
+use std::collections::BTreeMap;
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
 /// The variables of one kind of storage.
 struct Backend {
     scheme: &'static str,
@@ -47,15 +51,42 @@ pub fn is_accepted(variable: &str) -> bool {
     BACKENDS.iter().any(|backend| variable.starts_with(backend.prefix))
 }
 
+/// Adds the user and the password of a REST server to its URL, because restic reads their variables only from 0.16.1 on.
+/// restic masks that password in its messages.
+pub(crate) fn with_login(url: &str, environment: &BTreeMap<String, String>) -> String {
+    let [user, password] = ["RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD"]
+        .map(|name| environment.get(name).map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC)));
+    let (Some((scheme, rest)), Some(password)) = (url.split_once("://"), password) else {
+        return url.to_owned();
+    };
+    match (rest.split_once('@').filter(|(own, _)| !own.contains('/')), user) {
+        (Some((own, rest)), _) => format!("{scheme}://{own}:{password}@{rest}"),
+        (None, Some(user)) => format!("{scheme}://{user}:{password}@{rest}"),
+        (None, None) => url.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::restic::{Repository, Secrets};
 
     #[test]
+    fn the_login_of_a_rest_server_is_escaped_in_its_url() {
+        let login = [("RESTIC_REST_USERNAME", "a"), ("RESTIC_REST_PASSWORD", "p@/:")];
+        let login = login.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        for (url, expected) in [
+            ("rest:http://host/x@y", "rest:http://a:p%40%2F%3A@host/x@y"),
+            ("rest:https://b@host/", "rest:https://b:p%40%2F%3A@host/"),
+        ] {
+            assert_eq!(super::with_login(url, &login), expected);
+        }
+    }
+
+    #[test]
     fn agents_receive_only_the_variables_of_their_storage() {
         let names = "AWS_SECRET_ACCESS_KEY AWS_BEARER_TOKEN_BEDROCK GOOGLE_API_KEY GOOGLE_PROJECT_ID AZURE_ACCOUNT_KEY AZURE_OPENAI_KEY";
         let environment = names.split(' ').map(|name| (name.to_owned(), "x".to_owned())).collect();
-        let secrets = Secrets { key: String::new(), environment };
+        let secrets = Secrets { environment, ..Secrets::default() };
         for (location, expected) in [
             ("/backups", None),
             ("sftp:host:/backups", None),

@@ -4,9 +4,13 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+mod append_only;
 pub mod credentials;
 pub mod kept;
+pub mod listing;
+mod measure;
 pub mod orders;
 mod pipe;
 pub mod program;
 pub mod restic;
+pub mod version;

@@ -6,16 +6,20 @@
 pub mod files;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::credentials::is_credential;
+use crate::api::Pruning;
+use crate::credentials::{is_credential, with_login};
+use crate::listing::{ALLOCATED_BYTES, BYTES, tag};
+use crate::measure::measure;
 use crate::pipe::Pipe;
 use crate::program::{self, Running, Watch};
+use crate::version::{self, BINARY_LINKS, Requirement};
 
 /// The tags of the cluster's snapshots, which are also the names of their only files.
 pub const JOURNAL: &str = "journal.tar";
@@ -28,6 +32,7 @@ const BASE: &str = "base";
 const SCHEMES: [&str; 7] = ["/", "s3:", "sftp:", "rest:", "b2:", "azure:", "gs:"];
 /// How long the storage may take to respond at all. restic retries for much longer.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(12);
+const SILENT: &str = "the repository does not respond";
 /// How often a locked repository is tried, and the pause between the attempts.
 const LOCK_ATTEMPTS: usize = 20;
 const LOCK_PAUSE: Duration = Duration::from_secs(3);
@@ -38,6 +43,9 @@ pub struct Secrets {
     /// The recovery key.
     pub key: String,
     pub environment: BTreeMap<String, String>,
+    /// What deletes from append-only storage. Only masters use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pruning: Option<Pruning>,
 }
 
 /// One repository.
@@ -48,6 +56,9 @@ pub struct Repository {
     pub environment: BTreeMap<String, String>,
     /// Whether not even a lock is written.
     pub is_read_only: bool,
+    /// The [tags](crate::listing::tag) of the snapshots that are stored through it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
     /// Without a directory, nothing is cached.
     #[serde(skip)]
     pub cache: Option<PathBuf>,
@@ -63,6 +74,9 @@ pub struct Snapshot {
     /// For volumes, the time from the order to the instant that it shows.
     #[serde(default)]
     pub delay_ms: u64,
+    /// For volumes, the disk space that their files occupy. An agent that does not report it stores no tags either.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allocated_bytes: Option<u64>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -111,11 +125,12 @@ impl Repository {
             password,
             environment,
             is_read_only: false,
+            tags: Vec::new(),
             cache: None,
         }
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("restic");
         command
             .env_remove("RESTIC_PASSWORD_FILE")
@@ -123,7 +138,7 @@ impl Repository {
             .env_remove("RESTIC_REPOSITORY_FILE");
         command
             .envs(&self.environment)
-            .env("RESTIC_REPOSITORY", &self.url)
+            .env("RESTIC_REPOSITORY", with_login(&self.url, &self.environment))
             .env("RESTIC_PASSWORD", &self.password);
         match &self.cache {
             Some(cache) => command.arg("--cache-dir").arg(cache),
@@ -137,15 +152,23 @@ impl Repository {
         command
     }
 
+    /// Returns the command that stores a snapshot with its tags. The caller adds the files.
+    fn backup_command(&self, flags: &[&str]) -> Command {
+        let mut command = self.command(&["backup"]);
+        command.args(flags).args(["--quiet", "--json"]);
+        command.args(self.tags.iter().map(|tag| format!("--tag={tag}")));
+        command
+    }
+
     /// Repeats an attempt while the repository is locked, and removes the locks of dead processes.
-    fn unlocked<T>(
+    pub(crate) fn unlocked<T>(
         &self,
         watch: Watch<'_>,
         mut attempt: impl FnMut(Watch<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
         for round in 1..LOCK_ATTEMPTS {
             match attempt(&mut *watch) {
-                Err(error) if error.to_string().contains("already locked") => {}
+                Err(error) if is_locked(&error) => {}
                 result => return result,
             }
             std::thread::sleep(if round == 1 { Duration::ZERO } else { LOCK_PAUSE });
@@ -160,14 +183,26 @@ impl Repository {
         })
     }
 
-    fn run_briefly(&self, arguments: &[&str]) -> io::Result<()> {
-        Running::start("restic", &mut self.command(arguments))?
-            .finish_within(OPEN_TIMEOUT, "the repository does not respond")
+    pub(crate) fn run_briefly(&self, arguments: &[&str]) -> io::Result<()> {
+        Running::start("restic", &mut self.command(arguments))?.finish_within(OPEN_TIMEOUT, SILENT)
     }
 
     /// Fails unless the repository exists and the password opens it.
     pub fn open(&self) -> io::Result<()> {
-        self.run_briefly(&["--no-lock", "cat", "config"]).map_err(|error| {
+        self.format().map(drop)
+    }
+
+    /// Returns the version of the repository's format.
+    pub fn format(&self) -> io::Result<u32> {
+        #[derive(Deserialize)]
+        struct Config {
+            version: u32,
+        }
+        self.check_version()?;
+        let mut output = tempfile::tempfile()?;
+        let mut command = self.command(&["--no-lock", "cat", "config"]);
+        let running = Running::start("restic", command.stdout(output.try_clone()?))?;
+        running.finish_within(OPEN_TIMEOUT, SILENT).map_err(|error| {
             let is_wrong = error.to_string().contains("wrong password");
             if is_wrong {
                 io::Error::new(
@@ -175,13 +210,22 @@ impl Repository {
                     "the recovery key does not open this repository",
                 )
             } else {
-                error
+                version::explain(error)
             }
-        })
+        })?;
+        // Releases before 0.14 print a line of text first.
+        let text = program::read(&mut output)?;
+        Ok(serde_json::from_str::<Config>(&text[text.find('{').unwrap_or(0)..])?.version)
+    }
+
+    /// Fails if this host's restic would ignore one of the credentials.
+    fn check_version(&self) -> io::Result<()> {
+        Requirement::of(0, self.environment.keys()).map_or(Ok(()), Requirement::check_installed)
     }
 
     /// Creates the repository. Returns false if it exists.
     pub fn create(&self) -> io::Result<bool> {
+        self.check_version()?;
         match self.run_briefly(&["init"]) {
             Err(error) if error.to_string().contains("already") => self.open().map(|()| false),
             result => result.map(|()| true),
@@ -194,11 +238,20 @@ impl Repository {
         &self,
         directory: &Path,
         names: &[&str],
-        parent: Option<&str>,
+        (parent, allocated_bytes): (Option<&str>, u64),
         watch: Watch<'_>,
     ) -> io::Result<(Snapshot, u64)> {
+        let size = measure(names.iter().map(|name| directory.join(name)).collect(), &mut *watch)?;
+        if let Some(link) = &size.binary_link {
+            let link = link.strip_prefix(directory).unwrap_or(link).display();
+            let failed = |error| io::Error::other(format!("{error}, or remove {link}"));
+            BINARY_LINKS.check_installed().map_err(failed)?;
+        }
+        let mut tagged = self.clone();
+        tagged.tags.extend([tag(BYTES, size.bytes), tag(ALLOCATED_BYTES, allocated_bytes)]);
         let flags = parent.map_or(vec!["--force"], |id| vec!["--parent", id, "--ignore-inode"]);
-        self.store(directory, (&flags, names), watch)
+        let (snapshot, new_files) = tagged.store(directory, (&flags, names), watch)?;
+        Ok((Snapshot { allocated_bytes: Some(allocated_bytes), ..snapshot }, new_files))
     }
 
     /// Stores the paths in a `list`, each before a zero byte, as the parent of a backup.
@@ -209,12 +262,15 @@ impl Repository {
         watch: Watch<'_>,
     ) -> io::Result<String> {
         let flags = ["--force", "--tag", BASE, "--files-from-raw", list];
-        self.store(directory, (&flags, &[]), watch).map(|(snapshot, _)| snapshot.id)
+        // It is no backup, so it must not be described as one.
+        let untagged = Self { tags: Vec::new(), ..self.clone() };
+        untagged.store(directory, (&flags, &[]), watch).map(|(snapshot, _)| snapshot.id)
     }
 
     /// Lists the snapshots of [`Self::backup_base`].
     pub fn base_ids(&self, watch: Watch<'_>) -> io::Result<Vec<String>> {
-        Ok(self.list(&["--no-lock", "--tag", BASE], watch)?.into_iter().map(|it| it.0).collect())
+        let all = self.snapshots(watch)?.into_iter();
+        Ok(all.filter(|it| it.tags.iter().any(|tag| tag == BASE)).map(|it| it.id).collect())
     }
 
     /// Returns whether a snapshot exists. Fails like [`Self::open`].
@@ -231,14 +287,16 @@ impl Repository {
     ) -> io::Result<(Snapshot, u64)> {
         self.unlocked(watch, |watch| {
             let mut output = tempfile::tempfile()?;
-            let mut command = self.command(&["backup"]);
-            command.args(flags).args(["--quiet", "--json", "--"]);
-            Running::start(
-                "restic",
-                command.args(names).current_dir(directory).stdout(output.try_clone()?),
-            )?
-            .finish(&[], watch)?;
+            let mut command = self.backup_command(flags);
+            command.arg("--").args(names).current_dir(directory).stdout(output.try_clone()?);
+            let result = Running::start("restic", &mut command)?.finish(&[], &mut *watch);
             let text = program::read(&mut output)?;
+            if let (Err(_), Ok(incomplete), false) = (&result, summary(&text), self.tags.is_empty())
+            {
+                // The backup's own error says more than one of this.
+                let _ = self.mark_incomplete(&incomplete.id, watch);
+            }
+            result?;
             Ok((summary(&text)?, new_files(&text)?))
         })
     }
@@ -252,16 +310,8 @@ impl Repository {
     ) -> io::Result<Snapshot> {
         self.unlocked(watch, |watch| {
             let mut output = tempfile::tempfile()?;
-            let mut command = self.command(&[
-                "backup",
-                "--quiet",
-                "--json",
-                "--stdin",
-                "--stdin-filename",
-                name,
-                "--tag",
-                name,
-            ]);
+            let mut command =
+                self.backup_command(&["--stdin", "--stdin-filename", name, "--tag", name]);
             let (mut input, stdin) = Pipe::open(&mut *watch)?;
             let running =
                 Running::start("restic", command.stdin(stdin).stdout(output.try_clone()?))?;
@@ -314,31 +364,6 @@ impl Repository {
         running.finish(&[], watch).and(result)
     }
 
-    /// Lists the snapshots of the file `name`, newest first, each with its id and its time.
-    pub fn snapshots_of(&self, name: &str) -> io::Result<Vec<(String, String)>> {
-        self.list(&["--tag", name], &mut || Ok(()))
-    }
-
-    /// Lists the ids of all snapshots.
-    pub fn snapshot_ids(&self, watch: Watch<'_>) -> io::Result<Vec<String>> {
-        Ok(self.list(&["--no-lock"], watch)?.into_iter().map(|(id, _)| id).collect())
-    }
-
-    fn list(&self, flags: &[&str], watch: Watch<'_>) -> io::Result<Vec<(String, String)>> {
-        #[derive(Deserialize)]
-        struct Listed {
-            id: String,
-            time: String,
-        }
-        let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["snapshots", "--json"]);
-        Running::start("restic", command.args(flags).stdout(output.try_clone()?))?
-            .finish(&[], watch)?;
-        output.rewind()?;
-        let listed: Option<Vec<Listed>> = serde_json::from_reader(io::BufReader::new(output))?;
-        Ok(listed.into_iter().flatten().rev().map(|it| (it.id, it.time)).collect())
-    }
-
     /// Extracts a snapshot into a directory. restic verifies each piece of content as it reads it.
     pub fn restore(&self, snapshot: &str, target: &Path, watch: Watch<'_>) -> io::Result<()> {
         let help = self.command(&["restore", "--help"]).stdout(Stdio::piped()).output();
@@ -369,18 +394,30 @@ impl Repository {
         if snapshots.is_empty() {
             return Ok(());
         }
-        let result = self.unlocked(watch, |watch| {
+        let result = self.unlocked(&mut *watch, |watch| {
             let mut command = self.command(&["forget", "--quiet", "--prune", "--"]);
             Running::start_with_cleanup("restic", command.args(snapshots))?.finish(&[], watch)
         });
         // Other hosts would wait half an hour for the exclusive lock of a killed process.
-        result.inspect_err(|_| drop(self.remove_stale_locks()))
+        result.inspect_err(|_| drop(self.remove_stale_locks()))?;
+        // Some versions of restic exit with 0 after the storage has denied the deletion.
+        let left = self.snapshot_ids(watch)?;
+        if left.iter().any(|it| snapshots.iter().any(|id| it.starts_with(id))) {
+            return Err(io::Error::other(
+                "the storage has kept them; if it is append-only, see `mesolith backup enable --help`",
+            ));
+        }
+        Ok(())
     }
 
     /// Removes the locks of this host's dead processes, and those that were not refreshed for 30 minutes.
     pub fn remove_stale_locks(&self) -> io::Result<()> {
         self.run_briefly(&["unlock"])
     }
+}
+
+pub(crate) fn is_locked(error: &io::Error) -> bool {
+    error.to_string().contains("already locked")
 }
 
 fn summary(output: &str) -> io::Result<Snapshot> {

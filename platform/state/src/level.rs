@@ -3,7 +3,32 @@
 use std::sync::Arc;
 
 use crate::people::Addresses;
-use crate::{Event, Rejection, ingress, namespaces, network, nodes, people};
+use crate::{Event, Rejection, backups, ingress, namespaces, network, nodes, people};
+
+impl backups::Event {
+    fn at_level_6(self) -> Result<Option<Self>, Rejection> {
+        Ok(Some(match self {
+            Self::CatalogCompared { .. }
+            | Self::RepositoryClaimed { .. }
+            | Self::RepositoryLost { .. } => {
+                return Ok(None);
+            }
+            Self::BackupsConfigured { mut policy, keeps_catalog } => {
+                let storage = std::mem::take(&mut Arc::make_mut(&mut policy).storage);
+                if storage.deletion != backups::Deletion::Shared {
+                    let cause = "append-only storage requires feature level 7; finish upgrading the masters";
+                    return Err(Rejection::Conflict(cause.into()));
+                }
+                Self::BackupsConfigured { policy, keeps_catalog }
+            }
+            Self::BackupTaken { number, mut backup } => {
+                Arc::make_mut(&mut backup).details = backups::Details::default();
+                Self::BackupTaken { number, backup }
+            }
+            other => other,
+        }))
+    }
+}
 
 impl Event {
     /// Returns what to record instead at feature level 6, which is what release 0.4.0 would have done.
@@ -46,6 +71,7 @@ impl Event {
                     "restoring a kept copy requires feature level 7; finish upgrading the masters";
                 return Err(Rejection::Conflict(cause.into()));
             }
+            Self::Backups(event) => return Ok(event.at_level_6()?.map(Self::Backups)),
             Self::Projects(_) => {
                 let cause =
                     "a project's record requires feature level 7; finish upgrading the masters";

@@ -281,6 +281,8 @@ bugs! {
     // backups and pushed images
     /// Snapshots are deleted before their expiry is committed.
     SnapshotDeletedUncommitted: "a listed backup is in the repository";
+    /// A cluster keeps writing to a repository that a restored copy has taken over.
+    DisplacedClusterWrites: "only its owner changes a repository";
     /// Blobs are deleted before the collection of their image is committed.
     BlobDeletedUncommitted: "a committed image keeps its blobs";
 }

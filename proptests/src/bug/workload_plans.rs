@@ -256,6 +256,12 @@ fn data_steps(bug: Bug) -> Option<Steps> {
             let change = crate::plan::BackupChange::Enable { location: 0 };
             vec![(SETTLE_MS, Action::ChangeBackups { change }), wait(40_000), wait(40_000)]
         }
+        Bug::DisplacedClusterWrites => {
+            use crate::plan::BackupChange::{Enable, Request, Usurp};
+            [(SETTLE_MS, Enable { location: 0 }), (10_000, Usurp), (0, Request), (10_000, Request)]
+                .map(|(after_ms, change)| (after_ms, Action::ChangeBackups { change }))
+                .into()
+        }
         Bug::BlobDeletedUncommitted => {
             vec![(1_000, Action::Administer { subject: Subject::Images }); 20]
         }

@@ -75,6 +75,11 @@ pub fn mismatch(
         "cluster" => state.is_restore_unconfirmed,
         "backup" if Some(problem.key()) == unverified => true,
         "group" if *problem.code == *Code::BACKUPS_OFF.name && has_unprotected => true,
+        "backup"
+            if platform.backups.loss().is_some() || platform.backups.displaced_by.is_some() =>
+        {
+            true
+        }
         "group" | "backup" => absent().next().is_some() || !platform.backups.failures.is_empty(),
         "certificate" => {
             platform.ingress.failures.contains_key(&problem.object)

@@ -13,6 +13,18 @@ pub enum BackupChange {
         /// Selects the repository.
         location: u8,
     },
+    /// Copies the repository under new ids, and continues with the copy.
+    Copy {
+        /// Selects the target.
+        location: u8,
+    },
+    /// Another program deletes the snapshot of a listed backup.
+    RemoveSnapshot {
+        /// Selects the backup.
+        pick: u8,
+    },
+    /// A restored copy of the cluster takes over the repository.
+    Usurp,
     /// Requests a backup of everything.
     Request,
     /// Restores the volumes of one service on their host.
@@ -40,12 +52,15 @@ impl Plan {
         let Some(first) = first.filter(|_| rng.chance(333)) else { return };
         for _ in 0..rng.between(4, 10) {
             let seconds = rng.between(1, 30) as u8;
-            let change = match rng.below(20) {
+            let change = match rng.below(24) {
                 0 => BackupChange::HangVerification,
                 1 | 2 => BackupChange::Enable { location: rng.below(2) as u8 },
                 3..7 => BackupChange::Fail { seconds },
                 7..11 => BackupChange::Stall { seconds },
                 11..15 => BackupChange::Restore,
+                20 => BackupChange::Copy { location: rng.below(3) as u8 },
+                21 | 22 => BackupChange::RemoveSnapshot { pick: seconds },
+                23 => BackupChange::Usurp,
                 _ => BackupChange::Request,
             };
             let at = rng.between(first as u64 + 1, self.steps.len() as u64) as usize;

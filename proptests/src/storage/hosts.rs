@@ -50,9 +50,9 @@ impl Hosts {
                     ) if env.now < repository.failing_until => {
                         AgentStatus::Failed("the storage is unavailable".into())
                     }
-                    (_, AgentOrder::Backup { .. }) => {
-                        AgentStatus::Done(Some(repository.store(&policy.repository)))
-                    }
+                    (_, AgentOrder::Backup { description, .. }) => AgentStatus::Done(Some(
+                        repository.store(&policy.repository, Some(description)),
+                    )),
                     (
                         _,
                         AgentOrder::Restore { snapshot, .. } | AgentOrder::Drill { snapshot, .. },

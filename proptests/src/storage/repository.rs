@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controllers::Adapter;
-use controllers::backups::{Assignments, Backups, Done, Order, Outcome, Reports, Snapshot, Task};
+use controllers::backups::{
+    Assignments, Backups, Description, Done, Order, Outcome, Reports, Snapshot, Task,
+};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use journal::runtime;
-use platform_state::backups::{self, Source};
+use platform_state::backups::{self, Listing, Source};
 use scheduler_core::volumes::units::units;
 use scheduler_core::{State, View};
+use statemachine::Time;
 
 use super::Storage;
 use crate::environment::Environment;
@@ -29,53 +32,142 @@ pub(super) struct Repository {
     pub(super) hangs_verification: bool,
     is_healed: bool,
     restores: u32,
+    /// The committed epoch of the cluster, and that of a copy which it knows to have taken over.
+    epoch: Time,
+    displaced_by: Option<Time>,
+    /// A task that changes the repository, and has started while the cluster knew of that copy.
+    trespass: Option<Task>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Stored {
     location: Arc<str>,
+    original: Option<Arc<str>>,
+    epoch: Time,
+    description: Option<Arc<Description>>,
     is_after_faults: bool,
     /// Once it is deleted, the number of restores of the masters before that.
     deleted_in: Option<u32>,
+    /// Whether another program has deleted it.
+    is_removed: bool,
+}
+
+impl Stored {
+    fn exists(&self) -> bool {
+        self.deleted_in.is_none() && !self.is_removed
+    }
+}
+
+fn snapshot(id: &Arc<str>) -> Snapshot {
+    Snapshot { id: id.clone(), bytes: 1, delay_ms: 0, allocated_bytes: Some(1) }
 }
 
 impl Repository {
     pub(super) fn observe(&mut self, env: &Environment) {
+        let state = &env.oracle.services.state().platform.backups;
         (self.is_healed, self.restores) = (env.healed, env.oracle.workloads.restores);
+        (self.epoch, self.displaced_by) = (state.epoch(), state.displaced_by);
         if env.healed {
             (self.failing_until, self.stalled_until) = (0, 0);
         }
     }
 
-    pub(super) fn store(&mut self, location: &Arc<str>) -> Snapshot {
+    fn insert(&mut self, stored: Stored) -> Snapshot {
         let id: Arc<str> = format!("{:08x}", self.snapshots.len()).into();
-        let stored = Stored {
+        self.snapshots.insert(id.clone(), stored);
+        snapshot(&id)
+    }
+
+    pub(super) fn store(
+        &mut self,
+        location: &Arc<str>,
+        description: Option<&Arc<Description>>,
+    ) -> Snapshot {
+        self.insert(Stored {
             location: location.clone(),
+            original: None,
+            epoch: description.map_or(self.epoch, |it| it.epoch),
+            description: description.cloned(),
             is_after_faults: self.is_healed,
             deleted_in: None,
+            is_removed: false,
+        })
+    }
+
+    fn at<'a>(&'a self, location: &'a str) -> impl Iterator<Item = (&'a Arc<str>, &'a Stored)> {
+        self.snapshots.iter().filter(move |(_, it)| *it.location == *location && it.exists())
+    }
+
+    /// Copies the snapshots that another location lacks under new ids, as `restic copy` does.
+    pub(super) fn copy(&mut self, from: &str, to: &Arc<str>) {
+        let first =
+            |(id, it): (&Arc<str>, &Stored)| it.original.clone().unwrap_or_else(|| id.clone());
+        let present: Vec<_> = self.at(to).map(first).collect();
+        let copies = self.at(from).map(|it| Stored {
+            location: to.clone(),
+            original: Some(first(it)),
+            ..it.1.clone()
+        });
+        for copy in copies.collect::<Vec<_>>() {
+            if !present.iter().any(|id| copy.original.as_ref() == Some(id)) {
+                self.insert(copy);
+            }
+        }
+    }
+
+    /// Deletes a snapshot behind the cluster's back.
+    pub(super) fn remove(&mut self, snapshot: &str) {
+        if let Some(stored) = self.snapshots.get_mut(snapshot) {
+            stored.is_removed = true;
+        }
+    }
+
+    /// Stores the journal of a restored copy of the cluster.
+    pub(super) fn usurp(&mut self, location: &Arc<str>, now: Time) {
+        let own = self.epoch;
+        self.epoch = now.max(own.max(self.list(location).owner).after_ms(1));
+        self.store(location, None);
+        self.epoch = own;
+    }
+
+    pub(super) fn list(&self, location: &str) -> Listing {
+        let describe = |(id, it): (&Arc<str>, &Stored)| {
+            let mut backup =
+                it.description.as_ref().map(|description| description.backup(snapshot(id)));
+            backup.iter_mut().for_each(|backup| backup.details.original.clone_from(&it.original));
+            backups::Stored {
+                id: id.clone(),
+                original: it.original.clone(),
+                epoch: it.epoch,
+                backup,
+            }
         };
-        self.snapshots.insert(id.clone(), stored);
-        Snapshot { id, bytes: 1, delay_ms: 0 }
+        let of_masters = self.at(location).filter(|(_, it)| it.description.is_none());
+        let owner = of_masters.map(|(_, it)| it.epoch).max().unwrap_or_default();
+        Listing { snapshots: self.at(location).map(describe).collect(), owner }
     }
 
     pub(super) fn has(&self, snapshot: &str) -> bool {
-        self.snapshots.get(snapshot).is_some_and(|stored| stored.deleted_in.is_none())
+        self.snapshots.get(snapshot).is_some_and(Stored::exists)
     }
 
     fn perform(&mut self, location: &Arc<str>, task: &Task, now: u64) -> Outcome {
         let fails = now < self.failing_until;
         let done = match task {
-            Task::Open => Done::Nothing,
-            Task::List | Task::Verify { .. } => Done::Verified(
-                self.snapshots.keys().filter(|id| self.has(id)).map(ToString::to_string).collect(),
-            ),
-            Task::StoreBlob(_) => Done::Blob(self.store(location)),
-            Task::StoreJournal => {
-                Done::Journal { keys: self.store(location), journal: self.store(location) }
-            }
+            Task::Open => Done::Opened { owner: self.list(location).owner },
+            Task::List | Task::Verify { .. } => Done::Listed(Arc::new(self.list(location))),
+            Task::StoreBlob(_) => Done::Blob(self.store(location, None)),
+            Task::StoreJournal => Done::Journal {
+                keys: self.store(location, None),
+                journal: self.store(location, None),
+            },
             Task::Delete(backups) => {
                 for backup in backups.iter().step_by(if fails { 2 } else { 1 }) {
-                    if let Some(stored) = self.snapshots.get_mut(&backup.snapshot) {
+                    if let Some(stored) = self
+                        .snapshots
+                        .get_mut(&backup.snapshot)
+                        .filter(|it| it.location == *location)
+                    {
                         stored.deleted_in.get_or_insert(self.restores);
                     }
                 }
@@ -85,8 +177,8 @@ impl Repository {
         if fails { Err("the storage is unavailable".into()) } else { Ok(done) }
     }
 
-    /// Checks that the catalog and the active restores name only stored snapshots. Restored masters do not know what the
-    /// lost ones have deleted.
+    /// Checks that the catalog and the active restores name only snapshots that the cluster has not deleted. Restored masters
+    /// do not know what the lost ones have deleted.
     pub(super) fn check(&self, state: &backups::State) -> Result<(), Violation> {
         let Some(policy) = &state.policy else { return Ok(()) };
         let stored = |id: &Arc<str>| {
@@ -103,6 +195,9 @@ impl Repository {
         });
         require(missing.is_none(), "a listed backup is in the repository", || {
             format!("snapshot {missing:?}")
+        })?;
+        require(self.trespass.is_none(), "only its owner changes a repository", || {
+            format!("{:?}", self.trespass)
         })
     }
 
@@ -121,6 +216,10 @@ impl Repository {
             return Some("the journal has no new backup".into());
         } else if !state.expired.is_empty() && !self.hangs_verification {
             return Some("expired snapshots are not deleted".into());
+        } else if !self.hangs_verification
+            && let Some(gone) = state.catalog.values().find(|it| !self.has(&it.snapshot))
+        {
+            return Some(format!("the deleted snapshot {} is listed", gone.snapshot));
         }
         let fresh = state.catalog.values().filter(|backup| is_fresh(backup));
         let saved: Vec<&str> =
@@ -174,6 +273,14 @@ impl Adapter<Backups> for BackupAdapter {
             let Order::Repository(policy, task) = order else {
                 return Err("no recovery is pending".into());
             };
+            {
+                let repository = &mut lock(&storage.0).repository;
+                let writes =
+                    matches!(task, Task::StoreBlob(_) | Task::StoreJournal | Task::Delete(_));
+                if writes && repository.displaced_by.is_some() {
+                    repository.trespass = Some(task.clone());
+                }
+            }
             delay(&storage).await;
             if matches!(task, Task::Verify { .. }) && lock(&storage.0).repository.hangs_verification
             {

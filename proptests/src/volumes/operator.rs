@@ -28,7 +28,13 @@ pub(super) fn back_up(site: &mut Site) {
         let snapshot: Arc<str> = site.ledger.snapshots.len().to_string().into();
         site.ledger.snapshots.insert(snapshot.clone(), host.volumes.clone());
         let (at, content) = (site.harness.host.world.now, Content::Volumes(unit.protected(agent)));
-        let backup = Arc::new(Backup { at, snapshot, bytes: 1, content });
+        let backup = Arc::new(Backup {
+            at,
+            snapshot,
+            bytes: 1,
+            content,
+            details: platform_state::backups::Details::default(),
+        });
         site.request(Command::RecordBackup { backup }).expect("a backup is recorded");
     }
 }

@@ -61,3 +61,30 @@ fn a_verification_that_hangs_after_a_success_becomes_overdue() {
             .any(|line| line.contains("ConditionOpened") && line.contains("(verification)"))
     );
 }
+
+#[test]
+fn a_copied_repository_restores_and_a_deleted_snapshot_leaves_the_catalog() {
+    let trace = trace(&[
+        (10_000, backups(BackupChange::Copy { location: 1 })),
+        (0, backups(BackupChange::Restore)),
+        (10_000, backups(BackupChange::RemoveSnapshot { pick: 0 })),
+        (0, backups(BackupChange::Request)),
+    ]);
+    assert!(trace.matches("CatalogCompared").count() >= 2 && !trace.contains("no such snapshot"));
+}
+
+#[test]
+fn a_cluster_stops_writing_after_a_takeover_and_takes_its_repository_back() {
+    let trace = trace(&[
+        (10_000, backups(BackupChange::Usurp)),
+        (0, backups(BackupChange::Request)),
+        (10_000, backups(BackupChange::Request)),
+    ]);
+    let (_, after) = trace.split_once("RepositoryLost").expect("it notices the takeover");
+    let (displaced, _) =
+        after.split_once("RepositoryClaimed").expect("it takes the repository back");
+    assert!(
+        displaced.contains("BackupFailed") && !displaced.contains("BackupTaken"),
+        "{displaced}"
+    );
+}

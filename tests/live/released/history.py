@@ -61,12 +61,17 @@ def check(hosts: Hosts, recorded: dict) -> None:
 def check_repository(mesolith: str, fixture: Path, recorded: dict) -> None:
     """A new host restores the cluster and its volumes from the repository alone."""
     with Hosts(mesolith, 1) as hosts:
-        [host] = hosts
         cli("tar", "-xf", fixture, "-C", hosts.directory, "repository")
-        (hosts.directory / "key").write_text(recorded["key"])
-        host.init(f"--restore={hosts.directory}/repository", f"--key-file={hosts.directory}/key", "--rehearsal")
-        wait("the volumes", lambda: "all volumes are restored" in host.log())
-        rows = {file.read_text() for file in host.work_dir.glob("agent/volumes/roles/team/*/rows")}
-        assert rows == {"seed\norder\n", "seed\n1\n2\n"}, rows
+        rehearse(hosts, hosts.directory / "repository", recorded["key"])
         known = {backup["snapshot"] for backup in get(hosts, "/api/backups")["backups"]}
         assert recorded["backups"][0]["snapshot"] in known, known
+
+
+def rehearse(hosts: Hosts, repository: Path, key: str) -> None:
+    """Restores the fixture's cluster, and checks its volumes."""
+    [host] = hosts
+    (hosts.directory / "key").write_text(key)
+    host.init(f"--restore={repository}", f"--key-file={hosts.directory}/key", "--rehearsal")
+    wait("the volumes", lambda: "all volumes are restored" in host.log())
+    rows = {file.read_text() for file in host.work_dir.glob("agent/volumes/roles/team/*/rows")}
+    assert rows == {"seed\norder\n", "seed\n1\n2\n"}, rows

@@ -22,7 +22,7 @@ use crate::frontends::http::call::{Call, serve};
 use crate::frontends::http::leader;
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
-use crate::service::backups::{overview, settings};
+use crate::service::backups::{overview, presence, settings};
 use crate::service::master::Master;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
@@ -69,14 +69,19 @@ fn authorized(call: &Call<'_>, selection: &Selection) -> Result<String, ApiError
 async fn show(call: &Call<'_>) -> Result<Overview, ApiError> {
     leader::readable(call.master, &call.parts.uri).await?;
     let path = canonical(call.query("path").as_deref())?;
-    call.read(move |master, context| overview::describe(master, context, &path)).await
+    let mut overview =
+        call.read(move |master, context| overview::describe(master, context, &path)).await?;
+    if call.query("stored").is_some_and(|it| it != "false") {
+        presence::retain_stored(call.master, &mut overview).await;
+    }
+    Ok(overview)
 }
 
 async fn enable(call: &Call<'_>, settings: &Settings) -> Result<(), ApiError> {
-    let policy = settings::prepare(call.master, call.term()?, settings)
+    let command = settings::prepare(call.master, call.term()?, settings)
         .await
         .map_err(ApiError::BadRequest)?;
-    call.commit(Command::ConfigureBackups { policy: Arc::new(policy), is_copy: false }.into()).await
+    call.commit(command.into()).await
 }
 
 async fn disable(call: &Call<'_>) -> Result<(), ApiError> {
@@ -148,11 +153,7 @@ fn check_request(context: Context<'_>, path: &str) -> Result<(), ApiError> {
             .state
             .platform
             .backups
-            .check_allowance(
-                path,
-                context.view.now,
-                context.state.platform.failover.daily_backups(path),
-            )
+            .check_allowance(path, context.view.now)
             .map_err(ApiError::Conflict)?;
     }
     Ok(())

@@ -10,7 +10,8 @@ use statemachine::resources::Resource;
 use statemachine::{AgentId, Session};
 
 use super::repository::snapshot_of;
-use super::settings;
+use super::settings::{self, Repositories};
+use super::tags;
 use crate::service::feed;
 use crate::service::master::Master;
 use crate::sessions::token;
@@ -36,13 +37,12 @@ pub(super) fn statuses(master: &Master) -> BTreeMap<AgentId, BTreeMap<String, Ag
 /// Builds the agents' messages. It omits an order whose secrets cannot be decrypted, which the next round fails.
 pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> feed::Assignments {
     let Assignments { policy, orders, host_paths, progress, stalled } = assignments;
-    let repository =
-        policy.and_then(|policy| Some(settings::repositories(master, &policy).ok()?.volumes));
+    let repositories = policy.and_then(|policy| settings::repositories(master, &policy).ok());
     let mut rendered = feed::Assignments { term, orders: BTreeMap::new(), progress, stalled };
     for (agent, orders) in orders {
         let messages = orders
             .into_iter()
-            .filter_map(|(name, order)| Some((name, message(order, repository.clone())?)));
+            .filter_map(|(name, order)| Some((name, message(order, repositories.as_ref())?)));
         rendered.orders.entry(agent).or_default().extend(messages);
     }
     for order in rendered.orders.values_mut().flat_map(|orders| orders.values_mut()) {
@@ -62,11 +62,14 @@ fn add_host_paths(order: &mut Order, paths: &BTreeMap<String, Arc<str>>) {
     }
 }
 
-fn message(order: AgentOrder, repository: Option<Repository>) -> Option<Order> {
+fn message(order: AgentOrder, repositories: Option<&Repositories>) -> Option<Order> {
+    let repository = repositories.map(|it| it.volumes.clone());
     let named = |volumes: Vec<Resource>| volumes.iter().filter_map(volume_of).collect();
     Some(match order {
-        AgentOrder::Backup { volumes, dumps } => {
-            Order::Backup { volumes: named(volumes), dumps, repository: repository? }
+        AgentOrder::Backup { volumes, dumps, description } => {
+            let mut repository = repository?;
+            repository.tags = tags::write(&description, &repositories?.key);
+            Order::Backup { volumes: named(volumes), dumps, repository }
         }
         AgentOrder::Serve { arrival, volumes, session } => {
             Order::Serve { volumes: named(volumes), ticket: ticket(session, &arrival) }
@@ -118,8 +121,11 @@ fn extraction(
     mut repository: Repository,
 ) -> Order {
     repository.is_read_only = true;
-    let snapshot =
-        restic::Snapshot { id: snapshot.id.to_string(), bytes: snapshot.bytes, delay_ms: 0 };
+    let snapshot = restic::Snapshot {
+        id: snapshot.id.to_string(),
+        bytes: snapshot.bytes,
+        ..restic::Snapshot::default()
+    };
     Order::Restore { arrival, volumes, snapshot, repository }
 }
 

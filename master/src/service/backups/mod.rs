@@ -3,10 +3,12 @@
 mod agents;
 pub(super) mod blobs;
 pub(crate) mod overview;
+pub(crate) mod presence;
 pub(crate) mod recovery;
 mod repository;
 pub(crate) mod settings;
 pub(crate) mod stale_locks;
+mod tags;
 mod worker;
 
 use std::sync::Arc;

@@ -2,7 +2,9 @@
 
 use backup::api::{self, Overview, Subject};
 use controllers::conditions::Overdue;
-use platform_state::backups::{CLUSTER, Phase, REPOSITORY, Source, State, Transfer, Volume};
+use platform_state::backups::{
+    CLUSTER, Deletion, Phase, REPOSITORY, Source, State, Transfer, Volume,
+};
 use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
@@ -61,7 +63,7 @@ impl Subjects<'_> {
             name,
             last_ms: last.map(|it| it.0),
             is_overdue: rule.cause(id, last).is_some(),
-            failed_ms: failure.map(|it| it.at.0),
+            failed_ms: failure.as_ref().map(|it| it.at.0),
             failure: failure.map(|it| it.cause.to_string()),
             progress: self.assignments.progress.get(id).cloned(),
             ..Subject::default()
@@ -191,6 +193,9 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         repository: policy
             .filter(|_| is_administrator(context.permissions))
             .map(|it| it.repository.to_string()),
+        is_append_only: policy.is_some_and(|it| it.storage.deletion != Deletion::Shared),
+        is_pruned_externally: policy.is_some_and(|it| it.storage.deletion == Deletion::External),
+        is_storage_unreadable: false,
         interval_ms: policy.map_or(0, |it| it.interval_ms),
         retention_ms: policy.map_or(0, |it| it.retention_ms),
         subjects: subjects(master, (context.state, context.view), |it| {

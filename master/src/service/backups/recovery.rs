@@ -9,8 +9,9 @@ use backup::api::{RECOVERY_FILE, Recovery};
 use controllers::backups::Done;
 use pki::{Leaf, NodeDir};
 use platform_state::backups::Policy;
+use statemachine::Time;
 
-use super::settings;
+use super::{settings, tags};
 use crate::service::master::Master;
 
 fn file(master: &Master) -> Option<PathBuf> {
@@ -37,11 +38,19 @@ pub(crate) fn is_rehearsal(master: &Master) -> bool {
 pub(super) async fn prepare(master: &Master, term: u64) -> io::Result<Done> {
     let (file, dir) =
         file(master).zip(master.config.options.node_dir.as_ref()).ok_or(io::ErrorKind::NotFound)?;
-    let Recovery { settings, is_rehearsal } = serde_json::from_slice(&fs::read(&file)?)?;
-    let (policy, _) = settings::seal(master, term, &settings).await.map_err(io::Error::other)?;
+    let Recovery { settings, is_rehearsal, at_ms, snapshots } =
+        serde_json::from_slice(&fs::read(&file)?)?;
+    let (policy, secrets) =
+        settings::seal(master, term, &settings).await.map_err(io::Error::other)?;
     let own = Leaf::from_pem(&NodeDir::new(dir).certificate().map_err(io::Error::other)?)
         .ok_or(io::ErrorKind::InvalidData)?;
-    Ok(Done::Recovery { policy: Arc::new(Policy { is_rehearsal, ..policy }), node_key: own.key })
+    Ok(Done::Recovery {
+        policy: Arc::new(Policy { is_rehearsal, ..policy }),
+        node_key: own.key,
+        listing: snapshots
+            .map(|[cluster, volumes]| Arc::new(tags::listing(&cluster, &volumes, &secrets.key))),
+        until: Time(at_ms.unwrap_or(u64::MAX)),
+    })
 }
 
 /// Deletes the file. Blocks.

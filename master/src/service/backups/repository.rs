@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter};
+use std::sync::Arc;
 
 use backup::api::Keys;
+use backup::listing::Listed;
 use backup::program::Watch;
 use backup::restic::{self, JOURNAL, KEYS, Repository};
 use controllers::backups::{Done, Snapshot, Task};
 use journal::BackupScope;
+use pki::NodeDir;
 use platform_state::backups::Policy;
 use tokio::runtime::Handle;
 
-use super::blobs;
 use super::settings::{self, Repositories};
+use super::{blobs, tags};
 use crate::service::master::Master;
 use crate::service::nodes::authority;
 
@@ -22,28 +25,35 @@ pub(super) fn perform(
     task: &Task,
     watch: Watch<'_>,
 ) -> io::Result<Done> {
-    let Repositories { cluster, volumes } =
+    let Repositories { mut cluster, volumes, pruning, key } =
         settings::repositories(master, policy).map_err(io::Error::other)?;
+    cluster.tags = {
+        let machines = master.committed.machines();
+        tags::of_writer(
+            &machines.cluster.state.cluster.id,
+            machines.scheduler.platform.backups.epoch(),
+        )
+    };
     match task {
-        Task::Open => cluster.open()?,
+        Task::Open => Ok(Done::Opened { owner: tags::owner(&list(&cluster, watch)?) }),
         Task::StoreBlob(blob) => {
-            return Ok(Done::Blob(snapshot_of(blobs::store(master, &cluster, blob, watch)?)));
+            Ok(Done::Blob(snapshot_of(blobs::store(master, &cluster, blob, watch)?)))
         }
-        Task::StoreJournal => return store_journal(master, &cluster, watch),
+        Task::StoreJournal => store_journal(master, &cluster, watch),
         Task::List | Task::Verify { .. } => {
             cluster.open()?;
             if let Task::Verify { part, parts } = task {
                 cluster.verify((*part, *parts), watch)?;
                 volumes.verify((*part, *parts), watch)?;
             }
-            let mut stored = BTreeSet::new();
-            stored.extend(cluster.snapshot_ids(watch)?);
-            stored.extend(volumes.snapshot_ids(watch)?);
-            return Ok(Done::Verified(stored));
+            let listing =
+                tags::listing(&cluster.snapshots(watch)?, &volumes.snapshots(watch)?, &key);
+            Ok(Done::Listed(Arc::new(listing)))
         }
         Task::Delete(backups) => {
             // No backup runs now, so none needs these as its parent.
             let bases = volumes.base_ids(watch)?;
+            let [cluster, volumes] = pruning.unwrap_or([cluster, volumes]);
             for (repository, has_volumes) in [(volumes, true), (cluster, false)] {
                 let own =
                     backups.iter().filter(|backup| backup.volumes().is_empty() != has_volumes);
@@ -51,9 +61,14 @@ pub(super) fn perform(
                 let ids: Vec<_> = own.map(|backup| &*backup.snapshot).chain(bases).collect();
                 repository.forget(&ids, watch)?;
             }
+            Ok(Done::Nothing)
         }
     }
-    Ok(Done::Nothing)
+}
+
+/// Lists the snapshots, and fails quickly unless the storage responds.
+pub(super) fn list(repository: &Repository, watch: Watch<'_>) -> io::Result<Vec<Listed>> {
+    repository.open().and_then(|()| repository.snapshots(watch))
 }
 
 /// Reads the keys after the journal and stores them before it, so that the latest keys open every journal.
@@ -65,7 +80,10 @@ fn store_journal(master: &Master, repository: &Repository, watch: Watch<'_>) -> 
     };
     let mut source = Some(open()?);
     let authority = authority::for_backup(master)?.map(serde_json::to_value).transpose()?;
-    let keys = Keys { keyring: master.keyring.export(&BTreeSet::new()).to_string(), authority };
+    let masters =
+        master.config.options.node_dir.as_ref().and_then(|dir| NodeDir::new(dir).masters().ok());
+    let keyring = master.keyring.export(&BTreeSet::new()).to_string();
+    let keys = Keys { keyring, authority, masters: masters.unwrap_or_default() };
     let keys = repository
         .backup_stream(KEYS, watch, |writer| Ok(serde_json::to_writer(writer, &keys)?))?;
     let journal = repository.backup_stream(JOURNAL, watch, |writer| {
@@ -75,5 +93,6 @@ fn store_journal(master: &Master, repository: &Repository, watch: Watch<'_>) -> 
 }
 
 pub(super) fn snapshot_of(stored: restic::Snapshot) -> Snapshot {
-    Snapshot { id: stored.id.into(), bytes: stored.bytes, delay_ms: stored.delay_ms }
+    let restic::Snapshot { id, bytes, delay_ms, allocated_bytes } = stored;
+    Snapshot { id: id.into(), bytes, delay_ms, allocated_bytes }
 }

@@ -3,12 +3,18 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::thread;
 
-use backup::api::{Keys, Settings};
+use backup::api::{Keys, Pruning, Settings};
 use backup::credentials::{is_accepted, is_credential};
+use backup::listing::Listed;
 use backup::restic::{KEYS, Repository, Secrets, check_location};
-use platform_state::backups::{Policy, SECRETS_CONTEXT, State};
+use platform_state::backups::{
+    Command, Comparison, Deletion, Listing, Policy, SECRETS_CONTEXT, State, Storage,
+};
+use statemachine::cluster::FeatureLevel;
 
+use super::tags;
 use crate::service::keys;
 use crate::service::master::Master;
 
@@ -19,6 +25,10 @@ const KEY_CHARS_MIN: usize = 20;
 pub(super) struct Repositories {
     pub(super) cluster: Repository,
     pub(super) volumes: Repository,
+    /// The same two with the credentials that delete from append-only storage.
+    pub(super) pruning: Option<[Repository; 2]>,
+    /// The recovery key.
+    pub(super) key: String,
 }
 
 fn secrets(master: &Master, policy: &Policy) -> Result<Secrets, String> {
@@ -34,10 +44,14 @@ fn secrets(master: &Master, policy: &Policy) -> Result<Secrets, String> {
 
 impl Repositories {
     fn at(location: &str, secrets: &Secrets) -> Self {
-        Self {
-            cluster: Repository::of_cluster(location, secrets),
-            volumes: Repository::of_volumes(location, secrets),
-        }
+        let both = |location: &str, secrets: &Secrets| {
+            [Repository::of_cluster(location, secrets), Repository::of_volumes(location, secrets)]
+        };
+        let [cluster, volumes] = both(location, secrets);
+        let pruning = secrets.pruning.clone().map(|Pruning { repository, environment }| {
+            both(&repository, &Secrets { environment, ..secrets.clone() })
+        });
+        Self { cluster, volumes, pruning, key: secrets.key.clone() }
     }
 }
 
@@ -72,7 +86,12 @@ pub(super) async fn seal(
     };
     let given = needed(settings.environment.clone());
     let environment = if given.is_empty() { needed(known.environment) } else { given };
-    let secrets = Secrets { key: settings.key.clone().unwrap_or(known.key), environment };
+    let repository = settings.repository.trim_end_matches('/');
+    // The location for pruning must never outlast its repository: a restored copy would delete from the original.
+    let storage = stored.as_ref().filter(|it| *it.repository == *repository).map(|it| it.storage);
+    let (deletion, pruning) =
+        deletion(settings, storage.map(|it| (it.deletion, known.pruning)).unwrap_or_default())?;
+    let secrets = Secrets { key: settings.key.clone().unwrap_or(known.key), environment, pruning };
     if secrets.key.chars().count() < KEY_CHARS_MIN {
         return Err(format!("a recovery key of at least {KEY_CHARS_MIN} characters is required"));
     } else if let Some(name) = settings.environment.keys().find(|name| !is_accepted(name)) {
@@ -86,7 +105,7 @@ pub(super) async fn seal(
     )
     .await;
     let policy = Policy {
-        repository: settings.repository.trim_end_matches('/').into(),
+        repository: repository.into(),
         secrets: sealed.map_err(|error| error.to_string())?,
         interval_ms: settings
             .interval_ms
@@ -98,41 +117,113 @@ pub(super) async fn seal(
             .unwrap_or(RETENTION_MS),
         is_paused: false,
         is_rehearsal: false,
+        storage: Storage { deletion, ..storage.unwrap_or_default() },
     };
     Ok((policy, secrets))
 }
 
-/// Returns the policy for some settings, once its repositories exist and are this cluster's.
+/// Returns what is to delete expired backups, given what has done that so far.
+fn deletion(
+    settings: &Settings,
+    stored: (Deletion, Option<Pruning>),
+) -> Result<(Deletion, Option<Pruning>), String> {
+    match (settings.append_only, &settings.pruning) {
+        (Some(false), Some(_)) => {
+            Err("separate credentials for pruning need append-only storage".into())
+        }
+        (_, Some(pruning)) => {
+            check_location(&pruning.repository)?;
+            if let Some(name) =
+                pruning.environment.keys().find(|it| !is_credential(&pruning.repository, it))
+            {
+                return Err(format!(
+                    "{name:?} is not one of restic's variables for the location for pruning"
+                ));
+            }
+            Ok((Deletion::Separate, Some(pruning.clone())))
+        }
+        (Some(true), None) => Ok((Deletion::External, None)),
+        (Some(false), None) => Ok((Deletion::Shared, None)),
+        (None, None) => Ok(stored),
+    }
+}
+
+/// Returns the command that applies some settings, once their repositories exist and are this cluster's.
 pub(crate) async fn prepare(
     master: &Arc<Master>,
     term: u64,
     settings: &Settings,
-) -> Result<Policy, String> {
+) -> Result<Command, String> {
     if super::recovery::is_rehearsal(master) {
         return Err("this cluster is a rehearsal, which takes no backups".into());
     }
-    let (policy, secrets) = seal(master, term, settings).await?;
+    let (mut policy, secrets) = seal(master, term, settings).await?;
     policy.check()?;
-    let (Repositories { cluster, volumes }, own) =
+    let (before, has_level_7) = {
+        let machines = master.committed.machines();
+        let level = machines.cluster.state.cluster.feature_level;
+        (machines.scheduler.platform.backups.clone(), level >= FeatureLevel::CONDITIONS)
+    };
+    let (repositories, own) =
         (Repositories::at(&policy.repository, &secrets), master.keyring.ids());
-    let creation = tokio::task::spawn_blocking(move || {
-        if !cluster.create()? {
+    let is_probed = settings.append_only == Some(true) || settings.pruning.is_some();
+    let is_own = move |keys: &Keys| {
+        keyring::ids_in(&keys.keyring).ok().is_none_or(|it| !it.is_disjoint(&own))
+    };
+    let opening = tokio::task::spawn_blocking(move || repositories.prepare(is_own, is_probed));
+    let opened = opening.await.unwrap_or_else(|error| Err(error.into()));
+    let (format, listing) =
+        opened.map_err(|error| format!("cannot use the repository: {error}"))?;
+    policy.storage.format = format;
+    let policy = Arc::new(policy);
+    if !has_level_7 {
+        return Ok(Command::ConfigureBackups { policy, is_copy: before.is_contained_in(&listing) });
+    }
+    let comparison = Comparison {
+        listing: Arc::new(listing),
+        through: before.latest_number(),
+        adopts_before: master.now(),
+        restored_at: None,
+    };
+    Ok(Command::AttachRepository { policy, comparison, takes_over: settings.take_over })
+}
+
+impl Repositories {
+    /// Creates those that do not exist, and returns their format and content. Blocks.
+    fn prepare(
+        &self,
+        is_own: impl FnOnce(&Keys) -> bool,
+        is_probed: bool,
+    ) -> io::Result<(u32, Listing)> {
+        let list = |repository: &Repository, is_new: bool| -> io::Result<Vec<Listed>> {
+            if is_new { Ok(Vec::new()) } else { repository.snapshots(&mut || Ok(())) }
+        };
+        // With a wrong key, this fails before the other is created.
+        let is_new = self.cluster.create()?;
+        thread::scope(|scope| {
+            let volumes = thread::Builder::new().spawn_scoped(scope, || {
+                let snapshots = list(&self.volumes, self.volumes.create()?)?;
+                Ok::<_, io::Error>((self.volumes.format()?, snapshots))
+            })?;
+            let cluster = list(&self.cluster, is_new)?;
+            let keys = || {
+                self.cluster.dump(KEYS, None, |it| {
+                    Ok(serde_json::from_reader::<_, Keys>(io::BufReader::new(it))?)
+                })
+            };
             // A restore takes the latest journal, so two clusters must not share a repository.
-            let stored = cluster.dump(KEYS, None, |it| {
-                Ok(serde_json::from_reader::<_, Keys>(io::BufReader::new(it))?)
-            });
-            if stored
-                .ok()
-                .and_then(|it| keyring::ids_in(&it.keyring).ok())
-                .is_some_and(|it| it.is_disjoint(&own))
-            {
+            if !cluster.is_empty() && keys().is_ok_and(|keys| !is_own(&keys)) {
                 return Err(io::Error::other(
                     "it has the backups of another cluster; choose another, or use `mesolith init --restore`",
                 ));
             }
-        }
-        volumes.create()
-    });
-    let created = creation.await.unwrap_or_else(|error| Err(error.into()));
-    created.map(|_| policy).map_err(|error| format!("cannot use the repository: {error}"))
+            if is_probed {
+                self.cluster
+                    .check_append_only(self.pruning.as_ref().map(|[cluster, _]| cluster))?;
+            }
+            let (format, volumes) =
+                volumes.join().map_err(|_| io::Error::other("a thread has panicked"))??;
+            Ok((format, tags::listing(&cluster, &volumes, &self.key)))
+        })
+    }
 }

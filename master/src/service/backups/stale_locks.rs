@@ -21,8 +21,11 @@ pub(crate) fn spawn_removal(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         for _ in 0..ATTEMPTS {
             tokio::time::sleep(PAUSE).await;
-            let is_deleting =
-                !master.committed.machines().scheduler.platform.backups.expired.is_empty();
+            let is_deleting = {
+                let machines = master.committed.machines();
+                let state = &machines.scheduler.platform.backups;
+                !state.expired.is_empty() && state.displaced_by.is_none()
+            };
             if is_deleting && !recovery::is_rehearsal(&master) {
                 let master = master.clone();
                 match worker::run(move |_| unlock(&master)).await {
@@ -39,7 +42,7 @@ pub(crate) fn spawn_removal(master: Arc<Master>) -> AbortOnDropHandle<()> {
 fn unlock(master: &Master) -> io::Result<()> {
     let policy = master.committed.machines().scheduler.platform.backups.policy.clone();
     let Some(policy) = policy else { return Ok(()) };
-    let Repositories { cluster, volumes } =
+    let Repositories { cluster, volumes, .. } =
         settings::repositories(master, &policy).map_err(io::Error::other)?;
     volumes.remove_stale_locks().and(cluster.remove_stale_locks())
 }

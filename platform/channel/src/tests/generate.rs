@@ -179,6 +179,7 @@ impl Generator {
             password: self.text(),
             environment: self.map(Self::text),
             is_read_only: self.flag(),
+            tags: Vec::new(),
             cache: None,
         };
         match self.below(6) {
@@ -211,7 +212,12 @@ impl Generator {
     }
 
     fn snapshot(&mut self) -> Snapshot {
-        Snapshot { id: self.text(), bytes: self.long(), delay_ms: self.long() }
+        Snapshot {
+            id: self.text(),
+            bytes: self.long(),
+            delay_ms: self.long(),
+            allocated_bytes: None,
+        }
     }
 
     pub(super) fn lease_order(&mut self) -> task_lease::Order {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
 
-use super::{Backup, Event, Failure, Phase, Policy, State, Transfer, Volume};
+use super::{Backup, Comparison, Event, Failure, Phase, Policy, State, Transfer, Volume};
 use crate::Rejection;
 
 const INTERVAL_MIN_MS: u64 = 60_000;
@@ -16,6 +16,14 @@ named! {
     pub enum Command {
         /// Sets the policy. Another repository starts with an empty catalog, unless it `is_copy` of the previous one.
         ConfigureBackups { policy: Arc<Policy>, is_copy: bool },
+        /// Sets the policy, and keeps those backups in the catalog that its repository has. It needs feature level 7.
+        AttachRepository { policy: Arc<Policy>, comparison: Comparison, takes_over: bool },
+        /// Makes the catalog match the repository.
+        CompareCatalog { comparison: Comparison },
+        /// Makes this cluster the repository's owner, after the one with this epoch.
+        ClaimRepository { owner: Time },
+        /// Records that this cluster has lost the repository, if its owner has a later epoch.
+        RecordOwner { owner: Time },
         /// Asks for new backups of the volumes under a path. The empty path includes the cluster.
         RequestBackup { path: Arc<str> },
         /// Records nothing, and is rejected unless the policy has this repository. It guards the results that follow it.
@@ -54,6 +62,17 @@ pub(crate) fn decide(
                 state.policy.as_ref().is_some_and(|it| it.repository == policy.repository);
             Event::BackupsConfigured { policy: policy.clone(), keeps_catalog: is_same || *is_copy }
         }
+        Command::AttachRepository { policy, comparison, takes_over } => {
+            return state.attach(now, (policy, comparison), *takes_over);
+        }
+        Command::CompareCatalog { comparison } => {
+            // Another owner expires backups, so their absence is no loss.
+            let is_expected =
+                comparison.listing.owner > state.epoch() && comparison.restored_at.is_none();
+            return Ok(Vec::from_iter(state.compare(now, comparison, is_expected)));
+        }
+        Command::ClaimRepository { owner } => state.claim(now, *owner),
+        Command::RecordOwner { owner } => return Ok(Vec::from_iter(state.notice(*owner))),
         Command::RequestBackup { path } => {
             let cause = match &state.policy {
                 Some(policy) if policy.is_rehearsal => "a rehearsal takes no backups",
@@ -73,7 +92,13 @@ pub(crate) fn decide(
                 .ok_or_else(|| Rejection::Conflict("the repository has changed".into()));
         }
         Command::RecordBackup { backup } => {
-            if state.catalog.values().any(|it| it.snapshot == backup.snapshot) {
+            // A comparison can have found it under its full id.
+            let is_same = |it: &Backup| {
+                it.snapshot == backup.snapshot
+                    || it.details.allocated_bytes.is_some()
+                        && it.snapshot.starts_with(&*backup.snapshot)
+            };
+            if state.catalog.values().any(|it| is_same(it)) {
                 return Ok(Vec::new());
             }
             Event::BackupTaken { number: state.latest + 1, backup: backup.clone() }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Time};
 
+use super::ownership::EPOCHS_MAX;
 use super::{
-    Backup, CLUSTER, Content, DELETION, Failure, Phase, Policy, REPOSITORY, Source, State,
-    Transfer, Volume,
+    Backup, CLUSTER, Content, DELETION, Differences, Failure, Phase, Policy, REPOSITORY, Source,
+    State, Transfer, Volume,
 };
 use crate::Facts;
 
@@ -27,6 +28,9 @@ named! {
         BackupsVerified { at: Time, expired: Vec<u64> },
         BackupsExpired { numbers: Vec<u64> },
         BackupsDeleted { numbers: Vec<u64> },
+        CatalogCompared { differences: Arc<Differences> },
+        RepositoryClaimed { epoch: Time },
+        RepositoryLost { epoch: Time },
         TransferStarted { number: u64, transfer: Arc<Transfer> },
         TransferAdvanced { number: u64, phase: Phase },
         FormerCopyReleased { agent: AgentId },
@@ -39,7 +43,9 @@ impl State {
             Event::BackupsConfigured { policy, keeps_catalog } => {
                 self.policy = Some(policy.clone());
                 self.failures.clear();
+                self.accept_losses();
                 if !keeps_catalog {
+                    self.missing.clear();
                     self.catalog.clear();
                     self.expired.clear();
                 }
@@ -83,6 +89,14 @@ impl State {
                     self.expired.remove(number);
                 }
             }
+            Event::CatalogCompared { differences } => self.apply_differences(at, differences),
+            Event::RepositoryClaimed { epoch } => {
+                self.epochs.push(*epoch);
+                self.epochs.drain(..self.epochs.len().saturating_sub(EPOCHS_MAX));
+                self.displaced_by = None;
+                self.failures.remove(CLUSTER);
+            }
+            Event::RepositoryLost { epoch } => self.displaced_by = Some(*epoch),
             Event::TransferStarted { number, transfer } => {
                 let ended = self.transfers.iter().rev().filter(|(_, it)| !it.phase.is_active());
                 for old in ended.skip(ENDED_MAX).map(|(it, _)| *it).collect::<Vec<_>>() {
@@ -130,6 +144,15 @@ impl Event {
             Self::BackupsVerified { expired, .. } => vec![("expired", expired.len().to_string())],
             Self::BackupsExpired { numbers } | Self::BackupsDeleted { numbers } => {
                 vec![("backups", numbers.len().to_string())]
+            }
+            Self::CatalogCompared { differences } => vec![
+                ("located", differences.located.len().to_string()),
+                ("found", differences.found.len().to_string()),
+                ("missing", differences.missing.len().to_string()),
+                ("dropped", differences.dropped.len().to_string()),
+            ],
+            Self::RepositoryClaimed { epoch } | Self::RepositoryLost { epoch } => {
+                vec![("epoch", epoch.0.to_string())]
             }
             Self::TransferStarted { number, transfer } => {
                 let source = match &transfer.source {

@@ -2,8 +2,10 @@
 //!
 //! Agents and restic copy the data. This state records what exists, and which agent may use it.
 
+mod comparison;
 mod decide;
 mod event;
+mod ownership;
 mod retention;
 #[cfg(test)]
 mod tests;
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
+pub use self::comparison::{Comparison, Differences, Listing, Missing, Stored};
 pub use self::decide::Command;
 pub(crate) use self::decide::decide;
 pub use self::event::Event;
@@ -44,6 +47,15 @@ pub struct State {
     /// The backups that have left the catalog, until their snapshots are deleted.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub expired: OrdMap<u64, Arc<Backup>>,
+    /// The backups whose snapshots the repository lacks.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub missing: OrdMap<u64, Missing>,
+    /// The times at which this cluster claimed a repository, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    epochs: Vec<Time>,
+    /// The epoch of another copy of this cluster, which has claimed the repository since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub displaced_by: Option<Time>,
     /// The time of the latest request for each path. The empty path stands for everything.
     pub requests: OrdMap<Arc<str>, Time>,
     /// The latest failure since a success, by the [key](Volume::key) of a volume, [`CLUSTER`], [`REPOSITORY`] or [`DELETION`].
@@ -67,6 +79,33 @@ pub struct Policy {
     pub is_paused: bool,
     /// Whether this cluster is a trial restore of another, whose repository it only reads.
     pub is_rehearsal: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub storage: Storage,
+}
+
+/// What is known about the repository's storage. It needs feature level 7.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Storage {
+    /// The version of restic's format, or 0 if it is unknown.
+    pub format: u32,
+    pub deletion: Deletion,
+}
+
+/// What deletes the snapshots of expired backups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deletion {
+    /// The leader, with the credentials that agents have too.
+    #[default]
+    Shared,
+    /// The leader, with credentials of its own. The storage is append-only for agents.
+    Separate,
+    /// Another program, if any. The storage is append-only for the whole cluster.
+    External,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// One snapshot of restic.
@@ -77,6 +116,26 @@ pub struct Backup {
     pub snapshot: Arc<str>,
     pub bytes: u64,
     pub content: Content,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub details: Details,
+}
+
+/// What a backup records from feature level 7 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Details {
+    /// Whether it has volumes, and no request has caused it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_scheduled: bool,
+    /// The disk space that its volumes occupied. A snapshot without it does not describe itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allocated_bytes: Option<u64>,
+    /// The current release of its volumes' project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<u64>,
+    /// The first id of its snapshot, if that is a copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub original: Option<Arc<str>>,
 }
 
 /// What a backup has.
@@ -270,15 +329,14 @@ impl State {
         all.flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.at))).collect()
     }
 
-    /// Rejects a member's request for a backup of a path, if its namespace has had too many within a day, beyond
-    /// the `scheduled` ones.
-    pub fn check_allowance(&self, path: &str, now: Time, scheduled: usize) -> Result<(), String> {
+    /// Rejects a member's request for a backup of a path, if its namespace has requested too many within a day.
+    pub fn check_allowance(&self, path: &str, now: Time) -> Result<(), String> {
         let is_own = |volume: &Volume| prefix_of(&volume.owner) == prefix_of(path);
-        let recent =
-            self.catalog.values().filter(|backup| now.since_ms(backup.at) < retention::DAY_MS);
+        let requested = self.catalog.values().filter(|backup| !backup.details.is_scheduled);
+        let recent = requested.filter(|backup| now.since_ms(backup.at) < retention::DAY_MS);
         match recent.filter(|backup| backup.volumes().iter().any(is_own)).count() {
-            count if count >= DAILY_BACKUPS_MAX + scheduled => Err(format!(
-                "the namespace has had {count} backups within a day, which is the limit"
+            count @ DAILY_BACKUPS_MAX.. => Err(format!(
+                "the namespace has requested {count} backups within a day, which is the limit"
             )),
             _ => Ok(()),
         }

@@ -14,10 +14,6 @@ use statemachine::{AgentId, Time};
 pub use self::decide::Command;
 pub(crate) use self::decide::decide;
 pub use self::event::Event;
-use crate::namespaces::prefix_of;
-
-/// The number of backups in a day at the lowest maximum loss.
-const DAILY_BACKUPS_MAX: usize = 1800;
 
 /// Leases and failovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,11 +113,5 @@ impl State {
         service: &'a str,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<Lease>)> {
         self.leases.iter().filter(move |(_, lease)| *lease.service == *service)
-    }
-
-    /// Returns how many backups the leases in the namespace of a path can cause in a day.
-    pub fn daily_backups(&self, path: &str) -> usize {
-        let own = self.leases.values().filter(|lease| prefix_of(&lease.service) == prefix_of(path));
-        own.count() * DAILY_BACKUPS_MAX
     }
 }

@@ -63,11 +63,7 @@ fn start(
             .state
             .platform
             .backups
-            .check_allowance(
-                project.as_str(),
-                context.view.now,
-                context.state.platform.failover.daily_backups(project.as_str()),
-            )
+            .check_allowance(project.as_str(), context.view.now)
             .map_err(Error::Conflict)?;
     }
     reader.origin = scheduler_admission::StatedOrigin::Compose;

@@ -1,8 +1,9 @@
 //! Backs up the pushed images, the keys and the journal from the leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::backups::{CLUSTER, Content, Phase};
+use platform_state::backups::{Backup, CLUSTER, Command, Content, Phase, State};
 use statemachine::Time;
 
 use super::context::{Context, Extension, failure, success};
@@ -59,7 +60,11 @@ impl ClusterBackup {
         let Some(attempt) = self.attempt.take() else { return };
         context.show_backup(CLUSTER, "running");
         let bytes = state.journal().map_or(0, |journal| journal.bytes);
-        self.attempt = match context.perform(CLUSTER, &attempt.task, bytes, &mut self.extension) {
+        let outcome = match context.refusal.clone() {
+            Some(cause) => Some(Err(cause)),
+            None => context.perform(CLUSTER, &attempt.task, bytes, &mut self.extension),
+        };
+        self.attempt = match outcome {
             Some(outcome) => attempt.conclude(context, outcome),
             None => Some(attempt),
         };
@@ -67,19 +72,42 @@ impl ClusterBackup {
 
     fn needs_attempt(&self, context: &Context<'_, '_>) -> bool {
         let state = context.state;
-        // Only the journal records which snapshot has which volume.
         let journal = state.catalog.iter().rev().find(|(_, it)| it.content == Content::Journal);
         let (last, covered) = (journal.map(|it| it.1.at), self.covered.or(journal.map(|it| *it.0)));
-        let newest = state.catalog.iter().rev().find(|(_, backup)| !backup.volumes().is_empty());
+        let newest = newest_unmatched(state, journal.map(|(number, it)| (*number, it.at)));
         let outdated = newest
-            .filter(|(number, backup)| Some(**number) > covered || Some(backup.at) > last)
+            .filter(|(number, backup)| Some(*number) > covered || Some(backup.at) > last)
             .map(|(_, backup)| backup.at.max(last.unwrap_or_default()).after_ms(1));
         // A restore must not bring back a CA whose key a removed master has.
         let rotated =
             context.round.state.platform.nodes.installed_at().filter(|at| *at <= context.now);
-        let requested = state.requests.get("").copied().max(outdated).max(rotated);
+        // Other copies of the cluster learn of a claim from the snapshots that follow it.
+        let claimed = Some(state.epoch()).filter(|at| (Time(1)..=context.now).contains(at));
+        let requested = state.requests.get("").copied().max(outdated).max(rotated).max(claimed);
         state.is_due(CLUSTER, (last, requested), context.now)
     }
+}
+
+/// Returns the newest backup of volumes that a restore from the journal's backup with this number and time could not use.
+/// It finds a scheduled one by its description, if it knows the volumes and their release. The journal follows those hourly.
+fn newest_unmatched(state: &State, journal: Option<(u64, Time)>) -> Option<(u64, &Backup)> {
+    let (last, saved_at) = journal.unwrap_or_default();
+    let interval_ms = state.policy.as_ref()?.comparison_interval_ms();
+    let earlier = state.catalog.range(..last).map(|(_, backup)| backup);
+    let releases: BTreeMap<_, _> = earlier
+        .flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.details.release)))
+        .collect();
+    let is_matched = |backup: &Backup| {
+        backup.details.is_scheduled
+            && backup.details.allocated_bytes.is_some()
+            && backup.at.since_ms(saved_at) < interval_ms
+            && backup
+                .volumes()
+                .iter()
+                .all(|it| releases.get(&*it.key()) == Some(&backup.details.release))
+    };
+    let mut all = state.catalog.iter().rev().map(|(number, backup)| (*number, &**backup));
+    all.find(|(_, backup)| !backup.volumes().is_empty() && !is_matched(backup))
 }
 
 impl Attempt {
@@ -102,6 +130,7 @@ impl Attempt {
             (Task::StoreBlob(blob), Ok(Done::Blob(snapshot))) => {
                 context.record([success(at, snapshot, Content::Blob(blob.as_str().into()))]);
             }
+            (_, Ok(Done::Opened { owner })) => context.record([Command::RecordOwner { owner }]),
             (Task::StoreBlob(_), Err(cause)) => {
                 self.blob_failure.get_or_insert(cause);
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use platform_state::backups::{Backup, Command, Content, Failure, State};
+use platform_state::backups::{Backup, Command, Content, Details, Failure, State};
 use scheduler_core::services;
 use statemachine::agent::Agent;
 use statemachine::{AgentId, Time};
@@ -38,13 +38,15 @@ pub(super) struct Context<'r, 'a> {
     pub(super) state: &'a State,
     pub(super) now: Time,
     pub(super) assignments: Assignments,
+    /// Why this cluster must not write to the repository.
+    pub(super) refusal: Option<String>,
 }
 
 impl<'r, 'a> Context<'r, 'a> {
     pub(super) fn new(round: &'r mut Round<'a, Order, Outcome>, reports: &'r Reports) -> Self {
         let (state, now) = (&round.state.platform.backups, round.view.now);
         let assignments = Assignments { policy: state.policy.clone(), ..Assignments::default() };
-        Self { round, reports, state, now, assignments }
+        Self { round, reports, state, now, assignments, refusal: None }
     }
 
     pub(super) fn connected(&self, agent: AgentId) -> Option<&'a Agent> {
@@ -54,6 +56,11 @@ impl<'r, 'a> Context<'r, 'a> {
 
     pub(super) fn repository(&self) -> Option<Arc<str>> {
         self.state.policy.as_ref().map(|policy| policy.repository.clone())
+    }
+
+    /// Returns [`Reports::access`], unless this cluster must not write.
+    pub(super) fn write_access(&self) -> Result<String, String> {
+        self.refusal.clone().map_or_else(|| self.reports.access.clone(), Err)
     }
 
     /// Gives an agent an order, and returns its report, if any. An order that runs for `timeout_ms` counts as failed.
@@ -126,7 +133,13 @@ fn timed_out(timeout_ms: u64) -> String {
 }
 
 pub(super) fn success(at: Time, snapshot: Snapshot, content: Content) -> Command {
-    let backup = Backup { at, snapshot: snapshot.id, bytes: snapshot.bytes, content };
+    let backup = Backup {
+        at,
+        snapshot: snapshot.id,
+        bytes: snapshot.bytes,
+        content,
+        details: Details::default(),
+    };
     Command::RecordBackup { backup: Arc::new(backup) }
 }
 

@@ -3,17 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use platform_state::backups::{Command, DELETION, REPOSITORY, Source};
-use scheduler_core::services::spare_snapshots;
+use platform_state::backups::{Command, DELETION, Deletion, Policy, REPOSITORY, Source};
 use scheduler_core::volumes::units::Part;
 use statemachine::Time;
 
-use super::context::{Context, Extension, failure};
+use super::comparisons;
+use super::context::{Context, Extension, HOUR_MS, failure};
 use super::orders::{Done, Outcome, Task};
-use super::stale_catalog::{self, is_stored};
 
-/// Each verification reads one of this many parts of the content.
-const VERIFIED_PARTS: u64 = 7;
+/// The verifications of this period read all content together, each a part of at most a seventh.
+const VERIFIED_WITHIN_MS: u64 = 7 * 24 * HOUR_MS;
+/// The numbers of parts. restic allows no more.
+const PARTS: (u64, u64) = (7, 256);
+/// This many expired backups are deleted without waiting for the next verification. Each deletion locks the repository.
+const PENDING_MAX: usize = 500;
 /// The maximum number of snapshots that one order deletes.
 const DELETED_MAX: usize = 2_000;
 /// How long a deletion may keep a backup waiting.
@@ -22,6 +25,10 @@ pub(super) const LOCK_MAX_MS: u64 = 300_000;
 #[derive(Debug, Default)]
 pub(super) struct Maintenance {
     job: Option<Job>,
+    /// The time of the verification that preceded this leader's last deletion.
+    deleted_after: Option<Time>,
+    /// The job whose first step the previous round has committed.
+    prepared: Option<Job>,
     timeout: Extension,
     lock_limit: Extension,
 }
@@ -31,7 +38,9 @@ struct Job {
     at: Time,
     repository: Option<Arc<str>>,
     task: Task,
-    /// The numbers of the backups that it deletes or verifies.
+    /// The latest number in the catalog at its start.
+    through: u64,
+    /// The numbers of the backups that it deletes.
     numbers: Vec<u64>,
 }
 
@@ -42,7 +51,10 @@ impl Maintenance {
 
     pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, are_backups_done: bool) {
         let state = context.state;
-        self.job.take_if(|job| job.repository != context.repository());
+        let is_void =
+            |job: &mut Job| job.repository != context.repository() || context.refusal.is_some();
+        self.job.take_if(is_void);
+        self.prepared.take_if(is_void);
         // A restore takes no lock, and a deletion rewrites the files that it reads.
         if self.locks_repository()
             && state.running().any(|transfer| matches!(transfer.source, Source::Backup { .. }))
@@ -50,27 +62,43 @@ impl Maintenance {
             self.job = None;
             context.round.wake_in(0);
         }
-        if self.job.is_none() && are_backups_done && state.running().next().is_none() {
-            self.job = Job::due(context);
+        let prepared = self.prepared.take();
+        if let Some(Job { at, task: Task::Verify { .. }, .. }) = prepared {
+            // The catalog now lacks the missing backups, so none of them makes an older one expire.
+            let expired = expiring(context, at);
+            return context.record([Command::RecordVerification { at, expired }]);
+        }
+        if self.job.is_none()
+            && are_backups_done
+            && state.running().next().is_none()
+            && context.refusal.is_none()
+        {
+            self.job = self.due(context, prepared.is_some());
         }
         let is_blocking = self.locks_repository() && !are_backups_done;
         let Some(job) = self.job.take() else { return };
         context.show(REPOSITORY, "running");
         if is_blocking && context.round.has_lasted(DELETION, self.lock_limit.of(LOCK_MAX_MS)) {
             self.lock_limit.double();
-            return job.conclude(context, Err("interrupted, because it delayed a backup".into()));
+            return self.conclude(
+                context,
+                job,
+                Err("interrupted, because it delayed a backup".into()),
+            );
         }
         let bytes = state.catalog.values().map(|backup| backup.bytes).fold(0, u64::saturating_add);
         match context.perform(REPOSITORY, &job.task, bytes, &mut self.timeout) {
-            Some(outcome) => job.conclude(context, outcome),
+            Some(outcome) => self.conclude(context, job, outcome),
             None => self.job = Some(job),
         }
     }
-}
 
-impl Job {
-    fn due(context: &Context<'_, '_>) -> Option<Self> {
+    /// Returns the next job. A deletion starts only in the round after the repository has shown that it `is_owned`.
+    fn due(&self, context: &mut Context<'_, '_>, is_owned: bool) -> Option<Job> {
         let (state, at, repository) = (context.state, context.now, context.repository());
+        let policy = state.policy.as_ref()?;
+        let job =
+            |task, numbers| Job { at, repository, task, through: state.latest_number(), numbers };
         let mut expired: Vec<_> = state.expired.iter().take(DELETED_MAX).collect();
         if crate::planted("SnapshotDeletedUncommitted") {
             expired.extend(
@@ -79,75 +107,65 @@ impl Job {
         }
         // Nothing is deleted unless both repositories are intact.
         let is_intact = !state.failures.contains_key(REPOSITORY);
-        let is_unverified = state.is_due(REPOSITORY, (Some(state.verified_at), None), at);
+        let is_unverified = state.is_unverified(at);
         let has_failed = state.failures.contains_key(DELETION);
         // A deletion that keeps failing must not prevent the verification.
         if !expired.is_empty()
             && is_intact
+            && (self.deleted_after != Some(state.verified_at)
+                || expired.len() >= PENDING_MAX
+                || crate::planted("SnapshotDeletedUncommitted"))
             && state.is_due(DELETION, (None, None), at)
             && !(has_failed && is_unverified)
         {
             let (numbers, backups) =
                 expired.into_iter().map(|(number, backup)| (*number, backup.clone())).unzip();
-            return Some(Self { at, repository, task: Task::Delete(backups), numbers });
+            if policy.storage.deletion == Deletion::External {
+                context.record([Command::RecordDeletion { numbers }]);
+                return None;
+            }
+            return Some(job(if is_owned { Task::Delete(backups) } else { Task::Open }, numbers));
         }
-        // A part that is corrupt is read again until it is repaired.
-        let part = state.verified_at.0 / state.policy.as_ref()?.interval_ms;
-        let task = Task::Verify { part, parts: VERIFIED_PARTS };
-        (is_unverified && state.journal().is_some()).then(|| Self {
-            at,
-            repository,
-            task,
-            numbers: state.catalog.keys().copied().collect(),
-        })
+        (is_unverified && state.journal().is_some())
+            .then(|| job(verification(policy, state.verified_at), Vec::new()))
     }
 
-    fn conclude(self, context: &mut Context<'_, '_>, outcome: Outcome) {
-        let Self { at, task, numbers, .. } = self;
-        let result = match (task, outcome) {
-            (Task::Delete(_), Ok(_)) => Command::RecordDeletion { numbers },
-            (Task::Delete(_), Err(cause)) => failure(
-                context.now,
-                vec![DELETION.into()],
-                &format!("cannot delete expired backups: {cause}"),
-            ),
-            (_, Ok(Done::Verified(stored))) => verdict(context, at, &numbers, &stored),
-            (_, Ok(_)) => failure(at, vec![REPOSITORY.into()], "the snapshots were not listed"),
-            (_, Err(cause)) => failure(at, vec![REPOSITORY.into()], &cause),
-        };
-        context.record([result]);
+    fn conclude(&mut self, context: &mut Context<'_, '_>, job: Job, outcome: Outcome) {
+        let failed = |cause: &str| failure(job.at, vec![REPOSITORY.into()], cause);
+        match (&job.task, outcome) {
+            (Task::Verify { .. }, Ok(Done::Listed(listing))) => {
+                comparisons::record(context, &listing, job.through);
+                self.prepared = Some(job);
+            }
+            (Task::Verify { .. }, Ok(_)) => {
+                context.record([failed("the snapshots were not listed")])
+            }
+            (Task::Verify { .. }, Err(cause)) => context.record([failed(&cause)]),
+            (_, Err(cause)) => {
+                let cause = format!("cannot delete expired backups: {cause}");
+                context.record([failure(context.now, vec![DELETION.into()], &cause)]);
+            }
+            (_, Ok(Done::Opened { owner })) => {
+                context.record([Command::RecordOwner { owner }]);
+                self.prepared = Some(job);
+            }
+            (_, Ok(_)) => {
+                self.deleted_after = Some(context.state.verified_at);
+                context.record([Command::RecordDeletion { numbers: job.numbers }]);
+            }
+        }
     }
 }
 
-/// Fails a verification if a backup that is to stay has no snapshot. Nothing expires then, since an older backup may be
-/// the only one left.
-fn verdict(
-    context: &Context<'_, '_>,
-    at: Time,
-    listed: &[u64],
-    stored: &BTreeSet<String>,
-) -> Command {
-    let (mut expired, deleted) = (expiring(context, at), stale_catalog::deleted(context, stored));
-    expired.retain(|number| !deleted.contains(number));
-    expired.extend(deleted);
-    let expired = spare_snapshots(context.round.state, at, &expired);
-    let missing: Vec<&str> = listed
-        .iter()
-        .filter_map(|number| Some((number, &*context.state.catalog.get(number)?.snapshot)))
-        .filter(|(number, id)| !is_stored(stored, id) && !expired.contains(number))
-        .map(|(_, id)| id)
-        .collect();
-    let Some(newest) = missing.last() else { return Command::RecordVerification { at, expired } };
-    let cause = format!(
-        "the repository lacks {} listed snapshot(s), such as {newest:.8}; \
-         put them back, or run `mesolith backup enable` with a new repository",
-        missing.len()
-    );
-    failure(at, vec![REPOSITORY.into()], &cause)
+/// Returns the verification that follows the one at a time. A part that is corrupt is read again until it is repaired.
+fn verification(policy: &Policy, previous: Time) -> Task {
+    let interval_ms = policy.verification_interval_ms();
+    let parts = (VERIFIED_WITHIN_MS / interval_ms).clamp(PARTS.0, PARTS.1);
+    Task::Verify { part: previous.0 / interval_ms, parts }
 }
 
 /// Lists the backups that are beyond the policy at a time.
-fn expiring(context: &Context<'_, '_>, at: Time) -> Vec<u64> {
+pub(super) fn expiring(context: &Context<'_, '_>, at: Time) -> Vec<u64> {
     let state = context.state;
     // A lower level cannot record that a snapshot awaits its deletion.
     if state.running().next().is_some() || !context.round.view.has_level_7() {

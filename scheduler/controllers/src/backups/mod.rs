@@ -1,13 +1,15 @@
 //! Decides which backups are due, takes moves and restores through their phases, and maintains the repository.
 
 mod cluster;
+mod comparisons;
 mod context;
+mod description;
 mod discards;
 mod drills;
 mod maintenance;
 mod orders;
+mod ownership;
 mod recovery;
-mod stale_catalog;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -23,7 +25,8 @@ use scheduler_core::volumes::{driver, failover};
 
 use self::context::Context;
 pub use self::orders::{
-    AgentOrder, AgentStatus, Assignments, Done, Order, Outcome, Peer, Reports, Snapshot, Task,
+    AgentOrder, AgentStatus, Assignments, Description, Done, Order, Outcome, Peer, Reports,
+    Snapshot, Task,
 };
 use crate::{Controller, Round};
 
@@ -31,7 +34,7 @@ use crate::{Controller, Round};
 #[derive(Debug, Default)]
 pub struct Backups {
     recovery: recovery::Recovery,
-    catalog: stale_catalog::StaleCatalog,
+    comparisons: comparisons::Comparisons,
     transfers: driver::Driver,
     volumes: volumes::Attempts,
     cluster: cluster::ClusterBackup,
@@ -55,9 +58,11 @@ impl Controller for Backups {
             return None;
         }
         let mut context = Context::new(round, reports);
-        self.catalog.advance(&mut context);
+        let awaits_claim = ownership::advance(&mut context);
+        let is_unlocked = !self.maintenance.locks_repository();
+        let awaits_comparison = self.comparisons.advance(&mut context, is_unlocked);
         transfers::advance(&mut context, &mut self.transfers);
-        let may_start = !self.maintenance.locks_repository();
+        let may_start = is_unlocked && !awaits_claim && !awaits_comparison;
         self.volumes.advance(&mut context, may_start);
         self.cluster.advance(&mut context, may_start, self.volumes.is_idle());
         discards::advance(&mut context);

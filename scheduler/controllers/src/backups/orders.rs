@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use platform_state::backups::{Backup, Policy};
+use platform_state::backups::{Backup, Listing, Policy, Volume};
 use scheduler_core::volumes::units::Unit;
 use statemachine::resources::Resource;
-use statemachine::{AgentId, Session};
+use statemachine::{AgentId, Session, Time};
 
 /// What a round needs besides the state.
 #[derive(Clone, Debug)]
@@ -30,6 +30,20 @@ pub struct Snapshot {
     pub bytes: u64,
     /// For volumes, the time from the order to the instant that the snapshot shows.
     pub delay_ms: u64,
+    /// For volumes, the disk space that they occupy, unless their agent is too old to store a [`Description`].
+    pub allocated_bytes: Option<u64>,
+}
+
+/// What a snapshot of volumes carries in its tags.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Description {
+    pub cluster: Arc<str>,
+    pub epoch: Time,
+    /// When it was ordered.
+    pub at: Time,
+    pub volumes: Vec<Volume>,
+    pub release: Option<u64>,
+    pub is_scheduled: bool,
 }
 
 /// Work that the leader does itself.
@@ -46,7 +60,7 @@ pub enum Order {
 /// Work on the repositories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Fails quickly unless the storage responds.
+    /// Reads the epoch of the owner, and fails quickly unless the storage responds.
     Open,
     /// Stores a blob of a pushed image.
     StoreBlob(String),
@@ -67,8 +81,10 @@ pub type Outcome = Result<Done, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Nothing,
-    /// The full ids of the snapshots in both repositories.
-    Verified(BTreeSet<String>),
+    Opened {
+        owner: Time,
+    },
+    Listed(Arc<Listing>),
     Blob(Snapshot),
     Journal {
         keys: Snapshot,
@@ -77,6 +93,10 @@ pub enum Done {
     Recovery {
         policy: Arc<Policy>,
         node_key: Arc<str>,
+        /// `None` if the repository of the volumes could not be read.
+        listing: Option<Arc<Listing>>,
+        /// The latest time of the backups that the volumes are restored from.
+        until: Time,
     },
 }
 
@@ -99,7 +119,7 @@ pub struct Assignments {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentOrder {
     /// Stores one instant of volumes. Each dump command first runs in the tasks whose ids have its prefix.
-    Backup { volumes: Vec<Resource>, dumps: Vec<(String, String)> },
+    Backup { volumes: Vec<Resource>, dumps: Vec<(String, String)>, description: Arc<Description> },
     /// Lets the target of a move read volumes during the source's session.
     Serve { arrival: String, volumes: Vec<Resource>, session: Session },
     /// Copies volumes from another agent.

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use platform_state::backups::Command;
+use platform_state::backups::{Command, Comparison, Listing, Policy};
 use platform_state::nodes;
 use scheduler_core::services;
 use scheduler_core::volumes::recovery::plan_recovery;
+use statemachine::Time;
 
+use super::description::without_unknown_releases;
 use super::orders::{Done, Order, Outcome};
 use crate::{Round, Status};
 
@@ -21,6 +23,7 @@ pub(super) enum Recovery {
     Pause,
     Restore {
         node_key: Arc<str>,
+        until: Time,
     },
     Finish,
     Complete,
@@ -41,15 +44,16 @@ impl Recovery {
             }
             Self::Prepare => match round.order("recovery", TIMEOUT_MS, || Order::PrepareRecovery) {
                 Status::Running => Self::Prepare,
-                Status::Done(Ok(Done::Recovery { policy, node_key })) => {
-                    round.commit(Command::ConfigureBackups { policy, is_copy: true });
-                    Self::Restore { node_key }
+                Status::Done(Ok(Done::Recovery { policy, node_key, listing, until })) => {
+                    attach(round, policy, listing);
+                    Self::Restore { node_key, until }
                 }
                 Status::Done(_) | Status::TimedOut => Self::Pause,
             },
-            Self::Restore { node_key } => {
-                let restores =
-                    plan_recovery(round.state, round.view.cluster).into_iter().map(Into::into);
+            Self::Restore { node_key, until } => {
+                let restores = plan_recovery(round.state, round.view.cluster, until)
+                    .into_iter()
+                    .map(Into::into);
                 let removal = nodes::Command::RemoveOtherNodes { key: node_key }.into();
                 round.commit_together(restores.chain([removal]).map(services::Command::Platform));
                 round.wake_in(0);
@@ -71,4 +75,25 @@ impl Recovery {
             *self = Self::Pause;
         }
     }
+}
+
+/// Sets the policy, brings the catalog up to date, and takes over the repository unless this is a rehearsal.
+fn attach(
+    round: &mut Round<'_, Order, Outcome>,
+    policy: Arc<Policy>,
+    listing: Option<Arc<Listing>>,
+) {
+    let (now, owner) = (round.view.now, listing.as_ref().map(|it| it.owner).unwrap_or_default());
+    let claim = (!policy.is_rehearsal).then_some(Command::ClaimRepository { owner });
+    let comparison = listing.map(|listing| Comparison {
+        listing: Arc::new(without_unknown_releases(round.state, Arc::unwrap_or_clone(listing))),
+        through: u64::MAX,
+        adopts_before: Time(u64::MAX),
+        restored_at: Some(now),
+    });
+    let commands = [Command::ConfigureBackups { policy, is_copy: true }]
+        .into_iter()
+        .chain(comparison.map(|comparison| Command::CompareCatalog { comparison }))
+        .chain(claim);
+    round.commit_together(commands.map(|command| services::Command::Platform(command.into())));
 }

@@ -1,18 +1,19 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::backups::{
-    self, Command, DELETION, Phase, Policy, REPOSITORY, Source, Transfer,
+    self, Command, DELETION, Deletion, Listing, Phase, Policy, REPOSITORY, Source, Storage, Stored,
+    Transfer,
 };
 use platform_state::{Sealed, nodes};
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::units::units;
 use scheduler_core::{Host, services};
-use statemachine::AgentId;
 use statemachine::agent::{Cause, Disconnect};
 use statemachine::cluster::FeatureLevel;
 use statemachine::operation::{Operate, Request};
 use statemachine::testing::{reserved, resources, volume};
+use statemachine::{AgentId, Time};
 
 use super::context::HOUR_MS;
 use super::{
@@ -32,6 +33,7 @@ fn policy(repository: &str) -> Arc<Policy> {
         retention_ms: MINUTE_MS,
         is_paused: false,
         is_rehearsal: false,
+        storage: Storage::default(),
     })
 }
 
@@ -41,6 +43,8 @@ struct Site {
     statuses: BTreeMap<String, AgentStatus>,
     is_recovering: bool,
     snapshots: u64,
+    /// The epoch of the repository's owner.
+    owner: Time,
 }
 
 impl Site {
@@ -53,7 +57,7 @@ impl Site {
         }
         rig.pass_ms(MINUTE_MS);
         rig.request(Command::ConfigureBackups { policy: policy("/a"), is_copy: false });
-        Self { rig, statuses: BTreeMap::new(), is_recovering: false, snapshots: 0 }
+        Self { rig, statuses: BTreeMap::new(), is_recovering: false, snapshots: 0, owner: Time(0) }
     }
 
     /// Returns a site whose first backups have expired, and are being deleted.
@@ -87,7 +91,11 @@ impl Site {
 
     fn snapshot(&mut self) -> Snapshot {
         self.snapshots += 1;
-        Snapshot { id: self.snapshots.to_string().into(), ..Snapshot::default() }
+        Snapshot {
+            id: format!("{:04}", self.snapshots).into(),
+            allocated_bytes: Some(1),
+            ..Snapshot::default()
+        }
     }
 
     /// Lets all orders succeed, except those that stall.
@@ -103,14 +111,21 @@ impl Site {
                 Some(Order::Repository(_, Task::StoreJournal)) => {
                     Done::Journal { keys: self.snapshot(), journal: self.snapshot() }
                 }
-                Some(order) if is_verification(order) => {
-                    Done::Verified((1..=self.snapshots).map(|id| id.to_string()).collect())
+                Some(Order::Repository(_, Task::Open)) => Done::Opened { owner: self.owner },
+                Some(Order::Repository(_, Task::List | Task::Verify { .. })) => {
+                    listed(1..=self.snapshots, self.owner)
                 }
                 Some(_) => Done::Nothing,
             };
             self.rig.complete(|order| !stalls(order), Ok(done));
         }
     }
+}
+
+/// Returns a listing with the full ids of some snapshots.
+fn listed(numbers: impl Iterator<Item = u64>, owner: Time) -> Done {
+    let stored = |number| Stored { id: format!("{number:04}abc").into(), ..Stored::default() };
+    Done::Listed(Arc::new(Listing { snapshots: numbers.map(stored).collect(), owner }))
 }
 
 fn is_deletion(order: &Order) -> bool {
@@ -187,17 +202,19 @@ fn a_stalled_verification_blocks_no_backup_and_times_out() {
 }
 
 #[test]
-fn a_missing_snapshot_fails_the_verification_unless_it_expires() {
+fn a_missing_snapshot_is_a_loss_unless_it_expires_and_its_predecessor_stays() {
     for missing in 1..=6 {
         let mut site = Site::at_level(FeatureLevel::LATEST);
         site.work(is_deletion);
         site.rig.pass_ms(MINUTE_MS);
         site.work(is_verification);
-        let stored = (1..=6).filter(|id| *id != missing).map(|id| format!("{id}abc")).collect();
-        site.rig.complete(is_verification, Ok(Done::Verified(stored)));
+        site.rig
+            .complete(is_verification, Ok(listed((1..=6).filter(|id| *id != missing), Time(0))));
         site.settle();
-        let outcome = (site.state().failures.contains_key(REPOSITORY), site.state().catalog.len());
-        assert_eq!(outcome, if missing > 3 { (true, 6) } else { (false, 3) }, "{missing}");
+        let kept = (4..=6).map(|number| if number == missing { number - 3 } else { number });
+        let catalog = site.state().catalog.keys().copied();
+        assert_eq!(BTreeSet::from_iter(catalog), kept.collect(), "{missing}");
+        assert_eq!(site.state().loss().is_some(), missing > 3, "{missing}");
     }
 }
 
@@ -262,7 +279,12 @@ fn a_restored_cluster_takes_no_backup_before_its_recovery() {
         assert_eq!(site.agent_order(), None);
         site.rig.complete(
             |order| *order == Order::PrepareRecovery,
-            Ok(Done::Recovery { policy, node_key: "key".into() }),
+            Ok(Done::Recovery {
+                policy,
+                node_key: "key".into(),
+                listing: None,
+                until: Time(u64::MAX),
+            }),
         );
         assert_eq!(site.agent_order(), None);
         site.rig.pass_ms(1_000);
@@ -293,7 +315,7 @@ fn a_stalled_first_backup_is_overdue_after_two_intervals() {
 }
 
 #[test]
-fn restored_masters_stop_listing_deleted_backups_except_the_newest() {
+fn restored_masters_stop_listing_deleted_backups_and_miss_only_the_newest_of_a_volume() {
     for missing in 1..=6 {
         let mut site = Site::at_level(FeatureLevel::LATEST);
         for _ in 0..2 {
@@ -303,11 +325,11 @@ fn restored_masters_stop_listing_deleted_backups_except_the_newest() {
         let saved = site.rig.harness.backup();
         site.rig.harness.restore(&saved, true);
         site.settle();
-        let stored = (1..=6).filter(|id| *id != missing).map(|id| format!("{id}abc")).collect();
         let is_listing = |order: &Order| matches!(order, Order::Repository(_, Task::List));
-        site.rig.complete(is_listing, Ok(Done::Verified(stored)));
+        site.rig.complete(is_listing, Ok(listed((1..=6).filter(|id| *id != missing), Time(0))));
         site.settle();
-        assert!(site.state().expired.keys().eq((missing <= 3).then_some(&missing)), "{missing}");
+        assert!(site.state().catalog.keys().copied().eq((1..=6).filter(|id| *id != missing)));
+        assert_eq!(site.state().loss().is_some(), missing == 4, "{missing}");
         assert!(!site.rig.orders.values().any(is_listing));
     }
 }
@@ -380,4 +402,71 @@ fn a_cancelled_backup_is_withdrawn() {
         failure,
     });
     assert_eq!(site.agent_order(), None);
+}
+
+#[test]
+fn frequent_backups_are_verified_daily() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let policy = Policy {
+        interval_ms: HOUR_MS / 2,
+        retention_ms: 336 * HOUR_MS,
+        ..Policy::clone(&policy("/a"))
+    };
+    site.rig.request(Command::ConfigureBackups { policy: Arc::new(policy), is_copy: false });
+    site.rig.pass_ms(24 * HOUR_MS);
+    let mut verifications = BTreeSet::new();
+    for _ in 0..96 {
+        site.work(|_| false);
+        verifications.insert(site.state().verified_at);
+        site.rig.pass_ms(HOUR_MS / 2);
+    }
+    assert!((2..=3).contains(&verifications.len()), "{verifications:?}");
+    assert!(site.state().failures.is_empty() && site.state().loss().is_none());
+}
+
+#[test]
+fn a_displaced_cluster_neither_writes_nor_deletes_until_it_claims_the_repository() {
+    let mut site = Site::deleting();
+    site.rig.fail_over();
+    site.owner = Time(1);
+    site.work(is_deletion);
+    assert_eq!((site.state().displaced_by, site.rig.orders.len()), (Some(Time(1)), 0));
+    let stored = site.snapshots;
+    site.rig.pass_ms(MINUTE_MS);
+    site.work(is_deletion);
+    assert_eq!(
+        (site.snapshots, site.rig.orders.len(), site.state().failures.len()),
+        (stored, 0, 2)
+    );
+    site.rig.request(Command::ClaimRepository { owner: site.owner });
+    site.rig.pass_ms(MINUTE_MS);
+    site.work(|_| false);
+    assert!(
+        site.snapshots > stored
+            && site.state().expired.is_empty()
+            && site.state().failures.is_empty()
+    );
+}
+
+#[test]
+fn backups_expire_without_a_deletion_if_another_program_prunes() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let storage = Storage { deletion: Deletion::External, format: 2 };
+    let policy = Arc::new(Policy { storage, ..Policy::clone(&policy("/a")) });
+    let command = Command::ConfigureBackups { policy, is_copy: false };
+    site.rig.request(command.clone());
+    for _ in 0..3 {
+        site.rig.pass_ms(MINUTE_MS);
+        site.work(is_deletion);
+    }
+    assert_eq!(
+        (site.state().catalog.len(), site.state().expired.len(), site.rig.orders.len()),
+        (3, 0, 0)
+    );
+    let mut older = Site::at_level(FeatureLevel::TYPED_LAUNCH);
+    older
+        .rig
+        .harness
+        .request(&services::Command::Platform(command.into()))
+        .expect_err("it needs level 7");
 }

@@ -69,7 +69,8 @@ impl Agents for Context<'_, '_> {
                 }
                 let saved = transfer.volumes.iter().map(|(_, id)| id.clone());
                 let volumes = volumes.into_iter().zip(saved).collect();
-                let snapshot = Snapshot { id: snapshot.clone(), bytes: *bytes, delay_ms: 0 };
+                let snapshot =
+                    Snapshot { id: snapshot.clone(), bytes: *bytes, ..Snapshot::default() };
                 (format!("restore-{arrival}"), AgentOrder::Restore { arrival, volumes, snapshot })
             }
         };

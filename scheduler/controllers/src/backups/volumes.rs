@@ -1,8 +1,9 @@
 //! Has agents back up the volumes that are due, one unit of each team at a time on each.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use platform_state::backups::{Content, Transfer, Volume};
+use platform_state::backups::{Transfer, Volume};
 use platform_state::namespaces::prefix_of;
 use scheduler_core::model::Path;
 use scheduler_core::volumes::driver::UNCONFIRMED;
@@ -10,8 +11,8 @@ use scheduler_core::volumes::failover::next_backup;
 use scheduler_core::volumes::units::Unit;
 use statemachine::{AgentId, Time};
 
-use super::context::{Context, HOUR_MS, failure, success};
-use super::orders::{AgentOrder, AgentStatus};
+use super::context::{Context, HOUR_MS, failure};
+use super::orders::{AgentOrder, AgentStatus, Description};
 
 /// How long an agent may take to confirm an order, or to return after a restart or a change of the leader.
 const SILENCE_MAX_MS: u64 = 30_000;
@@ -33,6 +34,7 @@ struct Attempt {
     /// The fingerprint of the repository that it writes to.
     access: String,
     volumes: Vec<Volume>,
+    description: Arc<Description>,
     order: AgentOrder,
 }
 
@@ -57,7 +59,7 @@ impl Attempts {
     }
 
     pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, may_start: bool) {
-        let (state, reports, now) = (context.state, context.reports, context.now);
+        let (state, access, now) = (context.state, context.write_access(), context.now);
         self.running.retain(|(agent, _), attempt| {
             // A transfer is about to replace or remove the directories that it copies.
             let is_held = state
@@ -68,10 +70,7 @@ impl Attempts {
             let is_cancelled = attempt.volumes.iter().any(|volume| {
                 state.failures.get(&*volume.key()).is_some_and(|it| it.at >= attempt.at)
             });
-            reports.access.as_ref() == Ok(&attempt.access)
-                && is_enabled
-                && !is_held
-                && !is_cancelled
+            access.as_ref() == Ok(&attempt.access) && is_enabled && !is_held && !is_cancelled
         });
         self.has_waiting = false;
         let absent = absent_agents(context);
@@ -79,18 +78,24 @@ impl Attempts {
             let is_transferred = state.running().any(|transfer| affects(transfer, agent, &volumes));
             let team = volumes.first().map_or("", |volume| prefix_of(&volume.owner));
             let key = (agent, team.to_owned());
-            match (&reports.access, context.connected(agent)) {
+            match (&access, context.connected(agent)) {
                 _ if is_transferred => show(context, &volumes, "waiting for its move or restore"),
-                (Err(cause), _) => fail(context, &volumes, now, cause),
+                (Err(cause), _) if may_start => fail(context, &volumes, now, cause),
                 (_, None) if absent.contains(&agent) => {
                     fail(context, &volumes, now, "its agent is not connected");
                 }
                 (Ok(access), Some(_)) if may_start && self.admits(context, &key) => {
                     let resources = volumes.iter().map(|volume| volume.resource.clone()).collect();
-                    let order = AgentOrder::Backup { volumes: resources, dumps: unit.dumps() };
+                    let description = Description::new(context, &volumes);
+                    let order = AgentOrder::Backup {
+                        volumes: resources,
+                        dumps: unit.dumps(),
+                        description: description.clone(),
+                    };
                     let name = format!("backup-{}-{}-{}", now.0, context.round.uptime_ms, key.1);
                     let (access, began_ms) = (access.clone(), context.round.uptime_ms);
-                    let attempt = Attempt { at: now, began_ms, name, access, volumes, order };
+                    let attempt =
+                        Attempt { at: now, began_ms, name, access, volumes, description, order };
                     self.running.insert(key, attempt);
                 }
                 _ => {
@@ -196,8 +201,7 @@ impl Attempt {
                 return true;
             }
             Some(AgentStatus::Done(Some(snapshot))) => {
-                let at = Time(self.at.0.saturating_add(snapshot.delay_ms)).min(context.now);
-                context.record([success(at, snapshot, Content::Volumes(self.volumes.clone()))]);
+                context.record([self.description.success(snapshot, context.now)]);
             }
             Some(AgentStatus::Failed(cause)) => fail(context, &self.volumes, self.at, &cause),
             None | Some(AgentStatus::Done(None)) => {

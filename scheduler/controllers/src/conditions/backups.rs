@@ -22,10 +22,16 @@ pub struct Overdue<'a> {
 }
 
 impl Overdue<'_> {
-    /// Returns a subject's failure. That of a deletion counts for the verification.
-    pub fn failure(&self, subject: &str) -> Option<&Failure> {
-        let failures = &self.state.failures;
-        failures.get(subject).or(failures.get(DELETION).filter(|_| subject == REPOSITORY))
+    /// Returns a subject's failure. That of a deletion, and lost snapshots, count for the verification.
+    pub fn failure(&self, subject: &str) -> Option<Failure> {
+        let state = self.state;
+        state.failures.get(subject).cloned().or_else(|| match subject {
+            REPOSITORY => state.failures.get(DELETION).cloned().or_else(|| state.loss()),
+            CLUSTER => {
+                Some(Failure { at: state.displaced_by?, cause: state.displacement()?.into() })
+            }
+            _ => None,
+        })
     }
 
     /// Returns why a subject is overdue, given the time of its last backup.
@@ -35,7 +41,7 @@ impl Overdue<'_> {
         } else if last.is_none() && self.stalled.contains(subject) {
             Some("the first backup has not completed; see `mesolith backup status`".into())
         } else {
-            (self.now >= self.deadline(last)?)
+            (self.now >= self.deadline(subject, last)?)
                 .then(|| "the latest is older than two intervals".into())
         }
     }
@@ -45,9 +51,14 @@ impl Overdue<'_> {
         format!("no agent has it; see `mesolith service volumes {}`", part.owner)
     }
 
-    fn deadline(&self, last: Option<Time>) -> Option<Time> {
+    fn deadline(&self, subject: &str, last: Option<Time>) -> Option<Time> {
         let policy = self.state.policy.as_ref().filter(|policy| !policy.is_rehearsal)?;
-        Some(last?.after_ms(policy.interval_ms.saturating_mul(2)))
+        let interval_ms = if subject == REPOSITORY {
+            policy.verification_interval_ms()
+        } else {
+            policy.interval_ms
+        };
+        Some(last?.after_ms(interval_ms.saturating_mul(2)))
     }
 }
 
@@ -106,7 +117,7 @@ fn overdue(state: &State, view: View<'_>, parts: &[&Part], findings: &mut Findin
     let mut check = |subject: &str, last: Option<Time>, problem: Problem| {
         if let Some(cause) = rule.cause(subject, last) {
             findings.add(Problem { cause: cause.into(), ..problem });
-        } else if let Some(deadline) = rule.deadline(last) {
+        } else if let Some(deadline) = rule.deadline(subject, last) {
             findings.has_passed(deadline, view.now);
         }
     };

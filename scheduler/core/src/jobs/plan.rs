@@ -14,6 +14,7 @@ use crate::model::{
     Attempt, Images, Job, JobSpec, Overlap, Run, RunOutcome, State, Verdict, Workload,
 };
 use crate::placement::{Demand, Requirement};
+use crate::volumes::rehearsal::is_withheld;
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
 const RETRIES_SEARCHED_MAX: usize = 256;
@@ -59,6 +60,13 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
         }
         plan.events.extend(conclusion(job, run));
         let spec = job.spec_of(run);
+        if plan.events.is_empty()
+            && run.stopping.is_none()
+            && is_withheld(state, &spec.task.template, run.due)
+        {
+            let outcome = RunOutcome::Cancelled;
+            plan.events.push(Event::RunStopped { job: job.name.clone(), run: run.number, outcome });
+        }
         let is_gang = spec.policy.is_gang;
         let is_stopping = run.stopping.is_some()
             || is_gang && (gang::is_broken(state, run) || gang::is_complete(spec, run));

@@ -12,6 +12,7 @@ use crate::host::View;
 use crate::model::{
     Job, JobName, Missed, Overlap, Round, Run, RunCause, RunOutcome, Skip, State, Trigger,
 };
+use crate::volumes::rehearsal::is_withheld;
 
 /// The maximum count of one skip. Counting more slots would stall the leader after a long outage.
 pub const COUNTED_SLOTS_MAX: u32 = 100;
@@ -21,6 +22,9 @@ pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
     let now = view.now;
     match (&job.spec.trigger, job.next) {
         _ if job.is_removed || job.spec.is_suspended => Vec::new(),
+        (Trigger::After(_), _) if is_withheld(state, &job.spec.task.template, job.defined_at) => {
+            Vec::new()
+        }
         (Trigger::Schedule(schedule), Some(slot)) if slot <= now => match Calendar::new(schedule) {
             Ok(calendar) if state.platform.backups.is_rehearsal() => {
                 let skip = Skip { first: slot, count: 1, is_overlap: false, at: now };

@@ -1,6 +1,6 @@
 //! Decides the commands about services.
 
-use platform_state::backups::Command::RecordVerification;
+use platform_state::backups::Command::{ExpireBackups, RecordVerification};
 use platform_state::projects::Command::DeleteProject;
 use platform_state::secrets::Command::StoreFile;
 use statemachine::Time;
@@ -80,6 +80,11 @@ pub fn decide(
         Command::Platform(platform_state::Command::Backups(RecordVerification { at, expired })) => {
             let expired = super::releases::spare_snapshots(state, *at, expired);
             let command = RecordVerification { at: *at, expired };
+            state.platform.decide(now, &command.into())?.into_iter().map(Event::Platform).collect()
+        }
+        Command::Platform(platform_state::Command::Backups(ExpireBackups { numbers })) => {
+            let command =
+                ExpireBackups { numbers: super::releases::spare_snapshots(state, now, numbers) };
             state.platform.decide(now, &command.into())?.into_iter().map(Event::Platform).collect()
         }
         Command::Platform(command) => {

@@ -65,7 +65,6 @@ pub use preparation::prepared_on;
 pub(crate) use preparation::{prepared_task, replaced_by, successor};
 pub(crate) use prerequisites::{awaited, awaits_first_start, is_gated};
 pub(crate) use reinstatement::reinstatement;
-pub use releases::spare_snapshots;
 pub use replicas::{keeps_containers, unreported_data};
 pub use routes::{host_owner, may_serve};
 pub(crate) use sidecars::network_owner;

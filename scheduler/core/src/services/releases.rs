@@ -64,7 +64,7 @@ pub(super) fn interference(state: &State, change: &Change) -> Result<Vec<Event>,
 
 /// Returns `expired` without the snapshots of retained releases, which stay for the whole retention period. Of other backups,
 /// only one a day stays.
-pub fn spare_snapshots(state: &State, at: Time, expired: &[u64]) -> Vec<u64> {
+pub(super) fn spare_snapshots(state: &State, at: Time, expired: &[u64]) -> Vec<u64> {
     let retention_ms =
         state.platform.backups.policy.as_ref().map_or(0, |policy| policy.retention_ms);
     let snapshots =

@@ -57,6 +57,7 @@ impl Shop {
             retention_ms: 86_400_000,
             is_paused: false,
             is_rehearsal: false,
+            storage: platform_state::backups::Storage::default(),
         };
         request(
             &mut shop.harness,
@@ -125,8 +126,13 @@ impl Shop {
             (unit(&self.harness), Arc::<str>::from(self.saved.len().to_string()));
         self.saved.insert(snapshot.clone(), self.schema);
         let content = Content::Volumes(unit.protected(unit.agent().expect("an agent")));
-        let backup =
-            Arc::new(Backup { at: self.harness.host.world.now, snapshot, bytes: 1, content });
+        let backup = Arc::new(Backup {
+            at: self.harness.host.world.now,
+            snapshot,
+            bytes: 1,
+            content,
+            details: platform_state::backups::Details::default(),
+        });
         request(&mut self.harness, backups::Command::RecordBackup { backup }).expect("recorded");
         self.harness.run(3, |_| ());
     }

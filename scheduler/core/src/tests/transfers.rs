@@ -59,7 +59,13 @@ pub(super) fn start(harness: &mut Harness, transfer: Transfer) -> u64 {
 
 pub(super) fn save(harness: &mut Harness, snapshot: &str, volumes: Vec<Volume>) {
     let (snapshot, content) = (snapshot.into(), Content::Volumes(volumes));
-    let backup = Arc::new(Backup { at: Time(1), snapshot, bytes: 1, content });
+    let backup = Arc::new(Backup {
+        at: Time(1),
+        snapshot,
+        bytes: 1,
+        content,
+        details: platform_state::backups::Details::default(),
+    });
     request(harness, Command::RecordBackup { backup }).expect("recorded");
 }
 
@@ -167,7 +173,13 @@ fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
         let mut harness = running(spec);
         let source = unit(&harness).agent().expect("an owner");
         let content = Content::Volumes(unit(&harness).protected(source));
-        let backup = Arc::new(Backup { at: Time(1), snapshot: "ab".into(), bytes: 1, content });
+        let backup = Arc::new(Backup {
+            at: Time(1),
+            snapshot: "ab".into(),
+            bytes: 1,
+            content,
+            details: platform_state::backups::Details::default(),
+        });
         request(&mut harness, Command::RecordBackup { backup }).expect("recorded");
         harness.host.world.disconnect(source);
         if is_abandoned {
@@ -210,7 +222,13 @@ fn a_restore_leaves_a_silent_agent_before_its_connection_times_out() {
         let mut harness = running(spec);
         let source = unit(&harness).agent().expect("an owner");
         let content = Content::Volumes(unit(&harness).protected(source));
-        let backup = Arc::new(Backup { at: Time(1), snapshot: "ab".into(), bytes: 1, content });
+        let backup = Arc::new(Backup {
+            at: Time(1),
+            snapshot: "ab".into(),
+            bytes: 1,
+            content,
+            details: platform_state::backups::Details::default(),
+        });
         request(&mut harness, Command::RecordBackup { backup }).expect("recorded");
         super::contact::report_silence(&mut harness, &[source]);
         harness.pass_ms(1000);
@@ -230,8 +248,13 @@ fn volumes_that_were_saved_separately_are_restored_on_one_agent() {
     let volumes = all[0].protected(source);
     for (at, saved) in [(1, 0..1), (2, 1..2), (3, 0..2), (4, 0..1)] {
         let content = Content::Volumes(volumes[saved].to_vec());
-        let backup =
-            Arc::new(Backup { at: Time(at), snapshot: format!("a{at}").into(), bytes: 1, content });
+        let backup = Arc::new(Backup {
+            at: Time(at),
+            snapshot: format!("a{at}").into(),
+            bytes: 1,
+            content,
+            details: platform_state::backups::Details::default(),
+        });
         request(&mut harness, Command::RecordBackup { backup }).expect("recorded");
     }
     harness.host.world.disconnect(source);
@@ -274,7 +297,7 @@ fn a_recovery_accounts_for_every_volume_and_can_be_repeated() {
         harness.host.world.disconnect(agent);
     }
     for _ in 0..2 {
-        for command in plan_recovery(harness.state(), harness.cluster()) {
+        for command in plan_recovery(harness.state(), harness.cluster(), Time(u64::MAX)) {
             request(&mut harness, command).expect("accepted");
         }
         let transfers = harness.state().platform.backups.transfers.values();
@@ -374,7 +397,7 @@ fn a_restored_cluster_returns_a_frameworks_volume_to_the_host_of_its_name() {
     for agent in agents {
         harness.host.world.disconnect(agent);
     }
-    for command in plan_recovery(harness.state(), harness.cluster()) {
+    for command in plan_recovery(harness.state(), harness.cluster(), Time(u64::MAX)) {
         request(&mut harness, command).expect("accepted");
     }
     add_host(&mut harness, "node-1");

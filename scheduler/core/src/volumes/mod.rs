@@ -18,6 +18,7 @@ pub mod matching;
 pub(crate) mod members;
 mod name;
 pub mod recovery;
+pub(crate) mod rehearsal;
 mod resize;
 mod restore;
 pub(crate) mod targets;

@@ -7,11 +7,11 @@ use super::transfers::plan_restore;
 use super::units::{Part, Unit, units};
 use crate::model::State;
 
-/// Returns the commands that give up the former agents and restore their volumes, or none if that has happened. They
+/// Returns the commands that give up the former agents and restore their volumes from backups up to a time, or none if that has happened. They
 /// must be committed together, because the volumes of frameworks are known only while their agents are.
-pub fn plan_recovery(state: &State, cluster: &statemachine::State) -> Vec<Command> {
+pub fn plan_recovery(state: &State, cluster: &statemachine::State, until: Time) -> Vec<Command> {
     let units = units(state, cluster);
-    let (mut transfers, _) = plan_restore(state, cluster, &units, ("", Time(0)..=Time(u64::MAX)));
+    let (mut transfers, _) = plan_restore(state, cluster, &units, ("", Time(0)..=until));
     let is_started = |planned: &Transfer| {
         let backups = &state.platform.backups;
         let own = || backups.active().map(|it| it.1).filter(|it| Some(it.at) >= state.restored_at);

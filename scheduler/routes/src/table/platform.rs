@@ -110,8 +110,8 @@ routes! {
     /// Order the certificate of a host name now
     RENEW_CERTIFICATE = POST "api/ingress/renewals/{host}", () => (), Member, SMALL, Repeated;
 
-    /// Show the backups of volumes, and the moves and restores
-    BACKUPS = GET "api/backups" [path], () => backups::Overview, Member, SMALL, Safe;
+    /// Show the backups of volumes, and the moves and restores. `stored` checks that the repository has each backup
+    BACKUPS = GET "api/backups" [path, stored], () => backups::Overview, Member, SMALL, Safe;
     /// Turn backups on, or change their settings
     ENABLE_BACKUPS = PUT "api/backups/settings", backups::Settings => (), Administrator, SMALL, Safe;
     /// Take no further backups

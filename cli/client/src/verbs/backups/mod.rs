@@ -10,7 +10,7 @@ pub mod secrets;
 pub mod transfers;
 pub(super) mod unkept;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -103,6 +103,19 @@ pub(super) struct Enable {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     keep: Option<Duration>,
 
+    /// Check that the credentials cannot delete, and leave the snapshots of expired backups to another program. Default: the current setting
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    append_only: Option<bool>,
+
+    /// Use append-only storage, and let only the masters delete expired backups, through this location of the same repository.
+    /// Its credentials are restic's variables with the prefix `MESOLITH_PRUNE_`
+    #[arg(long, value_name = "REPOSITORY")]
+    prune_at: Option<String>,
+
+    /// Take the repository back from a restored copy of this cluster, which then stops writing to it
+    #[arg(long)]
+    take_over: bool,
+
     #[command(flatten)]
     key: KeyFlag,
 
@@ -147,10 +160,7 @@ impl Verb {
                 report::print(&it.status().await.context("cannot read the backups")?, json)
             }
             Self::List(it) => {
-                let overview = read(&it.masters.leader(), it.path.as_deref())
-                    .await
-                    .context("cannot list the backups")?;
-                Ok(table::print(&overview.backups, json)?)
+                Ok(table::print(&it.list().await.context("cannot list the backups")?, json)?)
             }
             Self::RestoreVolume { name, flags, masters } => flags
                 .run_for_volume(&masters.leader(), name)
@@ -202,6 +212,18 @@ impl Scope {
         back_up(&leader, self.path).await.map(drop)
     }
 
+    async fn list(self) -> anyhow::Result<Vec<api::Backup>> {
+        let route = routes::BACKUPS.query("stored", &true);
+        let route = self.path.iter().fold(route, |route, it| route.query("path", it));
+        let overview = self.masters.leader().call(route).await?;
+        if overview.is_storage_unreadable {
+            say(
+                "warning: the leader cannot read the repository, so these backups may no longer exist",
+            );
+        }
+        Ok(overview.backups)
+    }
+
     async fn status(self) -> anyhow::Result<Overview> {
         let leader = self.masters.leader();
         Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
@@ -212,7 +234,7 @@ impl Scope {
 impl Enable {
     async fn run(self, json: bool) -> anyhow::Result<()> {
         let (leader, given) = (self.masters.leader(), self.key.read()?);
-        let before = read(&leader, None).await?.repository;
+        let Overview { repository: before, backups, .. } = read(&leader, None).await?;
         Box::pin(unkept::warn(&leader, None)).await?;
         let generated = (given.is_none() && before.is_none()).then(secrets::generate);
         let milliseconds = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
@@ -222,6 +244,9 @@ impl Enable {
             key: given.or(generated.clone()),
             interval_ms: self.every.map(milliseconds),
             retention_ms: self.keep.map(milliseconds),
+            append_only: self.append_only,
+            pruning: self.prune_at.map(secrets::pruning),
+            take_over: self.take_over,
         };
         let result = leader.call(routes::ENABLE_BACKUPS.with(&settings)).await;
         // A failed request may have created the repository, which only this key opens.
@@ -242,9 +267,19 @@ impl Enable {
             (false, None) => {}
         }
         if let Some(before) = before.filter(|it| it != settings.repository.trim_end_matches('/')) {
-            say(&format!(
-                "the backups in {before} stay there, and only `mesolith init --restore` and restic read them"
-            ));
+            let listed = read(&leader, None).await?.backups;
+            let kept: BTreeSet<_> = listed.iter().map(|it| (it.at_ms, &it.volumes)).collect();
+            let absent = backups.iter().filter(|it| !kept.contains(&(it.at_ms, &it.volumes)));
+            say(&match absent.count() {
+                0 => format!(
+                    "the repository has all {} backup(s) of volumes from {before}",
+                    backups.len()
+                ),
+                count => format!(
+                    "warning: {count} of {} backup(s) of volumes stay in {before}, and are no longer listed",
+                    backups.len()
+                ),
+            });
         }
         say("backups are on; `mesolith backup status` shows them");
         Ok(())

@@ -99,6 +99,8 @@ impl fmt::Display for Report<'_> {
             transfers,
             drills,
             unprotected,
+            is_append_only,
+            is_pruned_externally,
             ..
         } = self.0;
         let schedule = match (is_enabled, is_rehearsal) {
@@ -115,11 +117,17 @@ impl fmt::Display for Report<'_> {
             passed.unwrap_or_else(|| if *is_enabled { "none has passed yet" } else { "" }.into());
         let failed: Vec<_> =
             drills.iter().filter(|it| it.failure.is_some()).map(describe).collect();
+        let storage = match (is_append_only, is_pruned_externally) {
+            (false, _) => "",
+            (true, false) => "append-only; the masters delete expired backups",
+            (true, true) => "append-only; this cluster deletes no snapshot",
+        };
         details::fields(
             out,
             &[
                 ("Backups", &schedule),
                 ("Repository", repository.as_deref().unwrap_or_default()),
+                ("Storage", storage),
                 ("Last drill", &drill),
                 ("Failed drills", &failed.join("; ")),
             ],

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use backup::api::Pruning;
 use backup::credentials::is_credential;
 use clap::Args;
 
 const KEY_VARIABLE: &str = "MESOLITH_RECOVERY_KEY";
+const PRUNING_PREFIX: &str = "MESOLITH_PRUNE_";
 
 #[derive(Debug, Args)]
 pub struct KeyFlag {
@@ -38,7 +40,17 @@ pub(super) fn generate() -> String {
 
 /// Returns the variables with which restic authenticates to a backup location.
 pub fn environment(location: &str) -> BTreeMap<String, String> {
+    with_prefix("", location)
+}
+
+/// Returns the access for pruning, whose credentials are restic's variables with a prefix.
+pub(super) fn pruning(repository: String) -> Pruning {
+    Pruning { environment: with_prefix(PRUNING_PREFIX, &repository), repository }
+}
+
+fn with_prefix(prefix: &str, location: &str) -> BTreeMap<String, String> {
     let all = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    all.filter(|(name, _)| is_credential(location, name)).collect()
+    let own = all.filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value)));
+    own.filter(|(name, _)| is_credential(location, name)).collect()
 }

@@ -10,9 +10,10 @@ use crate::model::{Scale, Version, Workload};
 use crate::placement::{Demand, explain};
 use crate::services::replicas::{predecessors, send_home};
 use crate::services::sidecars::{network_owner, owner_id, site_of_sidecars};
-use crate::services::stateful::{self, Launches};
+use crate::services::stateful::{self, DataHold, Launches};
 use crate::services::survey::{Member, Standing, is_replaced_in_place};
 use crate::services::versions::{is_replacing, is_rescaled, replaces_outdated};
+use crate::volumes::rehearsal::is_withheld;
 use crate::volumes::site;
 
 impl Planner<'_> {
@@ -103,6 +104,9 @@ impl Planner<'_> {
         self.plan.waiting = missing;
         if missing == 0 {
             return;
+        }
+        if is_withheld(self.state, &version.spec.template, version.at) {
+            return self.hold_for(Some(DataHold::Rehearsal));
         }
         if let Some(until) = self.service.backoff.and_then(|it| it.pending(self.view.now)) {
             self.timer.reached(until);
