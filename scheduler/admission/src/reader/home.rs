@@ -9,6 +9,10 @@ use statemachine::Role;
 use super::Reader;
 use crate::error::Error;
 
+/// The minimum length of a DNS label that was cut off. It loses its trailing hyphens, and must not become a short name that
+/// a service outside the namespace could want.
+const CUT_LABEL_BYTES_MIN: usize = 60;
+
 /// The namespace of a definition.
 #[derive(Debug)]
 pub(super) struct Home {
@@ -42,15 +46,18 @@ impl Reader<'_> {
             Home { namespace: namespace.clone(), workload: id.to_string(), current, volumes }
         });
         let label = id.dns_label();
-        // A label that is cut off can end like the name of any namespace.
+        // A label that is cut off can end like the name of any namespace, or of none.
         let is_cut = namespace.is_some() && label.len() + 1 != id.as_str().len();
+        let owner = namespaces.namespace_of_label(&label).or(namespace.filter(|_| is_cut));
         if existing.is_some() {
             Ok(())
         } else if namespace.is_some() && id.segments().count() == 1 {
             Err(format!("is a namespace; use an id such as {id}/web"))
-        } else if is_cut {
-            Err("must be at most 63 bytes long in a namespace, apart from the first slash; shorten its name or its project's".into())
-        } else if namespaces.namespace_of_label(&label) != namespace {
+        } else if is_cut && label.len() < CUT_LABEL_BYTES_MIN {
+            Err(format!(
+                "its DNS name would be cut off to '{label}'; use fewer hyphens, or a shorter id"
+            ))
+        } else if owner != namespace {
             Err(format!("its DNS name '{label}' belongs to another namespace; choose another id"))
         } else {
             Ok(())

@@ -73,6 +73,19 @@ fn a_definition_in_a_namespace_gets_its_role_and_confinement() {
 }
 
 #[test]
+fn a_long_id_is_accepted_unless_its_dns_name_belongs_to_others() {
+    let (mut client, name) = (shop(), "a".repeat(58));
+    client.apply("PUT /services", service(&format!("shop/monitoring/{name}")));
+    for id in [format!("shop/blog/{name}"), format!("shop/web{}x", "-".repeat(60))] {
+        assert_eq!(client.send("PUT /services", service(&id)).0, 422, "{id}");
+    }
+    client.permissions = member("bob", "blog", true);
+    let (status, error) = client.send("PUT /services", service(&format!("blog/monitoring/{name}")));
+    assert_eq!(status, 422, "{error}");
+    assert!(!error.to_string().contains("shop"), "{error}");
+}
+
+#[test]
 fn a_member_cannot_reach_the_host() {
     let mut client = shop();
     let docker = |key: &str, value: &str| json!({"name": "a", "runtime": "docker", "parameters": [{"key": key, "value": value}]});

@@ -17,7 +17,15 @@ pub(super) fn check_name(before: &State, after: &State, id: &Path) -> Result<(),
     let mut owners = pairs.take_while(|(it, _)| *it == label).map(|(_, owner)| owner);
     match owners.find(|it| *it != id && after.service(it).is_some()) {
         Some(owner) => {
-            let cause = format!("its DNS name '{label}' belongs to {owner}; choose another id");
+            let is_cut = label.len() + 1 != id.as_str().len();
+            // Another top-level group may be hidden from the client.
+            let cause = if is_cut && owner.segments().next() != id.segments().next() {
+                format!(
+                    "its DNS name is cut off to '{label}', which another service has; choose a shorter id"
+                )
+            } else {
+                format!("its DNS name '{label}' belongs to {owner}; choose another id")
+            };
             Err(Rejection::Invalid { id: id.clone(), field: "id", cause })
         }
         None => Ok(()),
