@@ -15,7 +15,7 @@ use crate::verbs::service::WaitFlags;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the masters may be unreachable while a release is followed.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// List the project's releases, newest first
 ///

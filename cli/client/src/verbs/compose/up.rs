@@ -193,6 +193,8 @@ impl Up {
         if code != ExitCode::SUCCESS {
             return Ok(code);
         }
+        // The release is done, so an election must not make the command fail.
+        let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         self.settle(leader, &deployed, &request.remove, &services).await?;
         if let Some(number) = release.filter(|_| self.wait) {
             releases::ensure_in_place(leader, &group, number).await?;
