@@ -81,13 +81,15 @@ impl Intent {
     pub fn restart(context: Context<'_>, request: &Request, id: &Path) -> Result<Self, Error> {
         let kind = context.state.service(id).map(|it| it.current.spec.kind);
         let service = context.service(id, kind.unwrap_or(scheduler_core::model::Kind::App))?;
-        let definition = Definition { restart: true, restores: None, ..Self::started(service) };
-        Self::deploy_one(request, definition)
+        let started = Self::started(service);
+        // A failed update may have pinned another digest of the same tag.
+        let restores = started.restores.filter(|at| *at != service.current.at);
+        Self::deploy_one(request, Definition { restart: true, restores, ..started })
     }
 
-    /// Returns the current definition of a service, in the form that also starts a stopped one.
+    /// Returns the working definition of a service, in the form that also starts a stopped one.
     pub fn started(service: &Service) -> Definition {
-        let mut definition = Self::version(&service.id, &service.current);
+        let mut definition = Self::version(&service.id, service.working_version());
         if definition.spec.lifecycle.stopped {
             definition.spec = Arc::new(definition.spec.started());
         }

@@ -116,7 +116,7 @@ fn scale(
     body: ScaleService,
 ) -> Result<Intent, Error> {
     let service = reader.context.any_service(&path(id)?)?;
-    if service.current.scale == Scale::PerAgent {
+    if service.working_version().scale == Scale::PerAgent {
         let cause = "it runs on every matching agent; change its constraints instead";
         return Err(Error::Conflict(cause.into()));
     }

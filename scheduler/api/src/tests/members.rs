@@ -9,6 +9,7 @@ use scheduler_core::model::Spec;
 use scheduler_core::services::Command;
 use scheduler_core::testing::path;
 use serde_json::{Value, json};
+use statemachine::TaskState;
 
 use super::namespaces::{member, shop};
 use super::{Client, error_paths};
@@ -51,6 +52,37 @@ fn as_administrator(client: &mut Client, line: &str, body: Value) -> u16 {
     client.harness.run(8, |_| ());
     client.permissions = own;
     status
+}
+
+#[test]
+fn commands_after_a_failed_update_keep_the_version_that_serves() {
+    let control = |action: &str| {
+        ("POST groups/shop/site/control?force=true", json!({"services": ["web"], "action": action}))
+    };
+    let scale = |count: u32| ("POST services/shop/site/web/scale", json!({"instances": count}));
+    for commands in [
+        vec![control("stop"), control("start")],
+        vec![control("restart")],
+        vec![("POST services/shop/site/web/restart", Value::Null)],
+        vec![scale(0), scale(1)],
+    ] {
+        let mut client = client();
+        client.apply(UP, web("command: good"));
+        let good = spec(&client).fingerprint;
+        client.send(UP, web("command: bad"));
+        client.harness.run(2, |_| ());
+        let instances = client.harness.instances("shop/site/web");
+        let new = instances.iter().max_by_key(|instance| instance.version).expect("an instance");
+        client.harness.report(&new.tasks[0].id, TaskState::Failed, None);
+        client.harness.run(20, |_| ());
+        assert_eq!(client.get("services/shop/site/web")["state"], "failed");
+        for (line, body) in commands.clone() {
+            client.apply(line, body);
+            client.harness.run(20, |_| ());
+        }
+        let outcome = (spec(&client).fingerprint, client.harness.serving("shop/site/web"));
+        assert_eq!(outcome, (good, 1), "{commands:?}");
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What the state records about the ports that instances open, and about the end of a failed update.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
@@ -61,6 +62,13 @@ impl Service {
         failure.recovery.filter(|_| failure.version == self.current.at)
     }
 
+    /// Returns the version that stopping, starting, restarting and scaling keep: the current one, unless its update has failed
+    /// and the service has returned to the stable one.
+    pub fn working_version(&self) -> &Arc<Version> {
+        let stable = self.stable.filter(|_| self.recovery() == Some(Recovery::Revert));
+        stable.and_then(|at| self.versions.get(&at)).unwrap_or(&self.current)
+    }
+
     /// Returns the stable version while its instances serve in the place of the current one's, or are about to.
     pub fn outgoing(&self) -> Option<&Version> {
         self.updated_by(&self.current).filter(|stable| {
@@ -79,7 +87,7 @@ impl Service {
         self.ports.get(&spec.fingerprint)?.get(port).copied()
     }
 
-    /// Lists the routed and published ports of its current version that it serves without.
+    /// Lists the probed ports of its current version that it serves without.
     pub fn unopened_ports(&self) -> Vec<String> {
         let spec = &self.current.spec;
         let ports = spec.template.probed_ports().into_iter().map(|entrance| entrance.port);

@@ -271,8 +271,13 @@ impl Service {
 
     /// Returns its definition with kept containers, and not stopped. A service of release 0.3.0 stays on its hosts.
     pub fn started_spec(&self, cluster: &statemachine::State) -> Spec {
-        let mut spec = self.current.spec.started();
-        if self.current.spec.implies_homes() {
+        self.started_spec_of(&self.current, cluster)
+    }
+
+    /// Like [`Self::started_spec`], for any of its versions.
+    pub fn started_spec_of(&self, version: &Version, cluster: &statemachine::State) -> Spec {
+        let mut spec = version.spec.started();
+        if version.spec.implies_homes() {
             let agents =
                 self.instances.values().filter_map(|instance| cluster.agents.get(&instance.agent));
             spec.lifecycle.homes =

@@ -205,7 +205,7 @@ impl<'a> Builder<'a> {
         let Some(service) = self.state.services.get(id) else { return };
         for (instance, mut replica) in service.replicas() {
             match treatment {
-                Treatment::Keep if service.keeps_container(instance, &service.current) => {
+                Treatment::Keep if service.keeps_container(instance, service.working_version()) => {
                     replica.restarted_at = self.version;
                 }
                 Treatment::Renew => replica.renewed_at = Some(self.version),
