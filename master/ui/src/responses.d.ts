@@ -61,6 +61,7 @@ export type BackupSubject = {
 export type ClusterNetwork = {
   aliases?: Array<string>;
   allow?: Array<string>;
+  exposed?: Array<number>;
   internal?: boolean;
   joins?: string | null;
   private?: boolean;

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use docker_options::Flag;
 use scheduler_core::model::{Path, Spec};
-use scheduler_core::template::{CLUSTER_NETWORK, ClusterNetwork, Labels, Network, Template};
+use scheduler_core::template::{
+    CLUSTER_NETWORK, ClusterNetwork, Labels, Network, PROBED_PORTS_MAX, Template,
+};
 use serde::{Serialize, Serializer};
 use statemachine::resources::{Name, Value};
 
@@ -156,6 +158,7 @@ fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) 
         shared,
         allow,
         published,
+        exposed,
         private: _,
         internal: _,
         joins: _,
@@ -177,6 +180,9 @@ fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) 
         let cause =
             format!("must be at most {NAMES_MAX} absolute paths, such as /shop or /shop/web");
         error("allow", &cause);
+    }
+    if exposed.len() > PROBED_PORTS_MAX || exposed.contains(&0) {
+        error("exposed", &format!("must be at most {PROBED_PORTS_MAX} ports from 1 to 65535"));
     }
     if published.len() > PUBLISHED_MAX {
         return error("published", &format!("must have at most {PUBLISHED_MAX} items"));

@@ -163,6 +163,7 @@ fn lists(fields: &mut Value) {
         put(fields, key, list.as_array().map(|items| items.iter().map(item).collect::<Value>()));
     };
     rewrite("ports", "expose", Value::clone);
+    rewrite("network.cluster.exposed", "expose", Value::clone);
     rewrite("network.cluster.published", "ports", |port| {
         let address = if port["loopback"].flag() { "127.0.0.1:" } else { "" };
         let protocol = if port["protocol"] == "udp" { "/udp" } else { "" };

@@ -211,6 +211,7 @@ fn workload(path: String, settings: &ClusterNetwork) -> Workload {
         private: _,
         allow,
         published,
+        exposed: _,
         internal,
         joins: _,
     } = settings.clone();

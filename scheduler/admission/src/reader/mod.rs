@@ -136,10 +136,9 @@ impl<'a> Reader<'a> {
             self.report.error((source.locate)("template"), cause);
         }
         if template.has_project_settings() {
-            self.require(
-                self.context
-                    .require_level_7("A private or shared network, or a volume's kind or pruning,"),
-            );
+            self.require(self.context.require_level_7(
+                "A private or shared network, an exposed port, or a volume's kind or pruning,",
+            ));
         }
         if template.containers.iter().any(|container| !container.required_paths.is_empty()) {
             self.require(self.context.require_level_7("requiredPaths"));

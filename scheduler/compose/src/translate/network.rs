@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use docker_options::{Flag, NODE_HOSTNAME};
 use scheduler_core::template::{
-    ClusterNetwork, Labels, NamedNetwork, Network, PublishedPort, Transport,
+    ClusterNetwork, Labels, NamedNetwork, Network, PROBED_PORTS_MAX, PublishedPort, Transport,
 };
 
 use super::application::Kind;
@@ -79,10 +79,23 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             );
             publish(context, draft, port, &mut cluster);
         }
+        // A route declares its own port.
+        let is_routed = draft.node.get(EXTENSION).and_then(|it| it.get("ingress")).is_some();
+        if !is_routed && !context.target.existing.lacks_level_7 {
+            cluster.exposed = exposed(draft.node);
+        }
     } else {
         context.ignore(draft.node, &["ports"], "a job publishes no ports; remove them");
     }
     draft.service.template.network = Network::Cluster(cluster);
+}
+
+/// Returns the single TCP ports of `expose`. A range seldom means that all its ports are open.
+fn exposed(service: &Node) -> Vec<u16> {
+    let ports =
+        service.items_of("expose").iter().map(|port| port.as_str().trim_end_matches("/tcp"));
+    let numbers = ports.filter_map(|port| port.parse::<u16>().ok()).filter(|port| *port != 0);
+    numbers.take(PROBED_PORTS_MAX).collect()
 }
 
 /// Returns the name by which other projects know a network, if the file gives it one.

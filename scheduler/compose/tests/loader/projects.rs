@@ -51,6 +51,16 @@ fn a_service_is_private_if_all_its_networks_are() {
 }
 
 #[test]
+fn single_tcp_ports_of_expose_are_probed_from_level_7() {
+    let text = "services: {a: {image: a, expose: [80, 81/udp, 82/tcp, 90-91]}}";
+    let mut target = Target::default();
+    let probed = first(text, &target).template().probed_ports();
+    assert_eq!(probed.into_iter().map(|own| own.port).collect::<Vec<_>>(), ["80", "82"]);
+    target.existing.lacks_level_7 = true;
+    assert!(!first(text, &target).template().has_project_settings());
+}
+
+#[test]
 fn a_new_volume_states_its_kind_and_an_older_one_stays_as_it_is() {
     for (source, kind) in [
         ("data", VolumeKind::Named),

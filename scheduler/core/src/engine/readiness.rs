@@ -28,9 +28,8 @@ impl Step<'_> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let (service, instance) = state.instance_of(task).filter(|_| view.has_level_7())?;
         let spec = &service.version_of(instance).spec;
-        spec.template.entrances().next()?;
-        let (mut ports, probed) =
-            (view.wire.probed_ports(state.task(view.cluster, task)?), spec.template.probed_ports());
+        let probed = Some(spec.template.probed_ports()).filter(|probed| !probed.is_empty())?;
+        let mut ports = view.wire.probed_ports(state.task(view.cluster, task)?);
         ports.retain(|port, _| probed.iter().any(|entrance| entrance.port == *port));
         let is_new = |(port, is_open): (&String, &bool)| {
             *is_open
@@ -129,7 +128,7 @@ impl Step<'_> {
                 return Some((
                     since,
                     format!(
-                        "port {port} accepts no connections (if it is unused, do not publish it)"
+                        "port {port} accepts no connections (if it is unused, do not publish or expose it)"
                     ),
                 ));
             }

@@ -86,12 +86,15 @@ pub(crate) fn port_wait<'a>(
     Some(PortWait::Until(if *since > view.now { view.now } else { view.timeout(*since, wait_ms) }))
 }
 
-/// Returns whether a version has a port that is not known to stay closed.
+/// Returns whether a version has a routed or published port that is not known to stay closed, or is known to open an exposed one.
 fn may_answer(service: &Service, version: &Version) -> bool {
     let template = &version.spec.template;
-    let probed = template.probed_ports();
-    probed.iter().any(|entrance| service.opens(&version.spec, &entrance.port) != Some(false))
-        || probed.is_empty() && template.entrances().next().is_some()
+    let (probed, has_clients) = (template.probed_ports(), template.entrances().next().is_some());
+    // Workers often share the `expose` of their web server.
+    probed
+        .iter()
+        .any(|entrance| service.opens(&version.spec, &entrance.port).unwrap_or(has_clients))
+        || probed.is_empty() && has_clients
 }
 
 /// Returns whether an update leads a working route or published port to `port` instead.

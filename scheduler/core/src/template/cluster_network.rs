@@ -30,6 +30,9 @@ pub struct ClusterNetwork {
     /// The ports that lead to a service from every ingress host.
     #[serde(skip_serializing_if = "is_default")]
     pub published: Vec<PublishedPort>,
+    /// The TCP ports that other services connect to. Without routes, published ports and checks, an instance is ready once it opens them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub exposed: Vec<u16>,
     /// Rejects its connections to addresses outside the network, and resolves no other names for it.
     #[serde(skip_serializing_if = "is_default")]
     pub internal: bool,

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{PortReference, Probe, Route, Template, Transport};
 
 /// The maximum number of a container's ports that its agent probes.
-const PROBED_PORTS_MAX: usize = 16;
+pub const PROBED_PORTS_MAX: usize = 16;
 
-/// A route or a published TCP port.
+/// A route, or a published or exposed TCP port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entrance {
     /// What clients use, such as `example.org/api` or `8080/tcp`.
@@ -50,9 +50,21 @@ impl Template {
         }
         let mut seen = BTreeSet::new();
         self.entrances()
+            .chain(self.exposed_ports())
             .filter(|entrance| seen.insert(entrance.port.clone()))
             .take(PROBED_PORTS_MAX)
             .collect()
+    }
+
+    /// Iterates over the ports for other services, if nothing else shows that the container answers.
+    fn exposed_ports(&self) -> impl Iterator<Item = Entrance> {
+        let is_unchecked = self.entrances().next().is_none() && !self.has_own_checks();
+        let settings = self.network.cluster().filter(|_| is_unchecked);
+        settings.into_iter().flat_map(|settings| &settings.exposed).map(|port| Entrance {
+            address: port.to_string(),
+            port: port.to_string(),
+            reference: PortReference::Number(*port),
+        })
     }
 
     /// Returns whether it has a check other than its image's, which may not exist.

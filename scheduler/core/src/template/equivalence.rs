@@ -13,7 +13,7 @@ impl Template {
     /// Removes what the translation of a Compose file adds from feature level 7 on.
     pub(crate) fn restrict_to_level_6(&mut self) {
         if let Network::Cluster(network) = &mut self.network {
-            (network.private, network.shared) = (false, Vec::new());
+            (network.private, network.shared, network.exposed) = (false, Vec::new(), Vec::new());
         }
         self.containers.iter_mut().for_each(|container| container.required_paths.clear());
         for mount in self.containers.iter_mut().flat_map(|container| &mut container.mounts) {

@@ -31,7 +31,7 @@ pub use container::{
     Runtime, Seccomp, Variable,
 };
 pub use docker_options::NODE_HOSTNAME;
-pub use entrances::Entrance;
+pub use entrances::{Entrance, PROBED_PORTS_MAX};
 pub use failover::Failover;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};
 pub use network::{NamedNetwork, Network, Port};
@@ -127,8 +127,9 @@ impl Template {
 
     /// Returns whether its network or its group volumes have a setting that needs feature level 7.
     pub fn has_project_settings(&self) -> bool {
-        self.network.cluster().is_some_and(|network| network.private || !network.shared.is_empty())
-            || self.group_volumes().any(|volume| volume.kind.is_some() || !volume.prunes.is_empty())
+        self.network.cluster().is_some_and(|network| {
+            network.private || !network.shared.is_empty() || !network.exposed.is_empty()
+        }) || self.group_volumes().any(|volume| volume.kind.is_some() || !volume.prunes.is_empty())
     }
 
     /// Returns whether it has hooks, or joins the network namespace of a service.

@@ -10,8 +10,8 @@ use super::{AGENT, fingerprints};
 use crate::model::{Metric, Outcome, PortStates, Scale, ScaleStep, Service, Spec, Uuid};
 use crate::services::{Autoscaling, Change, Command, Reply};
 use crate::template::{
-    Amount, Autoscale, Container, Milestone, Mount, MountSource, Port, Prerequisite, Restart,
-    Route, Seconds, Template,
+    Amount, Autoscale, ClusterNetwork, Container, Milestone, Mount, MountSource, Network, Port,
+    Prerequisite, Restart, Route, Seconds, Template,
 };
 use crate::testing::{Harness, definition, path, spec};
 
@@ -157,6 +157,30 @@ fn a_closed_port_fails_an_update_only_if_the_history_requires_it() {
                 assert_eq!(fingerprints(&harness, "web"), [1], "{case:?}");
             }
         }
+    }
+}
+
+#[test]
+fn an_exposed_port_fails_an_update_only_if_an_earlier_version_has_opened_it() {
+    let backend = |fingerprint, exposed: &[u16]| {
+        let (mut backend, exposed) = (server(fingerprint, &[]), exposed.to_vec());
+        Arc::make_mut(&mut backend.template).network =
+            Network::Cluster(ClusterNetwork { exposed, ..ClusterNetwork::default() });
+        backend
+    };
+    // The exposed and the open ports of the old version, the open ports of the new one, and the version that remains.
+    let cases: [([&[u16]; 3], u64); 4] = [
+        ([&[80], &[80], &[80]], 2),
+        ([&[80], &[80], &[]], 1),
+        ([&[80], &[], &[]], 2),
+        ([&[], &[80], &[]], 2),
+    ];
+    for (case @ [exposed, old_open, new_open], expected) in cases {
+        let mut harness = serving(backend(1, exposed), old_open);
+        let update = harness.deploy("web", backend(2, &[80]), Scale::Count(1));
+        run(&mut harness, 130, new_open);
+        assert_eq!(end(&harness, update) == "succeeded", expected == 2, "{case:?}");
+        assert_eq!(fingerprints(&harness, "web"), [expected], "{case:?}");
     }
 }
 
