@@ -144,6 +144,8 @@ impl Up {
         };
         let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
         let stack = Stack::prepare(leader, &project, target, policy).await?;
+        // The masters have responded, so a slow election must not make the command fail, least of all after its release.
+        let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let stack = self.recreate.apply(stack, &self.services)?;
         let names = Names::new(flags.namespace.as_deref(), &project.name);
@@ -193,8 +195,6 @@ impl Up {
         if code != ExitCode::SUCCESS {
             return Ok(code);
         }
-        // The release is done, so an election must not make the command fail.
-        let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         self.settle(leader, &deployed, &request.remove, &services).await?;
         if let Some(number) = release.filter(|_| self.wait) {
             releases::ensure_in_place(leader, &group, number).await?;
