@@ -98,7 +98,7 @@ def rows(seed: int) -> list[Row]:
         live("repository", "backups-repository", "backups-owner", "backups-append-only"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
-        live("operations", "nodes-recovery", "nodes-hour", "why"),
+        live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "why"),
         live("notifications", "outages", "alertmanager"),
         live("benchmarks", "compose-benchmark", "nodes-benchmark", "usage-benchmark"),
         # The caller installs their software, as docs/internals/testing.md describes.

@@ -145,6 +145,12 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     containerizer.watch_disk(min_free.max(reserve.saturating_mul(2)));
     let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
     let _monitors = eviction::start(&config, cgroups.clone().ok(), monitored);
+    let _observer = crate::runtime::host::observe(
+        &config,
+        &info,
+        crate::runtime::ingress::address(&config),
+        feed.clone(),
+    );
     let samplers = usage::start(&recorder, &event_loop.data, feed.clone());
     let _logs = crate::runtime::logs::start(&config, &info.hostname, feed.clone());
     let estimate = oversubscription.estimate(&event_loop.data);
@@ -174,12 +180,8 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
     let estimates = oversubscription.run(event_loop.data.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
-    let proxied = Box::pin(crate::runtime::ingress::run(
-        &config,
-        config.ip,
-        feed.clone(),
-        Arc::clone(&recorder),
-    ));
+    let proxied =
+        Box::pin(crate::runtime::ingress::run(&config, feed.clone(), Arc::clone(&recorder)));
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(

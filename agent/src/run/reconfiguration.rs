@@ -2,12 +2,14 @@
 
 use agent_config::{Config, Flags};
 use agent_core::state::State;
+use protocol::v1::resource::reservation_info::Type;
 use protocol::v1::value::{Ranges, Scalar, Set};
 use protocol::v1::{AgentInfo, Attribute, Resource};
 
 use super::RunError;
 use super::recovery::boot_id;
 use crate::runtime::info::{InfoError, check_change};
+use crate::runtime::sizes::{Commitments, Sizes};
 
 /// Returns whether the host has rebooted since the agent last ran.
 pub(super) fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunError> {
@@ -16,15 +18,24 @@ pub(super) fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunEr
 }
 
 /// Applies `--reconfiguration-policy`. It protects running tasks, so every change is allowed after a reboot.
-pub(super) fn check(config: &Flags, state: &State, now: &AgentInfo) -> Result<(), RunError> {
+///
+/// It first adjusts the detected sizes in `now`, because a host that shrinks has not been reconfigured.
+pub(super) fn check(config: &Flags, state: &State, now: &mut AgentInfo) -> Result<(), RunError> {
     let registered = state.taken.as_ref().or(state.info.as_ref());
     // An id imported from Mesos has no cluster until a master accepts the configuration.
     let has_cluster = state.identity.as_ref().is_some_and(|it| !it.cluster_id.is_empty());
     let Some(before) = registered.filter(|_| has_cluster) else { return Ok(()) };
+    let mut before = before.0.clone();
+    let reserved: Vec<_> =
+        state.total.iter().map(|it| it.0.clone()).filter(is_checkpointed).collect();
+    let has_containers = !state.containers().is_empty() && !has_rebooted(config, state)?;
+    let commitments = Commitments { has_containers, reserved: &reserved };
+    Sizes::new(config).settle(&mut before.resources, &mut now.resources, commitments);
+    let (before, now) = (&before, &*now);
     let Err(source) = check_change(before, now, config.reconfiguration_policy) else {
         return Ok(());
     };
-    let with_new_attributes = AgentInfo { attributes: now.attributes.clone(), ..before.0.clone() };
+    let with_new_attributes = AgentInfo { attributes: now.attributes.clone(), ..before.clone() };
     let source = match config.options.allow_attribute_changes {
         Some(true) => check_change(&with_new_attributes, now, config.reconfiguration_policy).err(),
         _ => Some(source),
@@ -43,6 +54,14 @@ pub(super) fn check(config: &Flags, state: &State, now: &AgentInfo) -> Result<()
         InfoError::Changed { .. } => RunError::Reconfigured { cause: source, changes },
         other => other.into(),
     })
+}
+
+/// Returns whether a resource is dynamically reserved, or a volume.
+fn is_checkpointed(resource: &Resource) -> bool {
+    let is_dynamic = resource.reservations.iter().any(|it| it.r#type() == Type::Dynamic);
+    is_dynamic
+        || resource.reservation.is_some()
+        || resource.disk.as_ref().is_some_and(|it| it.persistence.is_some())
 }
 
 fn difference(all: &[String], excluded: &[String]) -> String {
@@ -101,12 +120,13 @@ mod tests {
 
     #[test]
     fn allowing_attribute_changes_allows_no_other_change() {
-        let mut config = Flags::from(parse("--master a:1 --work_dir /w").expect("valid flags"));
+        let flags = parse("--master a:1 --work_dir /w --resources cpus:4");
+        let mut config = Flags::from(flags.expect("valid flags"));
         let state = registered(info("h", "rack:a", 4.0));
-        check(&config, &state, &info("h", "rack:b", 4.0)).expect_err("not allowed");
+        check(&config, &state, &mut info("h", "rack:b", 4.0)).expect_err("not allowed");
         config.options.allow_attribute_changes = Some(true);
-        check(&config, &state, &info("h", "rack:b", 4.0)).expect("allowed");
-        let error = check(&config, &state, &info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
+        check(&config, &state, &mut info("h", "rack:b", 4.0)).expect("allowed");
+        let error = check(&config, &state, &mut info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
         assert!(error.to_string().contains("resources changed"), "{error}");
     }
 }

@@ -1,24 +1,18 @@
 //! Builds the `AgentInfo` from the flags and the detected host resources.
 
 use std::fmt::Write;
-use std::fs;
 use std::net::IpAddr;
-use std::path::Path;
 
 use agent_config::isolation::IsolatorKind;
 use agent_config::{Config, ReconfigurationPolicy};
 use agent_containers::isolators::gpu::nvidia;
 use agent_model::allocation::scalar;
-use nix::sys::statvfs::statvfs;
 use protocol::attribute::{self, AttributeError};
 use protocol::resource::{self, TextError};
 use protocol::v1::{AgentInfo, Resource};
 
-const MEBIBYTE: u64 = 1 << 20;
-/// Memory that is not offered, if the host has at least twice as much.
-const SPARE_MEMORY_MB: u64 = 1024;
-/// Disk space that is not offered, if the host has at least twice as much.
-const SPARE_DISK_MB: u64 = 5 * 1024;
+use super::sizes::Sizes;
+
 /// Ports offered when the flag names none.
 const PORTS: &str = "ports:[31000-32000]";
 
@@ -85,15 +79,8 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
     let configured = resource::parse(&config.resources, &config.default_role)?;
     let is_named = |name: &str| configured.iter().any(|resource| resource.name == name);
     let mut detected = String::new();
-    if !is_named("cpus") {
-        let cpus = std::thread::available_parallelism().map_err(|_| InfoError::Detect("cpus"))?;
-        write_scalar(&mut detected, "cpus", cpus.get() as u64);
-    }
-    if !is_named("mem") {
-        write_scalar(&mut detected, "mem", spare(memory_mb()?, SPARE_MEMORY_MB));
-    }
-    if !is_named("disk") {
-        write_scalar(&mut detected, "disk", spare(disk_mb(&config.work_dir)?, SPARE_DISK_MB));
+    for (name, amount) in Sizes::new(config).detect() {
+        write_scalar(&mut detected, name, amount.ok_or(InfoError::Detect(name))?);
     }
     let has_gpus = config.isolation.wanted().contains(&IsolatorKind::Gpus);
     let gpus = if has_gpus { nvidia::found(config).map_err(InfoError::Gpus)?.len() } else { 0 };
@@ -118,22 +105,6 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
 fn write_scalar(text: &mut String, name: &str, value: u64) {
     // Writing to a string does not fail.
     let _ = write!(text, "{name}:{value};");
-}
-
-fn spare(total: u64, headroom: u64) -> u64 {
-    if total > 2 * headroom { total - headroom } else { total / 2 }
-}
-
-fn memory_mb() -> Result<u64, InfoError> {
-    let text = fs::read_to_string("/proc/meminfo").map_err(|_| InfoError::Detect("mem"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kilobytes = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());
-    kilobytes.map(|kilobytes| kilobytes / 1024).ok_or(InfoError::Detect("mem"))
-}
-
-fn disk_mb(directory: &Path) -> Result<u64, InfoError> {
-    let disk = statvfs(directory).map_err(|_| InfoError::Detect("disk"))?;
-    Ok(disk.blocks() * disk.fragment_size() / MEBIBYTE)
 }
 
 /// Checks the changes since the agent's last run against the policy.
@@ -236,11 +207,5 @@ mod tests {
         check(&placed, &[Additive, Any]);
         let moved = check_change(&placed, &info("cpus:4;ports:[10-20]", "rack:a"), Additive);
         assert!(moved.is_err(), "a domain cannot be removed");
-    }
-
-    #[test]
-    fn host_memory_and_disk_are_detected() {
-        assert!(memory_mb().is_ok_and(|memory| memory > 0));
-        assert!(disk_mb(Path::new("/")).is_ok_and(|disk| disk > 0));
     }
 }

@@ -13,30 +13,31 @@ use ingress::process::{self, Options};
 use network::feed::Table;
 use tokio::sync::watch;
 
+use super::host::listening_ports;
 use super::usage::Recorder;
 
 /// The directory of the proxies, below the work directory.
 const DIRECTORY: &str = "ingress";
 const DEFAULT_THREADS_MAX: usize = 8;
 
-/// Never completes. `own` is the address of the agent's port.
+/// Never completes.
 pub(crate) fn run(
     flags: &Flags,
-    own: IpAddr,
     feed: Feed,
     usage: Arc<Recorder>,
 ) -> impl Future<Output = ()> + use<> {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let (given, everywhere) = (&flags.options.ingress, IpAddr::from(Ipv6Addr::UNSPECIFIED));
+    let given = &flags.options.ingress;
     let executable = flags.launcher_exe.clone().or_else(|| std::env::current_exe().ok());
     let LogStore { root, bytes_max, .. } = LogStore::new(flags);
     let options = Options {
         directory: directory(&flags.work_dir),
         executable: executable.unwrap_or_default(),
-        address: given.ingress_address.unwrap_or(if own.is_loopback() { own } else { everywhere }),
+        address: address(flags),
         threads: given.ingress_threads.map_or(cpus.min(DEFAULT_THREADS_MAX), |it| it.get().into()),
         logs: (bytes_max > 0).then_some((root, bytes_max)),
         on_start: leave_service,
+        has_listener: |address| listening_ports(address.ip()).contains(&address.port()),
     };
     let (work_dir, views) = (flags.work_dir.clone(), feed.subscribe());
     let is_published = move |port| {
@@ -51,6 +52,12 @@ pub(crate) fn run(
         });
         tokio::join!(Box::pin(supervising), translate(&feed, configs));
     }
+}
+
+/// Returns the address of the proxy's ports.
+pub(crate) fn address(flags: &Flags) -> IpAddr {
+    let default = if flags.ip.is_loopback() { flags.ip } else { Ipv6Addr::UNSPECIFIED.into() };
+    flags.options.ingress.ingress_address.unwrap_or(default)
 }
 
 /// Stops the proxies of an agent that will not return.

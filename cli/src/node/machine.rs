@@ -37,6 +37,12 @@ pub(super) fn own_address(master: Option<&str>) -> Option<IpAddr> {
     routed(master.unwrap_or(DEFAULT_ROUTE)).or_else(any_interface)
 }
 
+/// Returns an IPv6 address that other hosts may reach.
+pub(super) fn ipv6_address() -> Option<IpAddr> {
+    let is_usable = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if !ip.is_loopback() && !ip.is_unicast_link_local());
+    interfaces().iter().filter_map(ip_of).find(is_usable)
+}
+
 /// Lists each interface with the firmware's id of the machine and its own MAC address. Hypervisors change both in a clone,
 /// unlike `/etc/machine-id`.
 fn identities() -> Vec<(String, String)> {

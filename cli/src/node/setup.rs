@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
@@ -211,7 +211,13 @@ impl HostFlags {
         check_names(&alt_names)?;
         check_name(&name).map_err(|cause| anyhow::anyhow!("{cause}; set --name"))?;
         let local = self.ip.or_else(|| machine::own_address(master)).unwrap_or_else(|| {
-            say("this host has no network address, so no other host can join");
+            match machine::ipv6_address() {
+                Some(ip) => say(&format!(
+                    "warning: this host has only IPv6, and the cluster network needs IPv4, so the node uses 127.0.0.1 and no other \
+                     host can reach it. For a cluster whose services use the host network, pass --ip {ip}"
+                )),
+                None => say("this host has no network address, so no other host can join"),
+            }
             Ipv4Addr::LOCALHOST.into()
         });
         let ip = self.advertise_ip.unwrap_or(local);
@@ -270,13 +276,22 @@ fn check_unused(host: &Host, daemons: impl IntoIterator<Item = Daemon>) -> anyho
             );
         }
         ensure!(
-            !fs::read_dir(&dir).is_ok_and(|mut entries| entries.next().is_some()),
+            !has_state(&dir, 1),
             "{} holds the state of another {}; choose another --work-dir, or pass --no-start to keep it",
             dir.display(),
             daemon.name()
         );
     }
     Ok(())
+}
+
+/// Returns whether a directory has more than empty disks, which may be mounted up to `depth` levels below it.
+fn has_state(dir: &Path, depth: u8) -> bool {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter(|it| it.file_name() != "lost+found").any(|entry| {
+        let path = entry.path();
+        depth == 0 || !path.is_dir() || has_state(&path, depth - 1)
+    })
 }
 
 /// Creates the work directory and the node's key. Tasks of other users must be able to reach their sandboxes.

@@ -1,5 +1,6 @@
 //! Starts a node's daemons, and waits until the leader has them.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -22,6 +23,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 const UNIT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the first test of the links may take. Earlier releases run none.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a running master may take to load a new certificate.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this long, the cause of the delay is printed.
 const SLOW: Duration = Duration::from_secs(15);
 
@@ -52,6 +55,7 @@ pub(crate) async fn run(
     announce: impl AsyncFnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let conclude = async |cluster: Cluster| {
+        await_names(host).await?;
         describe(host, &cluster);
         announce().await?;
         let has_problems = cluster.node.is_some_and(|it| !it.problems.is_empty());
@@ -171,6 +175,24 @@ async fn wait(host: &Host) -> anyhow::Result<Cluster> {
         }
         sleep((began.elapsed() / 20).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
     }
+}
+
+/// Waits until the node's master serves all names of its certificate.
+async fn await_names(host: &Host) -> anyhow::Result<()> {
+    let (node, deadline) = (&host.profile.node, Instant::now() + RELOAD_TIMEOUT);
+    let (dir, address) =
+        (host.dir(), SocketAddr::new(host.local_ip(), host.profile.port).to_string());
+    for name in node.alt_names.iter().filter(|_| node.role == Role::Master) {
+        while pki::client::lacks_name(&dir, &address, name).await? {
+            if Instant::now() >= deadline {
+                // An error would stop the daemons that run in the foreground.
+                say(&format!("warning: the master does not serve the name {name} yet; restart it"));
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
 }
 
 fn describe(host: &Host, cluster: &Cluster) {

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
 use images::{Key, api};
@@ -49,6 +50,32 @@ pub(crate) async fn upload(call: &Call<'_>, upload: Upload) -> Result<Response<B
     let content = relay.upload(Bytes::new(), upload).map_err(io::Error::other).boxed_unsync();
     admitted.send(content).await.map_err(failure)?;
     Ok(body::status(StatusCode::NO_CONTENT))
+}
+
+/// Passes a blob on to the leader, for a client that cannot reach it.
+pub(crate) async fn forward_upload(
+    call: &Call<'_>,
+    leader: &str,
+    upload: Upload,
+) -> Result<Response<Body>, ApiError> {
+    let (master, parts) = (call.master, call.parts);
+    let prepared =
+        proxy::forwarded(parts).and_then(|request| Ok((request, Relay::open(master, parts)?)));
+    let (mut request, relay) = match prepared {
+        Ok(prepared) => prepared,
+        Err(error) => {
+            receive::reject(upload, parts);
+            return Err(error);
+        }
+    };
+    if let Some(bytes) = upload.declared_bytes() {
+        request = request.header(CONTENT_LENGTH, bytes);
+    }
+    let content = relay.upload(Bytes::new(), upload);
+    let response = proxy::exchange(leader, None, proxy::trust(master), request, content).await;
+    let response = response
+        .map_err(|error| ApiError::Unavailable(format!("no response from {leader}: {error}")))?;
+    Ok(proxy::relay(response, proxy::JSON, &[]))
 }
 
 /// Serves all other requests.
@@ -109,7 +136,13 @@ async fn push(call: &Call<'_>, image: api::Push) -> Result<api::Pushed, ApiError
         master.images.committed(keys);
     }
     let missing = missing.iter().map(|it| it.digest().to_owned()).collect();
-    Ok(api::Pushed { missing, hosts: master.images.status(keys).1 })
+    let records = master.feed.reports(|all| &all.host).into_iter();
+    let architectures: BTreeSet<_> = records.map(|(_, record)| record.architecture).collect();
+    Ok(api::Pushed {
+        missing,
+        hosts: master.images.status(keys).1,
+        architectures: Vec::from_iter(architectures),
+    })
 }
 
 async fn list(call: &Call<'_>) -> Result<api::Images, ApiError> {

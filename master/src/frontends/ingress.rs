@@ -27,6 +27,7 @@ use crate::service::builtin::{self, Snapshot};
 use crate::service::ingress::overview::overview;
 use crate::service::ingress::store::Store;
 use crate::service::master::Master;
+use crate::service::preflight;
 
 const PROFILE_BYTES_MAX: usize = 64;
 
@@ -43,7 +44,7 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     }
     let commit = |command| commit(store, call.parts, command);
     serve! { call;
-        CONFIGURE_INGRESS(given) => commit(settings(master, given)?).await?,
+        CONFIGURE_INGRESS(given) => commit(checked_settings(master, given).await?).await?,
         ENABLE_ACME(given) => commit(enable_acme(store, given).await?).await?,
         DISABLE_ACME => commit(Command::ConfigureAcme { acme: None }).await?,
         ASSIGN_HOST(given) => commit(assignment(host, &given)?).await?,
@@ -83,6 +84,13 @@ fn authorize(master: &Master, rights: &Permissions, host: &str) -> Result<(), Ap
         return Ok(());
     }
     permissions::check_administrator(rights).map_err(ApiError::Forbidden)
+}
+
+async fn checked_settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> {
+    preflight::check_ingress(master, [given.http_port, given.https_port])
+        .await
+        .map_err(ApiError::Conflict)?;
+    settings(master, given)
 }
 
 fn settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> {

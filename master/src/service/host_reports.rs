@@ -35,6 +35,7 @@ pub(super) fn gather(master: &Master, state: &State, view: View<'_>) -> HostRepo
             network_warnings: warnings.unwrap_or_default(),
             memory_shortage: feed.report(id, |all| &all.memory_shortage),
             disk_shortage: feed.report(id, |all| &all.disk_shortage),
+            record: feed.report(id, |all| &all.host),
             log_shipping: feed.report(id, |all| &all.log_shipping),
             proxy: feed.report(id, |all| &all.ingress).map(|report| report.problems),
             is_ingress_host: ingress_hosts.get(&id.0.to_string()) == Some(&true),

@@ -40,7 +40,7 @@ pub(crate) fn agents(master: &Master) -> Vec<Agent> {
             id: it.id.0,
             endpoint,
             token: token::of(session),
-            is_leaving: it.drain.is_some() || master.nodes.is_leaving(&description.hostname),
+            is_leaving: it.drain.is_some() || master.nodes.is_leaving(it.id),
         };
         (!description.is_apache_mesos()).then_some(agent)
     });

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use statemachine::AgentId;
+
 /// How long a clone is reported after its last attempt.
 const CLONE_RETENTION: Duration = Duration::from_secs(600);
-/// How long a node counts as leaving after the last request to remove it.
+/// How long an agent counts as leaving after the last request to remove it.
 const LEAVING_RETENTION: Duration = Duration::from_secs(60);
 const RELEASE_CHARS_MAX: usize = 64;
 
@@ -17,16 +19,19 @@ struct Observed {
     /// The address from which its agent last registered.
     source: Option<IpAddr>,
     clone: Option<(IpAddr, Instant)>,
-    leaving_at: Option<Instant>,
 }
 
 /// The observations, by the names of authenticated nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Observations(Mutex<BTreeMap<String, Observed>>);
+pub(crate) struct Observations {
+    nodes: Mutex<BTreeMap<String, Observed>>,
+    /// When the removal of each agent was last requested.
+    leaving: Mutex<BTreeMap<AgentId, Instant>>,
+}
 
 impl Observations {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Observed>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn note_release(&self, name: &str, release: &str) {
@@ -62,15 +67,16 @@ impl Observations {
         (since.elapsed() <= CLONE_RETENTION).then(|| describe_clone(name, at))
     }
 
-    pub(crate) fn note_leaving(&self, name: &str) {
-        self.lock().entry(name.to_owned()).or_default().leaving_at = Some(Instant::now());
+    /// Records whether a request to remove an agent is in progress.
+    pub(crate) fn set_leaving(&self, agent: AgentId, is_leaving: bool) {
+        let mut all = self.leaving.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|id, since| *id != agent && since.elapsed() <= LEAVING_RETENTION);
+        all.extend(is_leaving.then(|| (agent, Instant::now())));
     }
 
-    pub(crate) fn is_leaving(&self, name: &str) -> bool {
-        self.lock()
-            .get(name)
-            .and_then(|it| it.leaving_at)
-            .is_some_and(|it| it.elapsed() <= LEAVING_RETENTION)
+    pub(crate) fn is_leaving(&self, agent: AgentId) -> bool {
+        let all = self.leaving.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(&agent).is_some_and(|since| since.elapsed() <= LEAVING_RETENTION)
     }
 
     /// Drops a node's entry, after its removal or a change.

@@ -58,6 +58,8 @@ reports! {
     memory_shortage: String,
     /// Why the host is short of disk space, or will be soon. It is empty otherwise.
     disk_shortage: String,
+    /// What the agent observes of its host.
+    host: host_record::Record,
 }
 
 /// Returns whether a report of this size may be sent, and logs a warning if not.

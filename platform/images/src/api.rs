@@ -53,6 +53,9 @@ pub struct Pushed {
     pub missing: Vec<String>,
     /// As in [`Image`].
     pub hosts: usize,
+    /// The architectures that the connected agents have reported, under their OCI names.
+    #[serde(default)]
+    pub architectures: Vec<String>,
 }
 
 /// The leader's response to an agent that launches a task with a pushed image.

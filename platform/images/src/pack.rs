@@ -23,6 +23,8 @@ pub struct Local {
     pub push: Push,
     /// The name that it was saved with.
     pub name: Option<String>,
+    /// The architecture in its config, which may be empty.
+    pub architecture: String,
     parts: Parts,
     /// The temporary file that `parts` is in.
     _archive: Option<Spool>,
@@ -31,6 +33,7 @@ pub struct Local {
 #[derive(Deserialize)]
 struct Config {
     rootfs: Layers,
+    architecture: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -88,7 +91,13 @@ impl Local {
             return Err(io::Error::other("its layers do not match its config"));
         }
         let push = Push { id: digest_of(&parts.config[..])?.0, layers };
-        Ok(Self { push, name, parts, _archive: archive })
+        Ok(Self {
+            push,
+            name,
+            architecture: config.architecture.unwrap_or_default(),
+            parts,
+            _archive: archive,
+        })
     }
 
     /// Returns a temporary file with the config or the layer that has this digest, compressed.

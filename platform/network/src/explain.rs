@@ -30,8 +30,13 @@ pub struct Overview {
     /// Set once the network is on.
     #[schemars(with = "Option<String>")]
     pub range: Option<Ipv4Net>,
-    /// Whether the tunnels use `WireGuard`.
+    /// Whether the tunnels use `WireGuard`: encryption is on, and no host is known to send plaintext.
     pub encryption: bool,
+    /// Whether the settings require `WireGuard`. Masters up to 0.4.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_encryption_on: Option<bool>,
+    /// While encryption is on, the number of hosts on the network that do not report an encrypted tunnel.
+    pub unencrypted_hosts: usize,
     /// Whether an agent of a release up to 0.4.0 has joined, whose containers can reach private networks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_older_hosts: Option<bool>,
@@ -56,6 +61,10 @@ pub struct HostOverview {
     pub mtu: Option<u32>,
     /// Whether its agent sends no reports, which is then its first problem.
     pub is_silent: bool,
+    /// Whether its tunnel has the current settings, and has passed a test with them.
+    pub is_current: bool,
+    /// Whether its agent is connected, and has reported no obstacle to the current range.
+    pub is_expected: bool,
     /// What does not work.
     pub problems: Vec<String>,
 }

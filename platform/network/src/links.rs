@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use crate::model::Settings;
+
 /// The prefix of each [`Target`] in the feed, before an agent's number or a master's address.
 pub const PREFIX: &str = "links/";
 /// The numbers of healthy and of failing targets in one round.
@@ -69,6 +71,9 @@ pub struct Report {
     pub is_complete: bool,
     /// The faults, by the key of their target.
     pub broken: BTreeMap<String, Vec<Fault>>,
+    /// The settings of the tunnel that it has tested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<Settings>,
 }
 
 #[derive(Debug, Default)]
@@ -83,16 +88,17 @@ struct Results {
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     address: Option<SocketAddr>,
+    tunnel: Option<Settings>,
     round: u64,
     targets: BTreeMap<String, Results>,
     is_complete: bool,
 }
 
 impl Schedule {
-    /// Sets this host's address, and discards the results of another.
-    pub(crate) fn set_address(&mut self, address: Option<SocketAddr>) {
-        if self.address != address {
-            *self = Self { address, ..Self::default() };
+    /// Sets this host's address and tunnel, and discards the results of others.
+    pub(crate) fn set_origin(&mut self, address: Option<SocketAddr>, tunnel: Option<Settings>) {
+        if (self.address, self.tunnel) != (address, tunnel) {
+            *self = Self { address, tunnel, ..Self::default() };
         }
     }
 
@@ -139,7 +145,12 @@ impl Schedule {
         self.is_complete |= !self.has_doubts() || self.round >= u64::from(FAILURES_MIN);
         let broken = self.targets.iter().filter(|(_, it)| it.failures >= FAILURES_MIN);
         let broken = broken.take(REPORTED_MAX).map(|(key, it)| (key.clone(), it.faults.clone()));
-        Report { address: self.address, is_complete: self.is_complete, broken: broken.collect() }
+        Report {
+            address: self.address,
+            is_complete: self.is_complete,
+            broken: broken.collect(),
+            tunnel: self.tunnel,
+        }
     }
 }
 
@@ -170,7 +181,7 @@ mod tests {
     fn failures_from_before_a_move_are_discarded() {
         let (mut schedule, moved) = (Schedule::default(), "192.0.2.2:5051".parse().ok());
         let mut fail = |address: Option<SocketAddr>| {
-            schedule.set_address(address);
+            schedule.set_origin(address, None);
             schedule.next("0", ["1"].into_iter());
             schedule.record("1", vec![Fault::Tunnel(1)]);
             schedule.report()

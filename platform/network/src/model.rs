@@ -212,6 +212,12 @@ pub struct Status {
     pub warnings: Vec<String>,
     /// The published ports that a host program uses.
     pub blocked: Vec<HostPort>,
+    /// The settings that its tunnel was last created with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<Settings>,
+    /// Whether a policy route takes its packets away from the tunnel, which a warning then describes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_diverted: bool,
 }
 
 /// A request that an agent tests connections.

@@ -144,6 +144,20 @@ pub async fn status(dir: &NodeDir) -> Result<Cluster, ClientError> {
     post_as(dir, api::RENEW, &api::Renew { wants_node: true, ..api::Renew::default() }).await
 }
 
+/// Returns whether the daemon at `address` presents a certificate that lacks a name. Other failures do not count.
+pub async fn lacks_name(dir: &NodeDir, address: &str, name: &str) -> Result<bool, Error> {
+    use rustls::CertificateError::{NotValidForName, NotValidForNameContext};
+    let connector =
+        TlsConnector::from(Client::new(&dir.trusted()?, &dir.certificate()?, &dir.key()?)?.0);
+    let connected =
+        timeout(CONNECT_TIMEOUT, http_client::connect_tls(address, Some(name), &connector)).await;
+    let Ok(Err(error)) = connected else { return Ok(false) };
+    Ok(matches!(
+        error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()),
+        Some(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
+    ))
+}
+
 /// Finds the cluster again through the result of [`verify_cluster`], and stores its CAs and masters.
 pub async fn reconnect(
     dir: &NodeDir,

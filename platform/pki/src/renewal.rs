@@ -17,6 +17,8 @@ use crate::{Error, NodeDir};
 /// The pause between two requests. It doubles while they fail, or yield one certificate after another.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How often the certificate is checked for a change by `mesolith join`, during a long poll.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of failures that are not logged, as during an election.
 const SILENT_FAILURES: u32 = 7;
 
@@ -102,7 +104,10 @@ impl Renewal {
             },
             Duration::from_millis(api::HOLD_MAX_MS),
         );
-        let (leader, cluster) = client.post(masters, api::RENEW, &request, hold).await?;
+        let (leader, cluster) = tokio::select! {
+            response = client.post(masters, api::RENEW, &request, hold) => response?,
+            () = self.certificate_change() => return Ok(false),
+        };
         let (version, is_renewed) = (cluster.version.clone(), cluster.certificate.is_some());
         self.synchronize(Some(cluster)).await?;
         (self.leader, self.seen) = (Some(leader), version);
@@ -110,6 +115,16 @@ impl Renewal {
             tracing::info!("renewed this node's certificate");
         }
         Ok(is_renewed)
+    }
+
+    /// Waits until the file has another certificate than the daemon uses.
+    async fn certificate_change(&self) {
+        loop {
+            sleep(FILE_CHECK_INTERVAL).await;
+            if self.dir.certificate().is_ok_and(|current| current != self.loaded.1) {
+                return;
+            }
+        }
     }
 
     /// Stores a response, and reloads the files if this daemon or the host's other one has changed them.

@@ -251,7 +251,11 @@ impl Adapter<Subnets> for Platform {
                 subnet: None,
             })
         });
-        network::Reports { activation: Activation::OnDemand, tunnels: tunnels.collect() }
+        network::Reports {
+            activation: Activation::OnDemand,
+            tunnels: tunnels.collect(),
+            routes: Vec::new(),
+        }
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {

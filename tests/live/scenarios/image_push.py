@@ -30,13 +30,13 @@ def small_layer(release: str) -> bytes:
     return output.getvalue()
 
 
-def save(path: Path, layers: list[bytes], claimed: list[bytes] | None = None) -> Path:
+def save(path: Path, layers: list[bytes], claimed: list[bytes] | None = None, **config: str) -> Path:
     """Writes an archive of `docker save`, whose config lists the `claimed` layers."""
     rootfs = {"type": "layers", "diff_ids": [digest(it) for it in claimed or layers]}
     with tarfile.open(path, "w") as tar:
         manifest = [{"Config": "config.json", "RepoTags": ["web:1"], "Layers": [f"{it}.tar" for it in range(len(layers))]}]
         add(tar, "manifest.json", json.dumps(manifest).encode())
-        add(tar, "config.json", json.dumps({"config": {"Env": ["PATH=/bin", f"WORD={PRIVATE}"]}, "rootfs": rootfs}).encode())
+        add(tar, "config.json", json.dumps({"config": {"Env": ["PATH=/bin", f"WORD={PRIVATE}"]}, "rootfs": rootfs} | config).encode())
         for number, layer in enumerate(layers):
             add(tar, f"{number}.tar", layer)
     return path

@@ -59,7 +59,9 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert not proxies()
         with socket.create_server(("127.0.0.1", local.https)):
             assert f"cannot listen on port {local.https}: another program" in local.deploy("shop/web", "--host=shop.test", "-eVERSION=1")
+            marker = wait("the lasting conflict", lambda: re.search(r"delete (\S+/foreign-port-\d+)", local.run("ingress", "show")))[1]
         site = local.site("shop.test", local.run("ingress", "ca"))
+        Path(marker).unlink()
         wait("the free port", lambda: site.get() == (200, "1 127.0.0.1 /"))
         assert local.site("unknown.example.org").get()[0] == 404
         check_names(local)

@@ -71,7 +71,9 @@ def check_existing_cluster(a: Host, b: Host) -> None:
     assert not tables(a)
 
     before = tasks()
-    ip("route add 10.209.0.0/16 dev eth0", *b.enter)
+    # These routes also overlap every range that could replace the default one.
+    for prefix in ("10.177", "172.24", "198.18", "100.80", "10.209"):
+        ip(f"route add {prefix}.0.0/16 dev eth0", *b.enter)
     first.terminate()
     first.wait(TIMEOUT)
     master("--cluster-network")

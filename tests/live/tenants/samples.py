@@ -293,6 +293,7 @@ public   POST   /enroll/join {}
 public   POST   /enroll/renew {}
 public   POST   /enroll/change {}
 public   POST   /enroll/leave {}
+admin    GET    /api/hosts
 member   GET    /api/network
 viewer   GET    /api/network/explain?from=zebra/web&to=pod
 admin    PUT    /api/network {}

@@ -16,6 +16,14 @@ fn detour() -> MutexGuard<'static, Option<(Address, Address)>> {
     DETOUR.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns where to send a streamed request for `leader`, with the header that a follower needs.
+pub(super) fn route(leader: &Address) -> (Address, Option<(&'static str, &'static str)>) {
+    match detour().as_ref().filter(|(unreachable, _)| unreachable == leader) {
+        Some((_, follower)) => (follower.clone(), Some(FORWARD)),
+        None => (leader.clone(), None),
+    }
+}
+
 /// Sends a request to `address`. If that is unreachable, `referrer`, which has redirected to it, forwards this and later ones.
 pub(super) async fn request(
     (address, referrer): (&Address, &Address),

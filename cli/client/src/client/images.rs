@@ -15,6 +15,7 @@ use platform_state::images::{Reference, namespace_of};
 use tokio_util::codec::{BytesCodec, FramedRead};
 
 use super::address::Address;
+use super::forwarding;
 use super::http as wire;
 use super::leader::Leader;
 use super::typed::{accepted, parse};
@@ -28,13 +29,15 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 const SLOWEST_RATE: u64 = 32 << 10;
 
 /// What a push has sent.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Sent {
     pub(crate) layers: usize,
     /// Including the config.
     pub(crate) bytes: u64,
     /// The number of hosts that have the rarest part of the image.
     pub(crate) hosts: usize,
+    /// Those of the agents, as far as they are known.
+    pub(crate) architectures: Vec<String>,
 }
 
 impl Leader {
@@ -52,9 +55,9 @@ impl Leader {
         let mut failure = anyhow!("the agents keep losing its layers");
         for round in 0..=ATTEMPTS_MAX {
             let (leader, response) = self.exchange(&request).await?;
-            let Pushed { missing, hosts } = parse(&response)?;
+            let Pushed { missing, hosts, architectures } = parse(&response)?;
             if missing.is_empty() {
-                return Ok(Sent { hosts, ..sent });
+                return Ok(Sent { hosts, architectures, ..sent });
             }
             for digest in missing.iter().filter(|_| round < ATTEMPTS_MAX) {
                 let file = image
@@ -92,7 +95,13 @@ async fn upload(
     let frames =
         chunks.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk.unwrap_or_default().freeze())));
     let length = bytes.to_string();
-    let headers = [("content-type", "application/octet-stream"), ("content-length", &length)];
+    let (master, forward) = forwarding::route(leader);
+    let mut headers =
+        vec![("content-type", "application/octet-stream"), ("content-length", length.as_str())];
+    if let Some(header) = forward {
+        headers.push(header);
+    }
+    let leader = &master;
     let exchange = wire::exchange(leader, (Method::PUT, path), &headers, StreamBody::new(frames));
     let limit = UPLOAD_TIMEOUT + Duration::from_secs(bytes / SLOWEST_RATE);
     match tokio::time::timeout(limit, Box::pin(exchange)).await {

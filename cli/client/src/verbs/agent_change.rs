@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::agent_drain_report::{Progress, lines};
 use super::agent_show::active_tasks;
+use super::image_copies::await_copies;
 use super::{Masters, block_on, resolve_agents};
 use crate::client::{Leader, OperatorError};
 use crate::plain::plain;
@@ -105,7 +106,7 @@ impl Change {
             AgentAction::Reactivate => call.reactivate_agent = Some(ReactivateAgent { agent_id }),
             AgentAction::Gone => call.mark_agent_gone = Some(MarkAgentGone { agent_id }),
         }
-        block_on(async { Ok(leader.change(&call).await?) })
+        block_on(await_copies(&leader, async || Ok(leader.change(&call).await?)))
             .with_context(|| format!("cannot update agent {}", self.agent_id))?;
         self.print(state)
     }
@@ -179,7 +180,7 @@ impl Drain {
             // Before the drain, the report includes the instances that it stops at once.
             let mut progress = Progress::default();
             progress.print(&leader, id).await;
-            leader.change(&call).await?;
+            await_copies(&leader, async || Ok(leader.change(&call).await?)).await?;
             progress.print(&leader, id).await;
             if self.wait { self.drained(&leader, progress).await } else { Ok("DRAINING") }
         });

@@ -161,6 +161,14 @@ pub(super) async fn push(leader: &Leader, name: &str, image: &Local) -> anyhow::
     let sent = Box::pin(leader.push_image(name, image, report)).await?;
     let (count, bytes) = (image.push.layers.len(), size(sent.bytes));
     say(&format!("pushed {name}: sent {} of {count} layers, {bytes}", sent.layers));
+    let (own, others) = (&image.architecture, &sent.architectures);
+    if !own.is_empty() && !others.is_empty() && !others.contains(own) {
+        say(&format!(
+            "warning: the image is for {own}, but the hosts are {}; build it with --platform linux/{}",
+            others.join(" and "),
+            others[0]
+        ));
+    }
     if sent.hosts < 2 {
         say(
             "the image is on only one host, and gets a second copy once an agent on another host can store it",

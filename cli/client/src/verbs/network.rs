@@ -33,7 +33,7 @@ enum Verb {
         #[command(flatten)]
         json: table::JsonFlag,
     },
-    /// Turn the network on, or change its settings
+    /// Turn the network on, or change its settings. It checks the hosts first, and waits until their tunnels work
     Configure {
         /// Addresses of all services and containers, from /8 to /20. It can change only while no container is on the
         /// network [default: the current one, or 10.208.0.0/12]
@@ -88,10 +88,7 @@ impl Network {
                         encryption: encryption.map(|it| it == "on"),
                         mtu,
                     };
-                    leader
-                        .call(routes::CONFIGURE_NETWORK.with(&settings))
-                        .await
-                        .context("cannot change the network")?;
+                    super::network_change::configure(leader, &settings).await?;
                 }
                 Verb::References { json } => {
                     let found = super::network_references::list(leader).await;
@@ -152,8 +149,16 @@ struct Report(Overview);
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Overview { is_available, range, encryption, hosts, services, .. } = &self.0;
+        let Overview {
+            is_available, range, encryption, unencrypted_hosts, hosts, services, ..
+        } = &self.0;
         match range {
+            Some(range) if *unencrypted_hosts > 0 => {
+                write!(
+                    f,
+                    "Range {range}; encryption is on, but not confirmed on {unencrypted_hosts} host(s)"
+                )?;
+            }
             Some(range) => write!(
                 f,
                 "Range {range}, through {}",

@@ -12,9 +12,11 @@ use tokio::time::{Instant, sleep};
 
 use super::connection::{Masters, block_on};
 use super::details::time_ms;
+use super::image_copies::await_copies;
 use super::node_add::{Add, RoleFlag};
+use super::node_inspect::Inspect;
 use super::node_upgrade::Upgrade;
-use crate::client::{Leader, is_unavailable};
+use crate::client::Leader;
 use crate::host::{HostCommand, RunOnHost, WORK_DIR};
 use crate::say::say;
 use crate::table::{self, Row};
@@ -22,8 +24,6 @@ use crate::times::parse_duration;
 
 /// How long a rotation is followed. Nodes that run renew within seconds.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a removal waits for other hosts to copy pushed images.
-const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Add, list, upgrade, drain and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
@@ -41,6 +41,7 @@ enum Action {
     /// List the nodes and their certificates
     #[command(visible_alias = "ls")]
     List(Output),
+    Inspect(Inspect),
     /// Lock a node out: kill its tasks, and take its master out of the quorum. For a master, this also rotates the CA
     #[command(visible_alias = "rm")]
     Remove {
@@ -129,6 +130,7 @@ impl Node {
             Action::Upgrade(upgrade) => block_on(upgrade.run())?,
             Action::Drain(drain) => return drain.run(),
             Action::List(output) => block_on(list(&output)).context("cannot list the nodes")?,
+            Action::Inspect(inspect) => block_on(inspect.run())?,
             Action::Remove { name, force, masters } => {
                 let removal = remove(masters.leader(), Remove { name: name.clone(), force });
                 block_on(removal).with_context(|| format!("cannot remove node '{name}'"))?;
@@ -207,20 +209,9 @@ async fn list(output: &Output) -> anyhow::Result<()> {
 
 async fn remove(leader: Leader, request: Remove) -> anyhow::Result<()> {
     let before = leader.call(routes::NODES).await?;
-    let deadline = Instant::now() + COPY_TIMEOUT;
-    let after = loop {
-        match leader.call(routes::REMOVE_NODE.with(&request)).await {
-            // A leader that serves other requests is waiting for the copies of pushed images.
-            Err(error)
-                if Instant::now() < deadline
-                    && is_unavailable(&error)
-                    && leader.call(routes::NODES).await.is_ok() =>
-            {
-                say("waiting until other hosts have its pushed images");
-            }
-            result => break result?,
-        }
-    };
+    let after =
+        await_copies(&leader, async || leader.call(routes::REMOVE_NODE.with(&request)).await)
+            .await?;
     say(&format!(
         "removed node '{}'; to clean up its host, run `mesolith leave` there",
         request.name

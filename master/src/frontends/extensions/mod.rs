@@ -5,6 +5,7 @@ pub(crate) mod conditions;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod held;
+pub(crate) mod hosts;
 pub(crate) mod keys;
 pub(crate) mod kill_task;
 pub(crate) mod network;

@@ -19,9 +19,9 @@ use statemachine::AgentId;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, serve};
 use crate::frontends::http::route;
-use crate::service::host_reports;
 use crate::service::master::Master;
-use crate::service::network::links;
+use crate::service::network::{links, results};
+use crate::service::{host_reports, preflight};
 
 /// How long the agents may take to test connections.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(7);
@@ -35,9 +35,17 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     let is_brief = call.query("brief").is_some();
     serve! { call;
         NETWORK => call.read(move |master, context| overview(master, context, is_brief)).await?,
-        CONFIGURE_NETWORK(settings) => call.commit(configuration(call.master, &settings)?.into()).await?,
+        CONFIGURE_NETWORK(settings) => configure(call, &settings).await?,
         EXPLAIN_CONNECTION => explain(call).await?,
     }
+}
+
+async fn configure(call: &Call<'_>, given: &Configuration) -> Result<(), ApiError> {
+    preflight::check_network(call.master, configuration(call.master, given)?)
+        .await
+        .map_err(ApiError::Conflict)?;
+    // The check can wait, and another change may have been committed meanwhile.
+    call.commit(Command::Configure { settings: configuration(call.master, given)? }.into()).await
 }
 
 async fn explain(call: &Call<'_>) -> Result<Explanation, ApiError> {
@@ -74,11 +82,15 @@ fn may_view(context: Context<'_>, service: &Workload) -> bool {
 
 pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) -> Overview {
     let network = &context.state.platform.network;
+    let is_encryption_on = network.settings.is_some_and(|it| it.is_encrypted);
+    let tunnels = results::encryption(master, network);
     let mut overview = Overview {
         is_available: context.has_network(),
         is_default: context.is_network_default(),
         range: network.settings.map(|it| it.range),
-        encryption: network.settings.is_some_and(|it| it.is_encrypted),
+        encryption: is_encryption_on && !tunnels.contains(&Some(false)),
+        is_encryption_on: Some(is_encryption_on),
+        unencrypted_hosts: tunnels.iter().filter(|it| **it != Some(true)).count(),
         has_older_hosts: network
             .hosts
             .keys()
@@ -86,15 +98,16 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
             .then_some(true),
         ..Overview::default()
     };
-    if is_brief || network.settings.is_none() {
-        return overview;
-    }
+    let Some(settings) = network.settings.filter(|_| !is_brief) else { return overview };
     let agents =
         context.view.cluster.agents.values().filter(|_| is_administrator(context.permissions));
     let findings = host_reports::findings(master, context.state, context.view);
     overview.hosts.extend(agents.map(|agent| {
-        let responds = !master.feed.silent.borrow().contains(&agent.id);
-        let status = master.feed.report(agent.id, |all| &all.network).filter(|_| responds);
+        let status = results::status(master, agent.id);
+        let has_feed = agent.connection.is_connected() && master.feed.dialect(agent.id).is_some();
+        let is_blocked = status
+            .as_ref()
+            .is_some_and(|it| it.range == Some(settings.range) && it.error.is_some());
         let (host, name) = (network.hosts.get(&agent.id), &*agent.description.hostname);
         let mut problems =
             findings.causes(&[Code::NETWORK_FAILING, Code::LINK_FAILING, Code::NODE_CLONED], name);
@@ -106,6 +119,10 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
             address: host.map(|it| it.address),
             subnet: host.map(|it| it.subnet),
             is_silent: status.is_none(),
+            is_current: status
+                .as_ref()
+                .is_some_and(|it| results::is_current(master, agent.id, it, settings)),
+            is_expected: has_feed && !is_blocked,
             mtu: status.and_then(|status| status.mtu),
             problems,
         }
@@ -138,7 +155,7 @@ fn service_overview(service: &Workload, statuses: &[(AgentId, Status)]) -> Servi
     }
 }
 
-fn configuration(master: &Master, given: &Configuration) -> Result<Command, ApiError> {
+fn configuration(master: &Master, given: &Configuration) -> Result<Settings, ApiError> {
     let Configuration { range, subnet_prefix, encryption, mtu } = *given;
     let current =
         master.committed.machines().scheduler.platform.network.settings.unwrap_or_default();
@@ -159,7 +176,7 @@ fn configuration(master: &Master, given: &Configuration) -> Result<Command, ApiE
     }
     let is_encrypted = encryption.unwrap_or(current.is_encrypted);
     let mtu = mtu.or(current.mtu).filter(|it| *it != 0);
-    Ok(Command::Configure { settings: Settings { range, subnet_prefix, is_encrypted, mtu } })
+    Ok(Settings { range, subnet_prefix, is_encrypted, mtu })
 }
 
 /// Checks everything that the masters know, and returns the probes for the rest.

@@ -137,7 +137,12 @@ async fn execute(
     let bytes_max = call.as_ref().map_or(::routes::LARGE, |call| call.route.bytes_max);
     if bytes_max == ::routes::STREAMED || tasks::is_input_stream(route, parts) {
         return match call.filter(|call| call.is(&::routes::UPLOAD_BLOB)) {
-            Some(call) => Box::pin(super::images::upload(&call, upload)).await,
+            Some(call) => match master.leadership.now() {
+                LeaderStatus::Following(leader) if parts.headers.contains_key(FORWARD) => {
+                    Box::pin(super::images::forward_upload(&call, &leader, upload)).await
+                }
+                _ => Box::pin(super::images::upload(&call, upload)).await,
+            },
             None => {
                 Ok(Box::pin(tasks::handle(master, route, parts, Payload::Arriving(upload))).await)
             }
@@ -218,6 +223,7 @@ async fn dispatch_declared(feature: Feature, call: Call<'_>) -> Result<Response<
             Box::pin(super::usage::handle(call.master, call.parts, &call.permissions())).await
         }
         Feature::Logs => Box::pin(super::logs::handle(&call)).await,
+        Feature::Hosts => Box::pin(super::extensions::hosts::handle(&call)).await,
         Feature::Network => Box::pin(super::extensions::network::handle(&call)).await,
         Feature::Ingress => Box::pin(super::ingress::handle(&call)).await,
         Feature::Backups => Box::pin(super::backups::handle(&call)).await,

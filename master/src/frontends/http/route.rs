@@ -48,6 +48,7 @@ pub(crate) enum Feature {
     Enroll,
     Nodes,
     Keys,
+    Hosts,
     Network,
     Conditions,
     Usage,
@@ -104,6 +105,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/auth", Route::Declared(Feature::Auth)),
     ("api/tasks", Route::Tasks),
     ("api/volumes", Route::Volumes),
+    ("api/hosts", Route::Declared(Feature::Hosts)),
     ("api/network", Route::Declared(Feature::Network)),
     ("api/conditions", Route::Declared(Feature::Conditions)),
     ("api/usage", Route::Declared(Feature::Usage)),
@@ -201,6 +203,7 @@ impl Route {
             Self::Declared(
                 Feature::Description
                 | Feature::Logs
+                | Feature::Hosts
                 | Feature::Network
                 | Feature::Conditions
                 | Feature::Usage

@@ -57,13 +57,18 @@ pub(crate) async fn to_leader(
     Ok(relay(response, JSON, &["etag", "mesolith-index", "mesolith-outcome"]))
 }
 
-/// Forwards a request to the leader with the client's headers, because an authenticator module can use any of them.
+/// Forwards a request to the leader.
 pub(crate) async fn forward(
     master: &Master,
     leader: &str,
     client: &Parts,
     body: Bytes,
 ) -> Result<Response<Incoming>, ApiError> {
+    send(leader, None, trust(master), forwarded(client)?, body).await
+}
+
+/// Starts the request to the leader with the client's headers, because an authenticator module can use any of them.
+pub(crate) fn forwarded(client: &Parts) -> Result<Builder, ApiError> {
     if client.headers.get(VIA).is_some_and(|it| it == FORWARDED) {
         return Err(ApiError::Unavailable("No leader elected".into()));
     }
@@ -81,7 +86,7 @@ pub(crate) async fn forward(
             request = request.header(name, value);
         }
     }
-    send(leader, None, trust(master), request, body).await
+    Ok(request)
 }
 
 /// Sends a request. The server's certificate must match the host of `address`, or `hostname`.

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use agent_channel::Dialect;
 use controllers::Adapter;
 use controllers::network::{Activation, Addresses, Reports, Subnets, Tunnel};
 use futures::future::BoxFuture;
@@ -32,14 +33,23 @@ impl Adapter<Subnets> for SubnetAdapter {
         state.platform.network.settings.is_some() || Subnets::is_wanted(state, self.activation())
     }
 
-    fn reports(&self, _: &State, _: View<'_>) -> Reports {
-        let activation = self.activation();
-        let statuses = self.0.feed.reports(|all| &all.network).into_iter();
+    fn reports(&self, state: &State, _: View<'_>) -> Reports {
+        let (activation, feed) = (self.activation(), &self.0.feed);
+        let is_movable = Subnets::is_movable(state);
+        let records = if is_movable { feed.reports(|all| &all.host) } else { Vec::new() };
+        let routes =
+            records.iter().flat_map(|(_, record)| &record.routes).map(|route| route.to).collect();
+        // The first host fixes the range, so its routes must be known by then.
+        let statuses = feed.reports(|all| &all.network).into_iter().filter(|(agent, _)| {
+            !is_movable
+                || feed.dialect(*agent) == Some(Dialect::Legacy)
+                || records.iter().any(|(id, _)| id == agent)
+        });
         let tunnels =
             statuses.filter_map(|(agent, Status { range, address, public_key, subnet, .. })| {
                 Some(Tunnel { agent, range: range?, address: address?, public_key, subnet })
             });
-        Reports { activation, tunnels: tunnels.collect() }
+        Reports { activation, tunnels: tunnels.collect(), routes }
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {

@@ -41,11 +41,19 @@ pub(crate) struct Broken {
     pub(crate) from: String,
     pub(crate) to: String,
     pub(crate) fault: Fault,
+    /// The end whose policy route takes packets away from the tunnel.
+    diverted: Option<String>,
 }
 
 impl Broken {
     pub(crate) fn describe(&self) -> String {
-        self.fault.describe(&self.from, &self.to)
+        let Self { from, to, fault, diverted } = self;
+        match (fault, diverted) {
+            (Fault::Tunnel(_), Some(host)) => format!(
+                "{from} cannot reach {to} through the tunnel, because a policy route on {host} diverts the packets; see `mesolith network show`"
+            ),
+            _ => fault.describe(from, to),
+        }
     }
 }
 
@@ -54,13 +62,19 @@ pub(crate) fn broken(master: &Master) -> Vec<Broken> {
     let table = master.feed.published.borrow().table.clone();
     let name = |key: &str| table.get::<Target>(key).map(|it| it.name);
     let (cluster, mut found) = (master.committed.state(), Vec::new());
+    let is_diverted =
+        |agent| master.feed.report(agent, |all| &all.network).is_some_and(|it| it.is_diverted);
     let reports = master.feed.reports(|all| &all.links).into_iter();
     for (agent, report) in reports.filter(|(agent, it)| is_current(&cluster, *agent, it)) {
         for (key, faults) in report.broken {
             let Some((from, to)) = name(&format!("{PREFIX}{}", agent.0)).zip(name(&key)) else {
                 continue;
             };
+            let peer = key.strip_prefix(PREFIX).and_then(|number| number.parse().ok()).map(AgentId);
+            let mut ends = [(Some(agent), &from), (peer, &to)].into_iter();
+            let diverted = ends.find(|(end, _)| end.is_some_and(is_diverted)).map(|(_, name)| name);
             found.extend(faults.into_iter().map(|fault| Broken {
+                diverted: diverted.cloned(),
                 from: from.clone(),
                 to: to.clone(),
                 fault,

@@ -3,4 +3,5 @@
 pub(crate) mod assign;
 pub(crate) mod endpoints;
 pub(crate) mod links;
+pub(crate) mod results;
 pub(crate) mod source;

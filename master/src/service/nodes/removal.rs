@@ -1,23 +1,16 @@
 //! Removes nodes. The caller is authorized.
 
-use std::time::Duration;
-
 use journal::MemberStatus;
 use pki::api::Remove;
 use platform_state::nodes::{self, Command, Node};
 use statemachine::agent::{Agent, MarkGone};
-use tokio::time::{Instant, sleep};
 
 use super::administer::{member, next_authority};
 use super::{decide, state, unavailable};
 use crate::leader::Caller;
-use crate::service::images;
+use crate::service::image_retention::{Obstacle, keep_images};
 use crate::service::master::Master;
 use crate::service::operator::OperatorError;
-
-/// How long one request waits for the copies of pushed images, and how often it checks.
-const COPY_WAIT: Duration = Duration::from_secs(10);
-const COPY_POLL: Duration = Duration::from_millis(250);
 
 /// Takes a node's master out of the quorum, locks the node out, and marks its agent gone.
 pub(crate) async fn remove(
@@ -41,7 +34,12 @@ pub(crate) async fn remove(
     if !force {
         agents().iter().try_for_each(|agent| check_empty(&name, agent))?;
         for agent in agents() {
-            keep_images(master, &name, &agent).await?;
+            keep_images(master, &agent).await.map_err(|obstacle| match obstacle {
+                Obstacle::Lasting(cause) => OperatorError::Invalid(format!(
+                    "{cause}, or pass --force and push the images again"
+                )),
+                Obstacle::Copying(cause) => unavailable(cause),
+            })?;
         }
     }
     let mut next = None;
@@ -105,46 +103,4 @@ pub(super) async fn leave_quorum(
         return Err(unavailable("this master has transferred its leadership; retry"));
     }
     master.journal.remove(leaving.node).await.map_err(unavailable)
-}
-
-/// Waits until other agents have the pushed images that an agent has.
-async fn keep_images(master: &Master, name: &str, agent: &Agent) -> Result<(), OperatorError> {
-    let (wanted, deadline) = (images::wanted(master), Instant::now() + COPY_WAIT);
-    if wanted.is_empty() {
-        return Ok(());
-    }
-    let lost = |cause: &str, remedy: &str| {
-        Err(OperatorError::Invalid(format!(
-            "{cause}; {remedy}, or pass --force and push the images again"
-        )))
-    };
-    master.nodes.note_leaving(name);
-    loop {
-        let connected = images::agents(master);
-        let has_successor = connected.iter().any(|it| !it.is_leaving);
-        master.images.catch_up(connected).await;
-        if !agent.connection.is_connected() && master.images.status(&wanted).1 == 0 {
-            return lost(
-                &format!(
-                    "a pushed image has no copy on a connected agent, and '{name}' may have one"
-                ),
-                "start its agent",
-            );
-        }
-        match master.images.only_on(agent.id.0, &wanted) {
-            0 => return Ok(()),
-            _ if !has_successor => {
-                return lost(
-                    &format!("no other agent can take the pushed images of '{name}'"),
-                    "add one",
-                );
-            }
-            count if Instant::now() >= deadline => {
-                return Err(unavailable(format!(
-                    "{count} layers of pushed images are being copied from '{name}'; retry"
-                )));
-            }
-            _ => sleep(COPY_POLL).await,
-        }
-    }
 }

@@ -8,6 +8,7 @@ use statemachine::agent::{Deactivate, DrainAgent, MarkGone, Reactivate};
 use statemachine::{AgentId, Command, Rejection};
 
 use super::{Change, OperatorError};
+use crate::service::image_retention::{Obstacle, keep_images};
 use crate::service::master::Master;
 
 /// Authorizes and executes a call on one agent.
@@ -23,7 +24,8 @@ pub(crate) async fn execute(
         Type::ReactivateAgent => change.check(Action::ReactivateAgents, None)?,
         _ => {}
     }
-    if is_gone || call.drain_agent.as_ref().is_some_and(call::DrainAgent::mark_gone) {
+    let removes = is_gone || call.drain_agent.as_ref().is_some_and(call::DrainAgent::mark_gone);
+    if removes {
         change.check(Action::MarkAgentsGone, None)?;
     }
     let unknown = |name: &str| {
@@ -36,11 +38,31 @@ pub(crate) async fn execute(
     let name = agent_id(&call).to_owned();
     let agent = master.committed.state().find_agent(&name).ok_or_else(|| unknown(&name))?;
     let command = command(agent, &call).map_err(OperatorError::Invalid)?;
+    if removes {
+        preserve_images(master, agent, is_gone).await?;
+    }
     match change.submit(master, command).await? {
         Ok(_) => Ok(()),
         Err(Rejection::AgentUnknown(_)) => Err(unknown(&name)),
         Err(rejection) => Err(rejection.into()),
     }
+}
+
+/// Waits until other agents have an agent's pushed images. A host that has failed can always be marked gone.
+async fn preserve_images(master: &Master, id: AgentId, is_gone: bool) -> Result<(), OperatorError> {
+    let Some(agent) = master.committed.state().agents.get(&id).cloned() else { return Ok(()) };
+    let has_failed = !agent.connection.is_connected() || master.feed.silent.borrow().contains(&id);
+    // Clients repeat a drain to find out whether it has ended.
+    let is_repeated = agent.drain.as_ref().is_some_and(|drain| drain.mark_gone);
+    if (is_gone && has_failed) || (!is_gone && is_repeated) {
+        return Ok(());
+    }
+    keep_images(master, &agent).await.map_err(|obstacle| match obstacle {
+        Obstacle::Lasting(cause) => OperatorError::Invalid(format!(
+            "{cause}. To lose the images instead, stop the agent and run `mesolith agent gone`"
+        )),
+        Obstacle::Copying(cause) => OperatorError::Unavailable(cause),
+    })
 }
 
 /// Returns the agent id in a call, or an empty string.

@@ -35,20 +35,24 @@ kinds!(
     load,
     excesses,
     memory_shortage,
-    disk_shortage
+    disk_shortage,
+    host
 );
 
 fn limited<P: prost::Message>(kind: &str, report: Option<P>) -> Option<P> {
     report.filter(|report| fits(kind, report.encoded_len()))
 }
 
-fields!(network::model::Status => NetworkStatus { range, subnet, address, public_key, mtu, error, warnings, blocked });
+fields!(network::model::Status => NetworkStatus {
+    range, subnet, address, public_key, mtu, error, warnings, blocked, tunnel, is_diverted
+});
+fields!(network::model::Settings => NetworkSettings { range, services, is_encrypted, mtu });
 fields!(network::model::HostPort => HostPort { number, is_udp });
 entries!(Findings => ProbeReport);
 variants!(Finding => Finding in finding {
     Reachable, TunnelDown, TunnelLosesLargePackets(bytes), Refused, Failed(cause),
 } else Self::Failed("the agent reports an unknown result; upgrade the masters".into()));
-fields!(network::links::Report => LinkReport { address, is_complete, broken });
+fields!(network::links::Report => LinkReport { address, is_complete, broken, tunnel });
 variants!(Fault => LinkFault in link_fault { Tunnel(port), LargePackets(bytes), Port(address) });
 
 fields!(ingress::report::Report => IngressReport { version, busy, traffic, connections, ports, problems });
@@ -66,6 +70,13 @@ fields!(task_usage::load::Use => MeasuredUse { millicpus, memory_mb });
 entries!(task_usage::load::Excesses => ExcessReport);
 entries!(task_usage::Report => UsageReport);
 fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers, requeueable });
+
+fields!(host_record::Record => HostRecord {
+    architecture, kernel, tools, has_kernel_wireguard, memory_mb, swap_mb, ports, routes, data_paths, shortfalls
+});
+fields!(host_record::Route => HostRoute { to, interface, table });
+fields!(host_record::DataPath => DataPath { path, fault, is_separate, size_mb, free_mb, inodes, free_inodes });
+fields!(host_record::Shortfall => Shortfall { resource, offered });
 
 impl Convert<proto::ProbeResult> for Option<Vec<Finding>> {
     fn write(self) -> proto::ProbeResult {

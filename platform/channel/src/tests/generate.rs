@@ -259,6 +259,7 @@ impl Generator {
                 address: any.maybe(Self::socket),
                 is_complete: any.flag(),
                 broken: any.map(|any| any.list(Self::fault)),
+                tunnel: None,
             }),
             ingress: self.maybe(Self::ingress),
             volumes: self.maybe(|any| any.map(Self::status)),
@@ -266,6 +267,44 @@ impl Generator {
             disk: self.maybe(Self::usage),
             log_shipping: self.maybe(Self::text),
             ..Reports::default()
+        }
+    }
+
+    pub(super) fn host(&mut self) -> host_record::Record {
+        host_record::Record {
+            architecture: self.text(),
+            kernel: self.text(),
+            tools: self.map(Self::text),
+            has_kernel_wireguard: self.maybe(Self::flag),
+            memory_mb: self.long(),
+            swap_mb: self.long(),
+            ports: self.list(Self::port),
+            routes: self.list(|any| host_record::Route {
+                to: any.subnet(),
+                interface: any.text(),
+                table: any.maybe(Self::int),
+            }),
+            data_paths: self.list(|any| host_record::DataPath {
+                path: any.text(),
+                fault: any.maybe(Self::text),
+                is_separate: any.flag(),
+                size_mb: any.long(),
+                free_mb: any.long(),
+                inodes: any.long(),
+                free_inodes: any.long(),
+            }),
+            shortfalls: self
+                .list(|any| host_record::Shortfall { resource: any.text(), offered: any.long() }),
+        }
+    }
+
+    pub(super) fn tunnel(&mut self) -> network::model::Settings {
+        let (range, services) = (self.subnet(), self.subnet());
+        network::model::Settings {
+            range,
+            services,
+            is_encrypted: self.flag(),
+            mtu: self.maybe(Self::int),
         }
     }
 
@@ -279,6 +318,7 @@ impl Generator {
             error: self.maybe(Self::text),
             warnings: self.list(Self::text),
             blocked: self.list(|any| HostPort { number: any.port(), is_udp: any.flag() }),
+            ..network::model::Status::default()
         }
     }
 

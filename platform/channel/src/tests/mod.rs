@@ -191,3 +191,18 @@ fn the_typed_dialect_carries_kept_copies_and_their_orders() {
         Dialect::Typed.decode_update(Dialect::Typed.encode_update(update.clone()).into());
     assert_eq!(received.expect("valid"), Some(update));
 }
+
+#[test]
+fn the_typed_dialect_has_the_record_of_the_host_and_its_tunnel() {
+    for mut any in (0..100).map(Generator::new) {
+        let tunnel = any.maybe(Generator::tunnel);
+        let reports = Reports {
+            host: Some(any.host()),
+            network: Some(network::model::Status { tunnel, ..network::model::Status::default() }),
+            links: Some(network::links::Report { tunnel, ..network::links::Report::default() }),
+            ..Reports::default()
+        };
+        let encoded = Dialect::Typed.encode_reports(reports.clone());
+        assert_eq!(Dialect::Typed.decode_reports(encoded.into()).expect("valid"), reports);
+    }
+}

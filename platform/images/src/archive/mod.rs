@@ -10,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-pub use self::platform::Platform;
+pub use self::platform::{Platform, architecture};
 
 /// The deepest nesting of image indexes.
 pub const INDEX_DEPTH: usize = 8;
@@ -111,10 +111,7 @@ impl Manifest {
             .iter()
             .filter_map(|it| Some((platform::rank(it.platform.as_ref())?, it)));
         ranked.min_by_key(|(rank, _)| *rank).map(|(_, it)| it).ok_or_else(|| {
-            io::Error::other(format!(
-                "the image has no manifest for linux/{}",
-                platform::architecture()
-            ))
+            io::Error::other(format!("the image has no manifest for linux/{}", architecture()))
         })
     }
 }

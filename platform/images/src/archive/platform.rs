@@ -21,7 +21,7 @@ pub struct Platform {
 }
 
 /// Returns the host's architecture under its OCI name.
-pub(super) fn architecture() -> &'static str {
+pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -5,6 +5,7 @@
 //! first, which keeps receiving configurations until its last connection has closed.
 
 mod control;
+mod foreign_ports;
 mod link;
 mod serve;
 mod supervisor;

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::control::Identity;
+use super::foreign_ports::ForeignPorts;
 use super::link::{self, Link};
 use super::tallies::Tallies;
 use crate::config::{self, Config};
@@ -41,6 +42,8 @@ pub struct Options {
     pub logs: Option<(PathBuf, u64)>,
     /// Receives the id of each new process, on a thread that may block.
     pub on_start: fn(u32),
+    /// Returns whether a process listens on a port. A socket that only reserves it does not count.
+    pub has_listener: fn(SocketAddr) -> bool,
 }
 
 /// Runs a proxy whenever the configuration has settings, and passes each changed report to `publish`.
@@ -58,6 +61,7 @@ pub async fn supervise(
     let build =
         file.map(|it| format!("{}:{}:{}", it.ino(), it.size(), it.mtime())).unwrap_or_default();
     let mut supervisor = Supervisor {
+        foreign: ForeignPorts::new(&options.directory),
         options,
         build,
         is_published: Box::new(is_published),
@@ -103,6 +107,7 @@ struct Supervisor {
     count: Box<dyn Fn(InstanceCounts) + Send>,
     /// The agent keeps them open, so that connections wait in their queues while a crashed proxy is replaced.
     listeners: Listeners,
+    foreign: ForeignPorts,
     links: Vec<Link>,
     started: Option<Instant>,
     crashed_at: Option<Instant>,
@@ -117,7 +122,7 @@ impl Supervisor {
         let mut problems = Vec::new();
         let (inherited, mut is_complete) = self.connect().await;
         let ports = config::settings(config).map(|it| [it.http_port, it.https_port]);
-        self.open_ports(ports, inherited, &mut problems);
+        self.open_ports(ports, (inherited, is_complete), &mut problems);
         let address = |it: &Option<TcpListener>| it.as_ref()?.local_addr().ok();
         let addresses = self.listeners.each_ref().map(address);
         let identity =
@@ -205,7 +210,7 @@ impl Supervisor {
     fn open_ports(
         &mut self,
         ports: Option<[u16; 2]>,
-        mut open: Vec<TcpListener>,
+        (mut open, knows_proxies): (Vec<TcpListener>, bool),
         problems: &mut Vec<String>,
     ) {
         open.extend(std::mem::take(&mut self.listeners).into_iter().flatten());
@@ -221,9 +226,24 @@ impl Supervisor {
                     problems.push(explain(port, &io::ErrorKind::AddrInUse.into()));
                     None
                 }
-                None => listen((ip, port).into())
-                    .inspect_err(|it| problems.push(explain(port, it)))
-                    .ok(),
+                None => {
+                    if let Some(conflict) = self.foreign.conflict(port) {
+                        problems.push(conflict);
+                        continue;
+                    }
+                    let address = SocketAddr::new(ip, port);
+                    let opened = listen(address);
+                    // After a change of the address, the previous proxy still has the port.
+                    let mut own =
+                        self.links.iter().flat_map(|it| it.hello.identity.addresses).flatten();
+                    let is_foreign =
+                        opened.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
+                            && knows_proxies
+                            && own.all(|it| it.port() != port)
+                            && (self.options.has_listener)(address);
+                    self.foreign.note(port, is_foreign, Instant::now());
+                    opened.inspect_err(|it| problems.push(explain(port, it))).ok()
+                }
             };
         }
     }

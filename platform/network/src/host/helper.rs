@@ -1,7 +1,8 @@
 //! The helper process, which outlives the agent. It serves the containers' names and holds the
 //! [guard](crate::kernel::guard).
 //!
-//! It exits when the agent replaces or removes its instructions. If the agent has stopped and nothing else needs the
+//! It exits when the agent replaces or removes its instructions, or an agent with another work directory joins.
+//! If the agent has stopped and nothing else needs the
 //! network, it also removes the tunnel and the rules.
 
 use std::fs::{self, File};
@@ -65,7 +66,7 @@ pub fn run<T>(
     let Instructions { gateway, services, .. } = instructions;
     let _server = serve((gateway, DNS_PORT).into(), &instructions, Resolver::new(work_dir))?;
     let (mut guard, mut guarded_at) = (Guard::start(gateway, services)?, Instant::now());
-    let mut view = Resolver::new(work_dir);
+    let (mut view, owner) = (Resolver::new(work_dir), lock::Owner::of(&directory)?);
     loop {
         sleep(INTERVAL);
         let is_removed = match fs::read(&path) {
@@ -80,7 +81,7 @@ pub fn run<T>(
         {
             // The next agent starts another helper once this one has exited.
             return Kernel::new(&directory).clear();
-        } else if is_removed {
+        } else if is_removed || owner.is_displaced() {
             return Ok(());
         }
         if guard.has_ended() && guarded_at.elapsed() >= GUARD_RETRY_INTERVAL {

@@ -16,7 +16,7 @@ use super::plane::{Config, Plane};
 use super::{DIRECTORY, monitor, probe};
 use crate::feed::{Reporter, View};
 use crate::kernel::{nft, veth};
-use crate::model::{Findings, Probe, Workload, gateway};
+use crate::model::{Findings, Probe, Settings, Workload, gateway};
 
 /// How often the kernel is checked for changes by other programs, while the network is on.
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -55,6 +55,8 @@ pub struct Member {
     /// until that is free.
     last_address: Mutex<Option<Ipv4Addr>>,
     findings: Mutex<Findings>,
+    /// The settings of the kernel's tunnel.
+    applied: watch::Sender<Option<Settings>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -89,7 +91,9 @@ impl Member {
         reporter: Arc<dyn Reporter>,
     ) {
         let monitoring =
-            monitor::run(views.clone(), &*reporter, |subnets| *lock(&self.avoided) = subnets);
+            monitor::run(views.clone(), self.applied.subscribe(), &*reporter, |subnets| {
+                *lock(&self.avoided) = subnets
+            });
         tokio::join!(self.follow(config, views, &reporter), monitoring);
     }
 
@@ -138,6 +142,8 @@ impl Member {
             return false;
         }
         reporter.report_status(&plane.status);
+        let tunnel = plane.status.tunnel;
+        self.applied.send_if_modified(|known| std::mem::replace(known, tunnel) != tunnel);
         let mut findings = lock(&self.findings);
         findings.retain(|id, _| plane.probes.contains_key(id));
         for (id, probe) in &plane.probes {

@@ -20,20 +20,22 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Reports the broken links, and passes the subnets behind broken tunnels to `avoid`. Never completes.
+/// Reports the broken links, and passes the subnets behind broken tunnels to `avoid`. `applied` has the settings of the
+/// kernel's tunnel. Never completes.
 pub(super) async fn run(
     mut views: watch::Receiver<View>,
+    mut applied: watch::Receiver<Option<Settings>>,
     reporter: &dyn Reporter,
     avoid: impl Fn(BTreeSet<Ipv4Net>),
 ) {
     let mut schedule = Schedule::default();
     loop {
         let View { agent, table, .. } = views.borrow_and_update().clone();
-        let key = format!("{PREFIX}{agent}");
+        let (key, tunnel) = (format!("{PREFIX}{agent}"), *applied.borrow_and_update());
         if let Some((own, settings)) =
             table.get::<Target>(&key).zip(table.get::<Settings>(SETTINGS))
         {
-            schedule.set_address(own.ports.first().copied());
+            schedule.set_origin(own.ports.first().copied(), tunnel);
             let mut tests = JoinSet::new();
             for key in schedule.next(&key, table.keys(PREFIX)) {
                 let Some(target) = table.get::<Target>(&key) else { continue };
@@ -56,7 +58,10 @@ pub(super) async fn run(
         sleep(ROUND_PAUSE).await;
         if !schedule.has_doubts() {
             // The next round starts either way.
-            let _ = timeout(ROUND_INTERVAL, other_targets(&mut views, &table)).await;
+            tokio::select! {
+                _ = timeout(ROUND_INTERVAL, other_targets(&mut views, &table)) => {}
+                Ok(()) = applied.changed() => {}
+            }
         }
     }
 }

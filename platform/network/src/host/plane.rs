@@ -18,15 +18,18 @@ use super::{DIRECTORY, lock};
 use crate::directory::Directory;
 use crate::feed::View;
 use crate::kernel::tunnel::{Tunnel, overlapping_route};
-use crate::kernel::{Desired, Kernel, wireguard};
+use crate::kernel::{Desired, Kernel, routing, wireguard};
 use crate::model::{Host, Settings, Status, gateway};
 
 /// How often failed steps and blocked ports are tried again, and the host's routes are checked.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long another process may hold the lock. A helper holds it while it cleans up.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of hosts whose routes are looked up.
+const DIVERSION_HOSTS_MAX: usize = 8;
 /// The maximum number of warnings in a report.
 const WARNINGS_MAX: usize = 100;
+const PLAINTEXT: &str = "encryption is on, but this host still sends plaintext through VXLAN";
 
 /// How an agent takes part in the network.
 #[derive(Clone, Debug)]
@@ -58,13 +61,15 @@ pub(super) struct Plane {
     pub(super) revision: u64,
     /// The subnets behind broken tunnels.
     pub(super) avoided: BTreeSet<Ipv4Net>,
-    lock: Option<UnixDatagram>,
+    lock: Option<[UnixDatagram; 2]>,
     locked_out_at: Option<Instant>,
     kernel: Kernel,
     ports: Ports,
     helper: Supervisor,
     is_serving_names: bool,
     overlap: Option<String>,
+    /// Describes the policy route that takes packets away from the tunnel.
+    diversion: Option<String>,
     retried_at: Instant,
 }
 
@@ -93,6 +98,7 @@ impl Plane {
             locked_out_at: None,
             is_serving_names: false,
             overlap: None,
+            diversion: None,
             retried_at: Instant::now(),
         }
     }
@@ -118,10 +124,23 @@ impl Plane {
         self.is_stale |= self.kernel.needs_repair();
         if self.retried_at.elapsed() >= RETRY_INTERVAL {
             self.retried_at = Instant::now();
+            let diversion = self.status.tunnel.and_then(|tunnel| self.find_diversion(tunnel.range));
+            self.is_stale |= std::mem::replace(&mut self.diversion, diversion) != self.diversion;
             self.is_stale |= self.ports.retry()
                 || self.status.error.is_some()
                 || overlap(settings, &self.directory) != self.overlap;
         }
+    }
+
+    /// Checks the routes to the services and to a few other hosts.
+    fn find_diversion(&self, range: Ipv4Net) -> Option<String> {
+        let hosts = self.directory.hosts.values().take(DIVERSION_HOSTS_MAX).map(|it| it.subnet);
+        let route =
+            [range].into_iter().chain(hosts).find_map(|it| routing::diversion(gateway(it)))?;
+        Some(format!(
+            "a policy rule, such as a VPN's, sends the cluster network's packets along the route to {route}; exclude {range} there, \
+             or run `ip rule add to {range} lookup main priority 1`"
+        ))
     }
 
     /// Applies the latest view, and the containers that `containers` returns if anything has changed.
@@ -132,6 +151,7 @@ impl Plane {
         let before = self.status.clone();
         if std::mem::take(&mut self.is_stale) {
             self.status.error = self.configure(&containers()).err();
+            self.status.tunnel = Tunnel::load(&self.path).map(|it| it.settings);
         }
         if self.status.error.is_none()
             && let (Some(settings), Some(own), Some(_)) =
@@ -142,14 +162,23 @@ impl Plane {
             self.status.error =
                 served.err().map(|error| format!("cannot start the name server: {error}"));
         }
+        let is_plaintext = self.status.error.is_some()
+            && self.directory.settings.is_some_and(|it| it.is_encrypted)
+            && self.status.tunnel.is_some_and(|it| !it.is_encrypted);
         let warnings =
-            self.overlap.iter().chain(self.kernel.warnings()).cloned().chain(self.ports.warnings());
+            self.overlap.iter().chain(&self.diversion).chain(self.kernel.warnings()).cloned();
+        let warnings = is_plaintext
+            .then(|| PLAINTEXT.to_owned())
+            .into_iter()
+            .chain(warnings)
+            .chain(self.ports.warnings());
         let warnings = warnings
             .filter(|it| Some(it) != self.status.error.as_ref())
             .take(WARNINGS_MAX)
             .collect();
         (self.status.warnings, self.status.mtu) = (warnings, self.kernel.mtu());
-        self.status.blocked = self.ports.blocked();
+        (self.status.blocked, self.status.is_diverted) =
+            (self.ports.blocked(), self.diversion.is_some());
         let known =
             |it: &&String| before.warnings.contains(it) || before.error.as_ref() == Some(*it);
         for problem in self.status.error.iter().chain(&self.status.warnings).filter(|it| !known(it))
@@ -221,7 +250,7 @@ impl Plane {
             Kernel::check_support().map_err(|error| format!("cannot use nftables: {error}"))?;
             let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.path);
             created.map_err(|error| format!("cannot create {}: {error}", self.path.display()))?;
-            self.lock = lock::take().ok();
+            self.lock = lock::Owner::of(&self.path).and_then(|owner| owner.take()).ok();
             if self.lock.is_none() {
                 self.locked_out_at.get_or_insert_with(Instant::now);
                 return Err(taken());

@@ -10,6 +10,7 @@ pub mod netlink;
 pub(crate) mod nft;
 mod older_hosts;
 mod reset;
+pub mod routing;
 mod rules;
 mod ruleset;
 mod state;
@@ -29,6 +30,8 @@ use nix::sched::{CloneFlags, setns};
 
 pub use self::rules::Desired;
 pub use self::state::Kernel;
+pub use self::tool::find as find_tool;
+pub use self::wireguard::is_in_kernel as has_wireguard;
 
 /// Sets a parameter below `/proc/sys/net` in the calling thread's network namespace.
 pub fn sysctl(name: &str, value: &str) -> io::Result<()> {

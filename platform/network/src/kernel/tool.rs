@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 const ERROR_CHARS_MAX: usize = 400;
 
 /// Finds a program, also where `PATH` lacks the administrator's directories.
-pub(super) fn find(name: &str) -> Option<PathBuf> {
+pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let usual = ["/usr/sbin", "/sbin", "/usr/bin"].map(|it| Path::new(it).to_owned());
     std::env::split_paths(&path).chain(usual).map(|it| it.join(name)).find(|it| it.is_file())

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use netlink_packet_route::link::{InfoKind, LinkAttribute};
+use nix::sched::{CloneFlags, unshare};
 
 use super::links::Links;
 use super::tool;
@@ -42,6 +43,20 @@ fn is_key(text: &str) -> bool {
     let is_digit = |it: &u8| it.is_ascii_alphanumeric() || b"+/".contains(it);
     matches!(text.as_bytes(), [digits @ .., last, b'=']
         if digits.len() == 42 && digits.iter().all(is_digit) && b"AEIMQUYcgkosw048".contains(last))
+}
+
+/// Tests in a temporary network namespace whether the kernel has `WireGuard`. Returns `None` without the privileges for that.
+pub fn is_in_kernel() -> Option<bool> {
+    let test = || {
+        unshare(CloneFlags::CLONE_NEWNET).ok()?;
+        Some(
+            Links::of_host()
+                .ok()?
+                .ensure("wg0", InfoKind::Wireguard, LinkAttribute::Mtu(1420))
+                .is_ok(),
+        )
+    };
+    std::thread::Builder::new().spawn(test).ok()?.join().ok()?
 }
 
 /// Creates the interface in the kernel, or else with `wireguard-go`, which runs until the interface is deleted.

@@ -61,6 +61,8 @@ codes! {
     AGENT_UNHEALTHY = "agent-unhealthy", "host", Everyone, State;
     MEMORY_LOW = "memory-low", "host", Everyone, Report;
     DISK_LOW = "disk-low", "host", Everyone, Report;
+    DATA_PATH_FAILING = "data-path-failing", "host", Members, Report;
+    HOST_SHRUNK = "host-shrunk", "host", Everyone, Report;
     AGENT_MAINTENANCE = "agent-maintenance", "host", Everyone, State;
     NODE_CLONED = "node-cloned", "host", Members, Collected;
     NETWORK_FAILING = "network-failing", "host", Members, Report;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use host_record::Record;
 use platform_state::conditions::{Code, Problem};
 use platform_state::images::{NO_NAMESPACE, namespace_of};
 use scheduler_core::ingress::routes;
@@ -32,6 +33,7 @@ pub struct AgentReport {
     pub network_warnings: Vec<String>,
     pub memory_shortage: Option<String>,
     pub disk_shortage: Option<String>,
+    pub record: Option<Record>,
     pub log_shipping: Option<String>,
     pub proxy: Option<Vec<String>>,
     pub is_ingress_host: bool,
@@ -91,6 +93,7 @@ impl HostReports {
             }
             findings.report(Code::MEMORY_LOW, host, causes(report.memory_shortage));
             findings.report(Code::DISK_LOW, host, causes(report.disk_shortage));
+            check_record(host, report.record.as_ref(), findings);
             if platform.logs.url.is_some() {
                 let cause = self.log_headers_error.clone().or(report.log_shipping);
                 findings.report(Code::LOG_SHIPPING_FAILING, host, causes(cause));
@@ -106,6 +109,15 @@ impl HostReports {
         for (name, cause) in &self.clones {
             findings.add(Code::NODE_CLONED.of(name, cause));
         }
+    }
+}
+
+fn check_record(host: &str, record: Option<&Record>, findings: &mut Findings) {
+    let shortfalls = record.map(|it| it.shortfalls.iter().map(ToString::to_string).collect());
+    findings.report(Code::HOST_SHRUNK, host, shortfalls);
+    findings.report(Code::DATA_PATH_FAILING, host, record.map(Record::data_path_faults));
+    for cause in record.map(Record::disk_shortages).unwrap_or_default() {
+        findings.add(Code::DISK_LOW.of(host, &cause));
     }
 }
 

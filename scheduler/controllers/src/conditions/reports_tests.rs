@@ -35,6 +35,25 @@ fn a_missing_report_is_neither_a_problem_nor_a_repair() {
 }
 
 #[test]
+fn the_record_of_a_host_raises_its_problems() {
+    use host_record::{DataPath, Record, Shortfall};
+    let full =
+        DataPath { path: "/v".into(), is_separate: true, size_mb: 100, ..DataPath::default() };
+    let broken = DataPath { path: "/w".into(), fault: Some("read-only".into()), ..full.clone() };
+    let shortfalls = vec![Shortfall { resource: "mem".into(), offered: 64 }];
+    let record = Some(Record { data_paths: vec![full, broken], shortfalls, ..Record::default() });
+    let findings = of_agent(AgentReport { record, ..AgentReport::default() });
+    for (code, part) in [
+        (Code::DISK_LOW, "/v has less"),
+        (Code::DATA_PATH_FAILING, "/w: read-only"),
+        (Code::HOST_SHRUNK, "mem:64"),
+    ] {
+        let causes = findings.causes(&[code], HOST);
+        assert!(causes.len() == 1 && causes[0].contains(part), "{causes:?}");
+    }
+}
+
+#[test]
 fn only_an_ingress_host_has_the_problems_of_a_proxy() {
     let report = AgentReport {
         proxy: Some(vec!["port in use".into()]),

@@ -1,7 +1,7 @@
 //! Turns the network on, gives a subnet to each agent that can join, and releases those of the agents that are gone.
 
 use std::convert::Infallible;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
@@ -15,6 +15,13 @@ use crate::Controller;
 
 /// The length of a `WireGuard` key in base64.
 const KEY_BYTES: usize = 44;
+/// The ranges that replace the default one if a host routes that elsewhere, in the order of preference.
+const OTHER_RANGES: [Ipv4Net; 4] = [
+    Ipv4Net::new_assert(Ipv4Addr::new(10, 176, 0, 0), 12),
+    Ipv4Net::new_assert(Ipv4Addr::new(172, 24, 0, 0), 14),
+    Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 15),
+    Ipv4Net::new_assert(Ipv4Addr::new(100, 80, 0, 0), 12),
+];
 
 /// The controller.
 #[derive(Debug, Default)]
@@ -27,6 +34,8 @@ pub struct Subnets {
 pub struct Reports {
     pub activation: Activation,
     pub tunnels: Vec<Tunnel>,
+    /// The destinations of the hosts' own routes, while the range [is movable](Subnets::is_movable).
+    pub routes: Vec<Ipv4Net>,
 }
 
 /// When the leader turns on the network of a cluster that is not managed.
@@ -72,6 +81,13 @@ impl Controller for Subnets {
             }
             return None;
         };
+        if let Some(range) = better_range(round.state, &reports.routes) {
+            let subnet_prefix = Settings::default_prefix(range);
+            round.commit(Command::Configure {
+                settings: Settings { range, subnet_prefix, ..settings },
+            });
+            return None;
+        }
         for agent in network.hosts.keys().filter(|agent| !agents.contains_key(*agent)) {
             round.commit(Command::ReleaseSubnet { agent: *agent });
         }
@@ -94,6 +110,13 @@ impl Controller for Subnets {
 }
 
 impl Subnets {
+    /// Returns whether the network has the default range, and no host uses it yet.
+    pub fn is_movable(state: &State) -> bool {
+        let network = &state.platform.network;
+        network.hosts.is_empty()
+            && network.settings.is_some_and(|it| it.range == Settings::default().range)
+    }
+
     /// Returns whether the cluster network must be configured.
     pub fn is_wanted(state: &State, activation: Activation) -> bool {
         let is_used = || {
@@ -104,6 +127,23 @@ impl Subnets {
             || activation == Activation::AtOnce
             || activation == Activation::OnDemand && is_used()
     }
+}
+
+/// Returns a free range, if the network is movable and its range overlaps a route or the address of a node.
+fn better_range(state: &State, routes: &[Ipv4Net]) -> Option<Ipv4Net> {
+    let is_free = |range: &Ipv4Net| {
+        routes.iter().all(|to| !to.contains(range) && !range.contains(to))
+            && state
+                .platform
+                .nodes
+                .nodes()
+                .all(|(_, node)| !matches!(node.ip, IpAddr::V4(ip) if range.contains(&ip)))
+    };
+    // Without routes, no host has reported yet.
+    if routes.is_empty() || !Subnets::is_movable(state) || is_free(&Settings::default().range) {
+        return None;
+    }
+    OTHER_RANGES.into_iter().find(is_free)
 }
 
 fn join(round: &mut Round<'_>, tunnel: &Tunnel) {

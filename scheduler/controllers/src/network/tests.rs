@@ -27,7 +27,7 @@ fn tunnel(agent: u8) -> Tunnel {
 }
 
 fn joined(rig: &mut Rig<Subnets>, tunnels: Vec<Tunnel>) -> Vec<u32> {
-    rig.settle(&Reports { activation: Activation::AtOnce, tunnels });
+    rig.settle(&Reports { activation: Activation::AtOnce, tunnels, routes: Vec::new() });
     rig.harness.state().platform.network.hosts.keys().map(|agent| agent.0).collect()
 }
 
@@ -40,7 +40,7 @@ fn the_flag_decides_when_the_network_is_turned_on() {
     ] {
         let mut rig = Rig::<Subnets>::new(Harness::new(&[]));
         for is_on in expected {
-            rig.settle(&Reports { activation, tunnels: Vec::new() });
+            rig.settle(&Reports { activation, ..Reports::default() });
             assert_eq!(
                 rig.harness.state().platform.network.settings.is_some(),
                 is_on,
@@ -50,6 +50,24 @@ fn the_flag_decides_when_the_network_is_turned_on() {
                 deploy(&mut rig.harness);
             }
         }
+    }
+}
+
+#[test]
+fn the_default_range_gives_way_to_routes_until_a_host_has_joined() {
+    for (has_joined, routes, expected) in [
+        (false, &["192.168.1.0/24"][..], "10.208.0.0/12"),
+        (false, &["10.209.0.0/16"], "10.176.0.0/12"),
+        (false, &["10.0.0.0/8"], "172.24.0.0/14"),
+        (false, &["10.0.0.0/8", "172.16.0.0/12"], "198.18.0.0/15"),
+        (true, &["10.0.0.0/8"], "10.208.0.0/12"),
+    ] {
+        let mut rig = Rig::<Subnets>::new(Harness::new(&[AGENT]));
+        joined(&mut rig, Vec::from_iter(has_joined.then(|| tunnel(0))));
+        let routes = routes.iter().map(|it| it.parse().expect("a network")).collect();
+        rig.settle(&Reports { activation: Activation::AtOnce, tunnels: vec![tunnel(0)], routes });
+        let settings = rig.harness.state().platform.network.settings.expect("on");
+        assert_eq!(settings.range.to_string(), expected);
     }
 }
 

@@ -84,6 +84,9 @@ routes! {
     /// Add the keys of an export
     IMPORT_KEYS = POST "keys/import", Raw => Keys, Administrator, LARGE, Safe;
 
+    /// List what the agents observe of their hosts
+    HOSTS = GET "api/hosts" [name], () => Vec<host_record::ObservedHost>, Administrator, SMALL, Safe;
+
     /// Show the cluster network
     NETWORK = GET "api/network" [brief], () => explain::Overview, Member, SMALL, Safe;
     /// Turn the network on, or change its settings

@@ -1,6 +1,7 @@
 //! `mesolith ingress`: shows and configures the proxies, host names and certificates.
 
 mod acme;
+mod change;
 pub(super) mod flags;
 pub(super) mod report;
 
@@ -164,8 +165,7 @@ impl Ingress {
                         health_path: it.health_path,
                         timeouts: it.timeout.map(|all| all.into_iter().collect()),
                     };
-                    let changed = leader.call(routes::CONFIGURE_INGRESS.with(&settings)).await;
-                    changed.context("cannot configure the ingress")?;
+                    change::configure(leader, &settings).await?;
                 }
                 Verb::Acme(it) => it.run(leader).await?,
                 Verb::Certificate(it) => it.run(leader).await?,
