@@ -9,6 +9,7 @@ mod repository;
 pub(crate) mod settings;
 pub(crate) mod stale_locks;
 mod tags;
+pub(crate) mod versions;
 mod worker;
 
 use std::sync::Arc;

@@ -7,11 +7,23 @@ use super::transfers::plan_restore;
 use super::units::{Part, Unit, units};
 use crate::model::State;
 
-/// Returns the commands that give up the former agents and restore their volumes from backups up to a time, or none if that has happened. They
-/// must be committed together, because the volumes of frameworks are known only while their agents are.
+const WITHHELD: &str = "a rehearsal does not overwrite a host path by itself; \
+    if the original does not use this host's directory, run `mesolith service restore`";
+
+/// Returns the commands that give up the former agents and restore their volumes from backups up to a time, or none if that
+/// has happened. They must be committed together, because the volumes of frameworks are known only while their agents are.
 pub fn plan_recovery(state: &State, cluster: &statemachine::State, until: Time) -> Vec<Command> {
     let units = units(state, cluster);
-    let (mut transfers, _) = plan_restore(state, cluster, &units, ("", Time(0)..=until));
+    let (planned, _) = plan_restore(state, cluster, &units, ("", Time(0)..=until));
+    // The original may be using the same directory, for example on a network filesystem.
+    let is_withheld = |transfer: &Transfer| {
+        state.platform.backups.is_rehearsal()
+            && units
+                .iter()
+                .flat_map(Unit::host_paths)
+                .any(|(part, _)| transfer.includes(&part.labels))
+    };
+    let (withheld, mut transfers): (Vec<_>, Vec<_>) = planned.into_iter().partition(is_withheld);
     let is_started = |planned: &Transfer| {
         let backups = &state.platform.backups;
         let own = || backups.active().map(|it| it.1).filter(|it| Some(it.at) >= state.restored_at);
@@ -24,6 +36,8 @@ pub fn plan_recovery(state: &State, cluster: &statemachine::State, until: Time) 
     }
     let failures: Vec<_> = units.iter().filter_map(|it| unsaved(it, &transfers)).collect();
     transfers.extend(failures);
+    let phase = Phase::Failed(WITHHELD.into());
+    transfers.extend(withheld.into_iter().map(|it| Transfer { phase: phase.clone(), ..it }));
     vec![Command::AbandonAgents {}, Command::StartTransfers { transfers }]
 }
 
