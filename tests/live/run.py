@@ -24,8 +24,8 @@ from scenarios import (
     backups_mounts,
     backups_proof,
     backups_recovery,
-    backups_restores,
     backups_repository,
+    backups_restores,
     bad_releases,
     batch_queue,
     channel,
@@ -71,6 +71,7 @@ from scenarios import (
     hosts,
     image_push,
     image_versions,
+    incidents,
     ingress,
     ingress_gaps,
     ingress_grpc,
@@ -340,7 +341,7 @@ ON_REQUEST |= {"colocation-latency": colocation.run_latency, "colocation-experim
 ON_REQUEST |= {"lending-long": lending.run_long, "idle-containers": protection.run_density}
 ON_REQUEST |= {"compose-releases-long": compose_releases.run_long}
 ON_REQUEST |= {"autoscaling": autoscaling.run, "what-if": what_if.run}
-ON_REQUEST |= {"why": why.run}
+ON_REQUEST |= {"why": why.run, "incidents": incidents.run, "incidents-quiet": incidents.run_quiet}
 ON_REQUEST |= {"outages": outages.run, "alertmanager": outages.run_alertmanager}
 ON_REQUEST |= {"tutorials": tutorials.run, "guides": guides.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}

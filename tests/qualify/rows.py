@@ -100,6 +100,7 @@ def rows(seed: int) -> list[Row]:
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "why"),
         live("notifications", "outages", "alertmanager"),
+        live("incidents", "incidents", "incidents-quiet"),
         live("benchmarks", "compose-benchmark", "nodes-benchmark", "usage-benchmark"),
         # The caller installs their software, as docs/internals/testing.md describes.
         live("provided", "takeover", "takeover-switch", "takeover-v0", "takeover-marathon", "native-v0", "compose-traefik", "h2spec"),

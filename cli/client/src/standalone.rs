@@ -65,7 +65,8 @@ pub fn run(words: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let parsed = root.try_get_matches_from_mut(words).and_then(|mut matches| {
         Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))
     });
-    let Arguments { global, verb } = parsed.unwrap_or_else(|error| error.exit());
+    let Arguments { global, verb } =
+        parsed.unwrap_or_else(|error| help::suggest(&root, error).exit());
     logging::start(global.logging_level.unwrap_or(LoggingLevel::WARNING), None, false)?;
     let reject: RunOnHost = |command| Err(needs_whole_binary(command.name()));
     let result = match verb {

@@ -17,7 +17,7 @@ mod tests;
 mod values;
 
 pub use flag::Flag;
-pub use linux::{CAPABILITIES, Namespace, Sysctl, Ulimit, capability_names, signal};
+pub use linux::{CAPABILITIES, Namespace, Sysctl, Ulimit, capability_names, signal, signal_name};
 pub use logging::{LogDriver, LogOptions, SyslogAddress};
 pub use mounts::{LocalMount, MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
 pub use network::{DnsOptions, NODE_HOSTNAME, NetworkOptions, Published, is_hostname};

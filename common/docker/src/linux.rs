@@ -38,6 +38,13 @@ pub fn capability_names(bits: u64) -> impl Iterator<Item = &'static str> {
     all.filter_map(move |(number, name)| ((bits >> number) & 1 == 1).then_some(name))
 }
 
+/// Returns a name such as `SIGINT`, or the number of a real-time signal.
+pub fn signal_name(number: i32) -> String {
+    let mut names = (1..).zip(SIGNALS.split(' ')).filter(|(known, _)| *known == number);
+    let name = names.next().and_then(|(_, names)| names.split('/').next());
+    name.map_or_else(|| number.to_string(), |name| format!("SIG{name}"))
+}
+
 /// Parses a signal's number, or its name with or without `SIG`.
 pub fn signal(text: &str) -> Option<i32> {
     let name = text.to_uppercase();

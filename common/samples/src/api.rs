@@ -52,6 +52,9 @@ pub struct Usage {
     pub missing: Vec<Missing>,
     /// Whether samples were omitted because the response would be too large.
     pub truncated: bool,
+    /// Pairs of a selected workload, and a service whose name it has looked up. Only the master reads them.
+    #[serde(skip)]
+    pub connections: Vec<(String, String)>,
 }
 
 /// An agent that returned no samples.
@@ -115,4 +118,6 @@ pub struct Sample {
     pub requests: u64,
     /// The requests with a 5xx status.
     pub errors: u64,
+    /// The share of the CPU periods in which a limit throttled an instance, from 0 to 1. It is `null` without a limit or load.
+    pub throttled: Option<f64>,
 }

@@ -64,6 +64,9 @@ pub struct Totals {
     pub oom_kills: u64,
     pub requests: u64,
     pub errors: u64,
+    /// The periods of a CPU limit in which the instances had work, and those in which they reached the limit.
+    pub cpu_periods: u64,
+    pub throttled_periods: u64,
 }
 
 impl Totals {
@@ -79,6 +82,8 @@ impl Totals {
             oom_kills: self.oom_kills.saturating_add(other.oom_kills),
             requests: self.requests.saturating_add(other.requests),
             errors: self.errors.saturating_add(other.errors),
+            cpu_periods: self.cpu_periods.saturating_add(other.cpu_periods),
+            throttled_periods: self.throttled_periods.saturating_add(other.throttled_periods),
         };
     }
 }

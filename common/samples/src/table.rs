@@ -1,6 +1,6 @@
 //! Selects rows and adds them up by step: first on each agent, and then on the master.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use task_usage::names;
@@ -126,6 +126,8 @@ impl Cell {
             oom_kills: totals.oom_kills,
             requests: totals.requests,
             errors: totals.errors,
+            throttled: (totals.cpu_periods > 0)
+                .then(|| totals.throttled_periods as f64 / totals.cpu_periods as f64),
         }
     }
 }
@@ -136,6 +138,19 @@ impl Cell {
 pub struct Rows {
     series: Vec<(Key, BTreeMap<u64, Cell>)>,
     is_truncated: bool,
+    /// Pairs of a workload, and a service whose name it has looked up.
+    connections: Vec<(String, String)>,
+}
+
+impl Rows {
+    /// Adds the lookups of the selected workloads: the time, the client and the service of each.
+    pub fn add_connections(&mut self, selection: &Selection, lookups: Vec<(u64, String, String)>) {
+        for (time, workload, service) in lookups {
+            let key = selection.select(Key { workload, ..Key::default() });
+            let visible = key.filter(|key| selection.is_visible(key, time));
+            self.connections.extend(visible.map(|key| (key.workload, service)));
+        }
+    }
 }
 
 /// Totals by series and step.
@@ -146,6 +161,7 @@ pub struct Table {
     hosts: BTreeMap<Key, (u64, String)>,
     samples: usize,
     pub is_truncated: bool,
+    pub connections: BTreeSet<(String, String)>,
 }
 
 impl Table {
@@ -181,12 +197,14 @@ impl Table {
     }
 
     pub fn into_rows(self) -> Rows {
-        Rows { series: self.series.into_iter().collect(), is_truncated: self.is_truncated }
+        let series = self.series.into_iter().collect();
+        Rows { series, is_truncated: self.is_truncated, connections: Vec::new() }
     }
 
     /// Adds the response of an agent.
     pub fn merge(&mut self, by: Grouping, hostname: &str, rows: Rows) {
         self.is_truncated |= rows.is_truncated;
+        self.connections.extend(rows.connections);
         for (mut key, cells) in rows.series {
             // The executors of other frameworks can have the same id on every host.
             if by == Grouping::Host || !key.framework.is_empty() {

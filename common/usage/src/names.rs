@@ -52,6 +52,18 @@ pub fn workload_of(id: &str) -> Option<String> {
     job.or_else(|| Some(format!("/{}", split_instance(id)?.0.replace('_', "/"))))
 }
 
+/// Returns whether a name has the form of the id or the short name of one of a workload's tasks.
+pub fn may_have_task(workload: &str, name: &str) -> bool {
+    let last = workload.rsplit('/').next().unwrap_or(workload);
+    let instance = name.split('/').next().unwrap_or(name);
+    let is_suffix = |suffix: &str| match suffix.split_once('.') {
+        Some((run, index)) => run.parse::<u64>().is_ok() && index.parse::<u32>().is_ok(),
+        None => suffix.len() == SUFFIX_LENGTH && suffix.bytes().all(|it| it.is_ascii_hexdigit()),
+    };
+    workload_of(name).is_some_and(|owner| owner == workload)
+        || instance.rsplit_once('-').is_some_and(|(own, suffix)| own == last && is_suffix(suffix))
+}
+
 /// Returns whether a name selects a workload: as its own name, its group or its namespace.
 pub fn selects(name: &str, workload: &str) -> bool {
     let rest = match workload.strip_prefix('/') {
@@ -79,6 +91,10 @@ mod tests {
             ("web.instance-é".into(), "web.instance-é", None),
         ] {
             assert_eq!((&*short_name(&id), workload_of(&id).as_deref()), (name, workload));
+            for owner in workload.into_iter().chain(["/prod/other"]) {
+                let has_task = [&*id, name].map(|given| may_have_task(owner, given));
+                assert_eq!(has_task, [workload == Some(owner); 2], "{owner} {name}");
+            }
         }
     }
 

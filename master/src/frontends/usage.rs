@@ -99,9 +99,10 @@ pub(crate) async fn collect(
     }
     missing.sort_by(|one, other| one.hostname.cmp(&other.hostname));
     let (Selection { since, until, step_ms, .. }, truncated) = (selection, table.is_truncated);
+    let connections = std::mem::take(&mut table.connections).into_iter().collect();
     let mut series = table.into_series();
     reservations.add_to(&mut series);
-    Ok(Usage { since, until, step_ms, series, missing, truncated })
+    Ok(Usage { since, until, step_ms, series, missing, truncated, connections })
 }
 
 fn agents(snapshot: &Snapshot, host: &str) -> Vec<Arc<Agent>> {

@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use http::HeaderMap;
-use platform_state::audit::{Access, Command, Event, REASON_HEADER, TEXT_CHARS_MAX};
+use platform_state::Sealed;
+use platform_state::audit::{
+    Access, COMMAND_CONTEXT, Command, Event, REASON_HEADER, TEXT_CHARS_MAX,
+};
 use statemachine::cluster::FeatureLevel;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::audit_backlog::Occurrence;
-use super::builtin::decide_platform;
+use super::builtin::{Snapshot, decide_platform};
 use super::master::Master;
-use super::secrets;
+use super::{keys, secrets};
 use crate::leader::{Caller, REASON};
 use crate::quorum::audit::{Delivery, Report, send};
 use crate::quorum::leadership::LeaderStatus;
@@ -123,7 +126,8 @@ async fn commit(master: &Master, occurrence: Occurrence, count: u64) -> bool {
     let event = if is_refused {
         Event::RequestsRefused { access, count }
     } else {
-        Event::AccessGranted { access, count }
+        let command = Box::pin(seal_command(master, term, &access)).await;
+        Event::AccessGranted { access, count, command }
     };
     let caller = Caller { principal, origin, is_proven: false };
     let deciding = decide_platform(master, term, caller, Command::Audit { event }.into());
@@ -131,6 +135,16 @@ async fn commit(master: &Master, occurrence: Occurrence, count: u64) -> bool {
         Some(reason) => REASON.scope(reason, deciding).await.is_ok(),
         None => deciding.await.is_ok(),
     }
+}
+
+/// Encrypts a command line that has arguments. Without a key, the event has only the program.
+async fn seal_command(master: &Master, term: u64, access: &Access) -> Option<Sealed> {
+    let has_level_7 = Snapshot::latest(master).view().has_level_7();
+    if !has_level_7 || access.public_detail() == access.detail {
+        return None;
+    }
+    let sealed = keys::seal(master, term, COMMAND_CONTEXT, access.detail.as_bytes()).await;
+    sealed.inspect_err(|error| tracing::warn!(%error, "cannot seal an audited command")).ok()
 }
 
 async fn flush(master: &Master) {

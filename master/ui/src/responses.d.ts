@@ -1007,6 +1007,7 @@ export type UsageSample = {
   memoryPeakBytes: number;
   oomKills: number;
   requests: number;
+  throttled: number | null;
   time: number;
 };
 export type UsageSeries = {

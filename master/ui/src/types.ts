@@ -70,7 +70,7 @@ export type Fields = Record<string, string | number | string[]>;
 
 export interface Incident {
   kind: string;
-  object: "service" | "job" | "host" | "cluster";
+  object: "service" | "job" | "framework" | "host" | "cluster";
   name: string;
   summary: string;
   cause: string | null;
@@ -84,10 +84,14 @@ export interface Incident {
   host: string | null;
   task_id: string | null;
   evidence: { source: string; lines: string[] }[];
+  is_action?: boolean;
+  consequences?: Incident[];
 }
 
 export interface IncidentReport {
   until: number;
+  /** Masters of release 0.4.0 omit it. */
+  causes?: Incident[];
   incidents: Incident[];
   conditions: Incident[];
   actions: Incident[];

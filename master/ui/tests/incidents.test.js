@@ -1,5 +1,8 @@
 // Checks that the timeline leads to incidents, and that their page shows causes and evidence as text.
 import assert from "node:assert/strict";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname } from "node:path";
 import { after, before, test } from "node:test";
 import { Cluster, until } from "./cluster.js";
 import { DESKTOP, launch, PHONE, visit } from "./page.js";
@@ -12,9 +15,9 @@ let browser, user;
 const open = (hash) => user.page.goto(`http://${cluster.masters[0]}/#${hash}`);
 const service = (...words) => cluster.cli("service", ...words, `--master=${cluster.masters[0]}`);
 
-async function define(id, shell, environment = {}) {
+async function define(id, shell, environment = {}, dependencies = []) {
   const template = { containers: [{ command: { shell }, environment, resources: { cpus: 0.1, mem: 32 } }] };
-  const data = { services: [{ id, template }] };
+  const data = { services: [{ id, template, dependencies }] };
   const target = `http://${cluster.masters[0]}/api/workloads/services?force=true`;
   const response = await user.page.request.put(target, { data, headers: { "Mesolith-Reason": "release%2042" } });
   assert.ok(response.ok(), await response.text());
@@ -53,6 +56,24 @@ test("an unknown cause is called unknown", async () => {
   await open("/services/shop/flaky?tab=incidents");
   await user.see("exited with status 7", ".incidents");
   await user.see(/^Unknown$/, ".incidents");
+});
+
+test("a stopped dependency is first, with its consequences folded below it", async () => {
+  const flag = `${await mkdtemp(`${tmpdir()}/incidents-`)}/lost`;
+  const isHealthy = async (id) => (await cluster.api(`workloads/services/${id}`)).state === "healthy";
+  await define("blog/db", "exec sleep 1000");
+  await until(() => isHealthy("blog/db"));
+  await define("blog/web", `while [ ! -e ${flag} ]; do sleep 0.2; done; exit 4`, {}, ["/blog/db"]);
+  await until(() => isHealthy("blog/web"));
+  await service("scale", "blog/db", "0");
+  await writeFile(flag, "");
+  await until(async () => (await cluster.api("incidents")).incidents.some((it) => it.summary === "exited with status 4"));
+  await rm(dirname(flag), { recursive: true });
+  await open("/services/blog/web?tab=incidents");
+  const first = user.page.locator(".incidents > li").first();
+  await first.getByText("was scaled to 0 by").waitFor();
+  await first.locator("summary").click();
+  await first.getByText("exited with status 4").waitFor();
 });
 
 test("a deleted service keeps its page", async () => {

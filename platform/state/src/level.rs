@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::people::Addresses;
-use crate::{Event, Rejection, backups, ingress, namespaces, network, nodes, people};
+use crate::{Event, Rejection, audit, backups, ingress, namespaces, network, nodes, people};
 
 impl backups::Event {
     fn at_level_6(self) -> Result<Option<Self>, Rejection> {
@@ -72,6 +72,9 @@ impl Event {
                 return Err(Rejection::Conflict(cause.into()));
             }
             Self::Backups(event) => return Ok(event.at_level_6()?.map(Self::Backups)),
+            Self::Audit(audit::Event::AccessGranted { access, count, .. }) => {
+                audit::Event::AccessGranted { access, count, command: None }.into()
+            }
             Self::Projects(_) => {
                 let cause =
                     "a project's record requires feature level 7; finish upgrading the masters";

@@ -1,5 +1,6 @@
 //! The result of `mesolith why`, and its text form.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,8 @@ pub struct Report {
     /// All times are milliseconds since the epoch.
     pub since: u64,
     pub until: u64,
+    /// The root causes of the incidents and conditions, with their consequences. Current outages are first, and then the latest.
+    pub causes: Vec<Incident>,
     pub incidents: Vec<Incident>,
     /// The recorded conditions that overlap the period, by their start. `kind` is the code, `first` the start, and `last` the end
     /// or else `until`.
@@ -36,6 +39,15 @@ pub struct Report {
     /// The host that it is limited to.
     #[serde(skip)]
     pub host: Option<String>,
+    /// The first and the last journal entry of the period.
+    #[serde(skip)]
+    pub entries: (u64, u64),
+    /// What the agents have observed outside its paths, or what matters only as a cause.
+    #[serde(skip)]
+    pub related: Vec<Incident>,
+    /// Pairs of a workload, and a service whose name it has looked up.
+    #[serde(skip)]
+    pub connections: Vec<(String, String)>,
 }
 
 /// One or more occurrences of the same thing.
@@ -44,7 +56,7 @@ pub struct Report {
 pub struct Incident {
     /// A word such as `out-of-memory`.
     pub kind: String,
-    /// `service`, `job`, `host` or `cluster`. A group or a namespace counts as a service.
+    /// `service`, `job`, `framework`, `host` or `cluster`. A group or a namespace counts as a service.
     pub object: String,
     pub name: String,
     pub summary: String,
@@ -62,6 +74,43 @@ pub struct Incident {
     pub host: Option<String>,
     pub task_id: Option<String>,
     pub evidence: Vec<Evidence>,
+    /// Whether a root cause is a client's action.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_action: bool,
+    /// What a root cause has led to, in the order of the first occurrence.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub consequences: Vec<Incident>,
+    #[serde(skip)]
+    pub clues: Clues,
+}
+
+/// What the search for root causes needs to know about an incident. Clients do not receive it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Clues {
+    /// When its latest series of repetitions began, if that is later than `first`.
+    pub onset: u64,
+    /// The version of the instance that failed.
+    pub version: Option<u64>,
+    /// Whether another version failed in the same way just before.
+    pub is_recurrence: bool,
+    /// The event that the journal ties it to: that of its host, or the change whose deployment failed.
+    pub trigger: Option<Box<Incident>>,
+    /// When a failing request had last succeeded.
+    pub last_success: Option<u64>,
+    /// Set for a condition.
+    pub condition: Option<ConditionClues>,
+    /// The services that a root cause without an explanation depends on.
+    pub dependencies: Vec<String>,
+    /// Whether it is outside the report's paths, and therefore lacks the agents' evidence.
+    pub is_related: bool,
+}
+
+/// The part of [`Clues`] that only a condition has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConditionClues {
+    pub is_open: bool,
+    /// The hosts that a host cannot reach.
+    pub peers: Vec<String>,
 }
 
 /// Lines from one source.
@@ -74,6 +123,8 @@ pub struct Evidence {
 
 /// Longer lines of evidence are truncated.
 const LINE_CHARS_MAX: usize = 300;
+/// The number of a cause's consequences that the text lists.
+const CONSEQUENCES_MAX: usize = 20;
 
 /// Formats a time in UTC, to the second.
 pub fn time_text(milliseconds: u64) -> String {
@@ -118,18 +169,22 @@ impl Incident {
         }
     }
 
-    fn write(&self, f: &mut fmt::Formatter<'_>, is_action: bool) -> fmt::Result {
+    /// Has the time of the latest occurrence, or the start of something that lasts.
+    fn headline(&self, is_action: bool) -> String {
         let by = if is_action { self.by() } else { String::new() };
-        write!(
-            f,
-            "{}  {}",
-            time_text(self.last),
-            escape(&format!("{}  {}{by}", self.name, self.summary))
-        )?;
-        if self.count > 1 {
-            write!(f, " ({} times since {})", self.count, time_text(self.first))?;
+        let (name, summary, first) = (&self.name, &self.summary, time_text(self.first));
+        match self.count {
+            0 | 1 => format!("{first}  {name}  {summary}{by}"),
+            count => {
+                let last = time_text(self.last);
+                format!("{last}  {name}  {summary}{by} ({count} times since {first})")
+            }
         }
-        writeln!(f)?;
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, is_action: bool) -> fmt::Result {
+        let is_action = is_action || self.is_action;
+        writeln!(f, "{}", escape(&self.headline(is_action)))?;
         let mut row =
             |label: &str, text: &str| writeln!(f, "    {:9}{}", escape(label), escape(text));
         if !is_action {
@@ -145,29 +200,42 @@ impl Incident {
                 .enumerate()
                 .try_for_each(|(at, line)| row(if at == 0 { source } else { "" }, line))?;
         }
-        Ok(())
+        for (at, consequence) in self.consequences.iter().take(CONSEQUENCES_MAX).enumerate() {
+            row(if at == 0 { "led to" } else { "" }, &consequence.headline(false))?;
+            let log = consequence.evidence.iter().find(|evidence| evidence.source == "log");
+            let detail = consequence.cause.as_ref().or(log.and_then(|log| log.lines.last()));
+            detail.iter().try_for_each(|detail| row("", &format!("  {detail}")))?;
+        }
+        match self.consequences.len().saturating_sub(CONSEQUENCES_MAX) {
+            0 => Ok(()),
+            more => row("", &format!("and {more} more, which --json lists")),
+        }
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let heading = if self.incidents.is_empty() { "No incidents" } else { "Incidents" };
+        // Masters of release 0.4.0 return no causes.
+        let listed = if self.causes.is_empty() { &self.incidents } else { &self.causes };
+        let heading = if listed.is_empty() { "No incidents" } else { "Incidents" };
         let since = if self.since == 0 {
             String::new()
         } else {
             format!(" from {}", time_text(self.since))
         };
         writeln!(f, "{heading}{since} until {} UTC", time_text(self.until))?;
-        for incident in &self.incidents {
+        for incident in listed {
             writeln!(f)?;
             incident.write(f, false)?;
         }
-        if !self.conditions.is_empty() {
+        let shown = self.causes.iter().flat_map(|cause| cause.consequences.iter().chain([cause]));
+        let shown: BTreeSet<_> = shown.map(|own| (&own.kind, &own.name, own.first)).collect();
+        let mut conditions = self.conditions.iter().collect::<Vec<_>>();
+        conditions.retain(|own| !shown.contains(&(&own.kind, &own.name, own.first)));
+        if !conditions.is_empty() {
             writeln!(f, "\nConditions\n")?;
         }
-        for condition in &self.conditions {
-            Incident { last: condition.first, ..condition.clone() }.write(f, false)?;
-        }
+        conditions.iter().try_for_each(|condition| condition.write(f, false))?;
         if !self.actions.is_empty() {
             writeln!(f, "\nChanges and access\n")?;
         }

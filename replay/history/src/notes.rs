@@ -1,7 +1,9 @@
 //! Picks out of an entry the few events that people ask about: failures, clients' changes and access.
 
+use event_log::workloads::path_of;
 use platform_state::{Event as Platform, audit, backups, failover, namespaces};
-use scheduler_core::model::{EndCause, Outcome, StopCause, Verdict, Workload};
+use scheduler_core::model::{EndCause, Outcome, RunCause, StopCause, Verdict, Workload};
+use scheduler_core::template::COPY_OF_LABEL;
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState};
 use task_usage::names::workload_of;
@@ -36,6 +38,8 @@ pub enum Category {
     Change,
     Access,
     Refusal,
+    /// A client's start of a job that has neither a reason nor secrets. Scripts submit those by the thousand.
+    Start,
 }
 
 /// An event of either state machine.
@@ -89,7 +93,9 @@ pub fn notes<'a>(cluster: &'a [statemachine::Record], scheduled: &'a [Record]) -
         for event in &record.events {
             let Some((object, category)) = of_cluster(event) else { continue };
             let is_notable = match event {
-                Event::TaskKillRequested(_) | Event::FrameworkRemoved(_) => origin.is_some(),
+                Event::TaskKillRequested(_)
+                | Event::FrameworkRemoved(_)
+                | Event::ResourcesConverted(_) => origin.is_some(),
                 // A new leader restarts the timeouts of the disconnected agents.
                 Event::AgentDisconnected(_) => record.cause != "Lead",
                 _ => true,
@@ -125,6 +131,10 @@ pub fn notes<'a>(cluster: &'a [statemachine::Record], scheduled: &'a [Record]) -
         for event in &record.events {
             notes.extend(of_scheduler(event).into_iter().map(|it| note(event, it)));
         }
+        let requested = record.events.iter().filter(|_| origin.is_some());
+        notes.extend(requested.filter_map(|event| {
+            Some(Note { is_routine: false, ..note(event, of_run(event, record)?) })
+        }));
         if notes.len() == before
             && origin.is_some()
             && !principal.is_some_and(namespaces::is_node)
@@ -135,6 +145,26 @@ pub fn notes<'a>(cluster: &'a [statemachine::Record], scheduled: &'a [Record]) -
         }
     }
     notes
+}
+
+/// Classifies a client's start of a job, and its definition of a job that copies a service.
+fn of_run(event: &Scheduled, record: &Record) -> Option<(Object, Category)> {
+    match event {
+        Scheduled::RunCreated { cause: RunCause::Manual, .. } => {
+            let has_secrets = record.events.iter().any(
+                |own| matches!(own, Scheduled::JobDefined { spec, .. } if !spec.task.secrets.is_empty()),
+            );
+            let is_notable = has_secrets || reason_of(record).is_some();
+            Some((object_of(event), if is_notable { Category::Access } else { Category::Start }))
+        }
+        Scheduled::JobDefined { job, spec, .. } => {
+            let service = spec.task.template.containers.first()?.labels.get(COPY_OF_LABEL)?;
+            // Any client can set the label, so it selects only a service in the job's own group.
+            let (group, _) = job.rsplit_once('.').filter(|_| !service.contains('/'))?;
+            Some((Object::Workload(format!("{}/{service}", path_of(group))), Category::Access))
+        }
+        _ => None,
+    }
 }
 
 /// Classifies a cluster event that may be notable, depending on its record.
@@ -149,6 +179,7 @@ pub(crate) fn of_cluster(event: &Event) -> Option<(Object, Category)> {
         Event::AgentDraining(it) => (Object::Host(it.id), Change),
         Event::AgentDeactivated(it) => (Object::Host(it.id), Change),
         Event::AgentReactivated(it) => (Object::Host(it.id), Change),
+        Event::ResourcesConverted(it) => (Object::Host(it.agent), Change),
         Event::TaskKillRequested(it) => {
             (workload_of(&it.key.task).map_or(Object::Cluster, Object::Workload), Change)
         }

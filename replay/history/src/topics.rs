@@ -34,6 +34,7 @@ impl From<Topic<'_>> for Subject {
             Topic::Below(path, Category::Change) => Self::new("changes", path.as_bytes()),
             Topic::Below(path, Category::Access) => Self::new("access", path.as_bytes()),
             Topic::Below(path, Category::Refusal) => Self::new("refusals", path.as_bytes()),
+            Topic::Below(path, Category::Start) => Self::new("starts", path.as_bytes()),
             Topic::Host(id) => Self::new("host", &id.0.to_le_bytes()),
             Topic::Hostname(name) => Self::new("hostname", name.as_bytes()),
             Topic::Instance(id) => Self::new("instance", id.to_string().as_bytes()),

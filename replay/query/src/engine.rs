@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use history::states::{States, time_of};
-use history::{Moment, Past, PastError};
+use history::{Journal, Moment, Past, PastError};
 use scheduler_core::model::Deployment;
 use statemachine::{State, Time};
 
 use crate::audit::{self, Listings};
 use crate::frame::Frame;
-use crate::incidents::{self, Question, Report};
+use crate::incidents::{self, Live, Question, Report};
 use crate::request::{Error, Request, encode, invalid};
 use crate::rollout::{self, Rollout};
 use crate::store::{Source, Store};
@@ -49,7 +49,7 @@ impl Engine {
         request.authorize()?;
         let attempt = || match request.endpoint.as_str() {
             "why-not" => offer_reasons::answer(&self.store, request, inputs),
-            "incidents" => encode(&self.incidents(request, inputs.context.now)?),
+            "incidents" => encode(&self.ask(request, inputs.context.now, incidents::incidents)?),
             _ => self.dispatch(request),
         };
         self.reopening(attempt)
@@ -87,8 +87,27 @@ impl Engine {
         }
     }
 
-    /// Lists the incidents that the client may view, in the `period` before `at` or from `since` on.
-    pub fn incidents(&self, request: &Request, now: Time) -> Result<Report, Error> {
+    /// Lists the incidents that the client may view, in the `period` before `at` or from `since` on. [`Self::explain`] adds
+    /// their root causes.
+    pub fn list_incidents(&self, request: &Request, live: &Live<'_>) -> Result<Report, Error> {
+        self.ask(request, live.context.now, |journal, newest, question| {
+            incidents::list(journal, newest, question, live)
+        })
+    }
+
+    /// Adds the root causes to a report of the same request.
+    pub fn explain(&self, request: &Request, report: &Report) -> Result<Report, Error> {
+        self.ask(request, Time(report.until), |journal, newest, question| {
+            incidents::explain(journal, newest, question, report.clone())
+        })
+    }
+
+    fn ask(
+        &self,
+        request: &Request,
+        now: Time,
+        read: impl Fn(&Journal, &States, &Question) -> Result<Report, WhyError>,
+    ) -> Result<Report, Error> {
         request.authorize()?;
         let attempt = || -> Result<Report, Error> {
             let newest = self.store.source.newest();
@@ -108,7 +127,7 @@ impl Engine {
                 tenancy,
                 ..Question::about(request.get("name").unwrap_or_default(), until)
             };
-            Ok(incidents::incidents(&journal, &newest, &question)?)
+            Ok(read(&journal, &newest, &question)?)
         };
         self.reopening(attempt)
     }

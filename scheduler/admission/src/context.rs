@@ -140,11 +140,15 @@ impl<'a> Context<'a> {
             .map_or(Cow::Borrowed(spec), Cow::Owned)
     }
 
+    /// Returns whether the principal may view a job only as a viewer of its namespace.
+    pub fn masks_job(&self, name: &str, spec: &JobSpec) -> bool {
+        prefix_of_job(name).is_some_and(|namespace| self.is_only_viewer(namespace, &spec.task))
+    }
+
     /// Like [`Self::shown`], for a job.
     pub fn shown_job<'s>(&self, name: &str, spec: &'s JobSpec) -> Cow<'s, JobSpec> {
-        let namespace =
-            prefix_of_job(name).filter(|namespace| self.is_only_viewer(namespace, &spec.task));
-        namespace.and_then(|_| spec.masked()).map_or(Cow::Borrowed(spec), Cow::Owned)
+        let masked = self.masks_job(name, spec).then(|| spec.masked()).flatten();
+        masked.map_or(Cow::Borrowed(spec), Cow::Owned)
     }
 
     /// Returns whether the principal may view a service.

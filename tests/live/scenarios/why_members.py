@@ -27,6 +27,40 @@ def check_secrets(site: Site) -> None:
     assert "horse" not in site.admin.run("events").stdout
 
 
+def check_commands(site: Site) -> None:
+    """The password is no secret yet, so nothing could mask it."""
+    site.ann.run("service", "exec", "zebra/web", "echo", "new-password")
+    for caller in site.ann, site.admin:
+        assert "echo new-password" in caller.run("why", "zebra/web").stdout
+    site.ann.run("compose", "-f", site.directory / "compose.yaml", "run", "-T", "--entrypoint=echo", "web", "one-off", input="")
+    assert "one-off" in site.ann.run("why", "zebra/web").stdout
+    views = [site.vic.run("why", "web").stdout, site.admin.run("events").stdout, site.vic.send("GET", "/ui/api/log?order=desc&limit=1000")[1]]
+    assert all("echo ***" in view and "new-password" not in view and "one-off" not in view for view in views), views
+    assert "/zebra/web  run by ann" in views[0], views[0]
+    assert not [file for file in (site.host.work_dir / "master").rglob("*") if file.is_file() and b"new-password" in file.read_bytes()]
+
+
+def check_manual_actions(site: Site) -> None:
+    assert "sent SIGCONT to /zebra/web" in site.ann.run("compose", "-f", site.directory / "compose.yaml", "kill", "-s", "CONT").stderr
+    assert "/zebra/web  was sent SIGCONT by ann" in site.vic.run("why", "web").stdout
+    site.ann.run("job", "run", "zebra.extract", "--image=plain", "--secret=KEY=zebra/variable", "--", "echo no rows; exit 9", status=9)
+    site.ann.run("job", "run", "zebra.report", "--image=plain", "--after=zebra.extract", "--detach", "--", "true")
+    site.ann.run("job", "start", "zebra.extract", "--reason=month end", status=9)
+    actions = site.vic.run("why", "extract").stdout.partition("Changes and access")[2]
+    assert all(text in actions for text in ("was started by ann", "month end", "secrets  zebra/variable")), actions
+    (cause,) = wait("the parent's failure", lambda: json.loads(site.vic.run("why", "report", "--json").stdout)["causes"])
+    assert cause["name"] == "zebra.extract" and "blocked" in [each["kind"] for each in cause["consequences"]], cause
+
+
+def check_names(site: Site) -> None:
+    """A name that one command prints works in the others."""
+    task = json.loads(site.vic.run("top", "zebra/web", "--json").stdout)[0]["instance"]
+    assert "/zebra/web" in site.vic.run("why", task).stdout
+    assert "survived" in site.vic.run("logs", task).stdout
+    assert "/zebra/web" in site.vic.run("top", site.host.name).stdout
+    assert "mesolith service restart" in site.vic.run("restart", status=2).stderr
+
+
 def check_readiness_response(site: Site) -> None:
     """Marathon's clients read the body of a failed readiness check from the deployment."""
     serve = "mkdir /www; echo rejected $KEY >/www/index.html; exec busybox httpd -f -p 80 -h /www"
@@ -79,4 +113,6 @@ def check_waiting(site: Site) -> None:
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 1) as site:
         for check in check_command, check_secrets, check_kill, check_downloads, check_readiness_response, check_waiting:
+            check(site)
+        for check in check_commands, check_manual_actions, check_names:
             check(site)

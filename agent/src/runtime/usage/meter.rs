@@ -1,4 +1,4 @@
-//! Reads the counters of a container: four files of its cgroups, or else its isolators' statistics.
+//! Reads the counters of a container: five files of its cgroups, or else its isolators' statistics.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub(super) struct Reading {
     pub(super) oom_kills: u64,
     /// The kernel's high-water mark, which includes caches. It is read only once there are OOM kills.
     pub(super) peak_bytes: u64,
+    /// The periods of its CPU limit in which it had work, and those in which it was throttled.
+    pub(super) periods: (u64, u64),
 }
 
 #[derive(Clone, Debug)]
@@ -64,7 +66,14 @@ impl Meter {
         };
         let oom_kills = self.oom_kills(id);
         let peak_bytes = if oom_kills > 0 { self.peak_bytes(id).unwrap_or(0) } else { 0 };
-        Some(Reading { cpu_ms, memory_bytes, limit_bytes, oom_kills, peak_bytes })
+        let periods = self.periods(id).unwrap_or_default();
+        Some(Reading { cpu_ms, memory_bytes, limit_bytes, oom_kills, peak_bytes, periods })
+    }
+
+    fn periods(&self, id: &str) -> Option<(u64, u64)> {
+        let directory = self.cgroups.as_ref()?.directory(Subsystem::Cpu, id);
+        let numbers = Numbers::read(&directory, "cpu.stat")?;
+        numbers.get("nr_periods").zip(numbers.get("nr_throttled"))
     }
 
     fn peak_bytes(&self, id: &str) -> Option<u64> {

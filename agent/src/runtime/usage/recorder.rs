@@ -77,14 +77,16 @@ impl Latest {
 
     fn add_reading(&mut self, id: &str, key: &Key, reading: &Reading) {
         let seconds = (self.frame.end - self.frame.start).div_ceil(1000);
-        let earlier_ms = self.readings.get(id).map_or(0, |(_, earlier)| earlier.cpu_ms);
+        let earlier = self.readings.get(id).map(|(_, earlier)| *earlier).unwrap_or_default();
         let oom_kills = reading.oom_kills.saturating_sub(self.counted_kills(id));
         // The victim has freed its memory before the sample.
         let spike = if oom_kills > 0 { reading.peak_bytes } else { 0 };
         let disk_bytes = self.disk_bytes.get(id);
         let totals = Totals {
             seconds,
-            cpu_ms: reading.cpu_ms.saturating_sub(earlier_ms),
+            cpu_ms: reading.cpu_ms.saturating_sub(earlier.cpu_ms),
+            cpu_periods: reading.periods.0.saturating_sub(earlier.periods.0),
+            throttled_periods: reading.periods.1.saturating_sub(earlier.periods.1),
             memory_kb_seconds: (reading.memory_bytes >> 10) * seconds,
             memory_peak_kb: reading.memory_bytes.max(spike) >> 10,
             memory_limit_mb: reading.limit_bytes >> 20,
@@ -219,7 +221,9 @@ impl Recorder {
     /// Reads the history. Blocks.
     pub(crate) fn read(&self, selection: &Selection) -> io::Result<Rows> {
         let current = self.latest().frame.clone();
-        Ok(self.store.read(selection, &current)?.into_rows())
+        let mut rows = self.store.read(selection, &current)?.into_rows();
+        rows.add_connections(selection, network::host::lookups::read(&self.work_dir));
+        Ok(rows)
     }
 
     /// Adds the metrics of each instance.

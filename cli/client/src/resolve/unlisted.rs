@@ -1,9 +1,11 @@
 //! Finds what the masters no longer list: the end of a workload or host in the journal, and a task in the stored logs.
 
+use std::collections::BTreeSet;
+
 use event_log::Unknown;
 use event_log::incidents::{Incident, Report, time_text};
 use task_logs::api::Query;
-use task_usage::names::workload_of;
+use task_usage::names::{may_have_task, workload_of};
 
 use super::task::is_named;
 use crate::client::Leader;
@@ -33,6 +35,25 @@ pub(crate) async fn task_id(leader: &Leader, name: &str) -> Option<String> {
         query.except_tasks.extend(entries.into_iter().map(|entry| entry.task));
     }
     None
+}
+
+/// Returns the ids of the tasks with a name, among those of the listed workloads that have stored lines. The restarts of an
+/// instance share a short name.
+pub(crate) async fn task_ids(leader: &Leader, name: &str) -> Option<BTreeSet<String>> {
+    let services =
+        leader.call(routes::SERVICES).await.ok()?.services.into_iter().map(|service| service.id);
+    let jobs = leader.call(routes::JOBS).await.ok()?.jobs.into_iter().map(|job| job.name);
+    let workloads: Vec<_> = services.chain(jobs).filter(|own| may_have_task(own, name)).collect();
+    let mut query = Query { workloads, tail: Some(SEARCH_LINES), ..Query::default() };
+    for _ in 0..if query.workloads.is_empty() { 0 } else { SEARCHES_MAX } {
+        let entries = leader.call(routes::LOGS.with(&query)).await.ok()?.entries;
+        if entries.is_empty() {
+            break;
+        }
+        query.except_tasks.extend(entries.into_iter().map(|entry| entry.task));
+    }
+    query.except_tasks.retain(|id| is_named(id, name));
+    Some(query.except_tasks).filter(|ids| !ids.is_empty())
 }
 
 /// Builds the error for a service or job that does not exist, with its deletion or else the similar names.

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use clap::Command;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 pub const HELP_WIDTH: usize = 100;
 pub const EXAMPLES: &str = "\
@@ -108,6 +109,26 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
 
 const COMMON_FLAGS: &str =
     "--context NAME or --master HOST:PORT selects the cluster, and --json prints a report as JSON.";
+
+/// The commands that do what other tools call by another name.
+const SYNONYMS: [(&str, &str); 2] = [("stop", "service scale"), ("start", "service scale")];
+
+/// Makes the error for an unknown command suggest the commands of that name elsewhere, instead of similarly spelled ones.
+pub fn suggest(root: &Command, mut error: clap::Error) -> clap::Error {
+    let unknown = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    let Some(name) = unknown.filter(|_| error.kind() == ErrorKind::InvalidSubcommand) else {
+        return error;
+    };
+    let parents = root.get_subcommands().filter(|own| own.find_subcommand(&name).is_some());
+    let mut found: Vec<String> = parents.map(|own| format!("{} {name}", own.get_name())).collect();
+    let synonyms = SYNONYMS.iter().filter(|(word, _)| *word == name);
+    found.extend(synonyms.map(|(_, command)| (*command).to_owned()));
+    if !found.is_empty() {
+        let commands = found.iter().map(|command| format!("mesolith {command}")).collect();
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
+    }
+    error
+}
 
 /// Replaces clap's flat list of commands.
 pub fn grouped(root: Command) -> Command {

@@ -26,7 +26,8 @@ const MISSING_LISTED_MAX: usize = 5;
 
 const EXAMPLES: &str = "\
 CPUS, MEMORY and DISK are means. PEAK and LIMIT are the highest of any one instance. ERRORS are the
-requests through the ingress with a 5xx status. Agents keep a week, also of deleted services.
+requests through the ingress with a 5xx status. THROTTLED is the share of CPU periods in which a
+limit paused an instance. Agents keep a week, also of deleted services.
 RESERVED is the CPUs and memory that are allocated now, without borrowed idle CPUs. RECOMMENDED is
 what one instance should reserve, judging by its workload's last day, or by the period of --since.
 
@@ -43,7 +44,7 @@ pub(crate) struct Top {
     #[command(flatten)]
     masters: Masters,
 
-    /// Only this service, job, application, namespace or task
+    /// Only this service, job, application, namespace, task or host
     name: Option<String>,
 
     /// Only this agent, by hostname or id. Requests are counted on the ingress host that received them
@@ -55,8 +56,8 @@ pub(crate) struct Top {
     since: Option<u64>,
 
     /// End of the period [default: now]
-    #[arg(long, value_name = "TIME", value_parser = times::until)]
-    until: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = times::end)]
+    until: Option<times::End>,
 
     /// What one row adds up
     #[arg(long, default_value = "instance", value_parser = ["instance", "workload", "host"])]
@@ -112,6 +113,7 @@ impl Row for Line<'_> {
         "OOM",
         "REQUESTS",
         "ERRORS",
+        "THROTTLED",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -128,8 +130,18 @@ impl Row for Line<'_> {
 }
 
 impl Row for Sample {
-    const HEADINGS: &'static [&'static str] =
-        &["TIME", "CPUS", "MEMORY", "PEAK", "LIMIT", "DISK", "OOM", "REQUESTS", "ERRORS"];
+    const HEADINGS: &'static [&'static str] = &[
+        "TIME",
+        "CPUS",
+        "MEMORY",
+        "PEAK",
+        "LIMIT",
+        "DISK",
+        "OOM",
+        "REQUESTS",
+        "ERRORS",
+        "THROTTLED",
+    ];
 
     fn cells(&self) -> Vec<String> {
         let known = |bytes: u64| (bytes > 0).then_some(bytes);
@@ -143,6 +155,9 @@ impl Row for Sample {
         let mut cells = vec![details::time(self.time as f64 / 1000.0), cpus];
         cells.extend(sizes.map(|it| it.map_or_else(|| "-".into(), size)));
         cells.extend([self.oom_kills, self.requests, self.errors].map(|it| it.to_string()));
+        cells.push(
+            self.throttled.map_or_else(|| "-".into(), |share| format!("{:.0}%", 100.0 * share)),
+        );
         cells
     }
 }
@@ -182,11 +197,19 @@ impl Order {
 }
 
 impl Top {
-    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let (by, last) =
             if self.steps.is_some() { ("total", STEPS_MS) } else { (&*self.by, RECENT_MS) };
-        let usage = block_on(self.read(by, last, self.steps.unwrap_or(1)))
-            .context("cannot read the usage")?;
+        let (by, points) = (by.to_owned(), self.steps.unwrap_or(1));
+        let mut usage = block_on(self.read(&by, last, points)).context("cannot read the usage")?;
+        // As in `why`, a name that selects no workload can be a host's.
+        if usage.series.is_empty() && self.host.is_none() && self.name.is_some() {
+            std::mem::swap(&mut self.name, &mut self.host);
+            match block_on(self.read(&by, last, points)) {
+                Ok(of_host) => usage = of_host,
+                Err(_) => std::mem::swap(&mut self.name, &mut self.host),
+            }
+        }
         warn_of_gaps(&usage);
         if self.steps.is_some() {
             let samples = usage.series.first().map_or(&[][..], |it| &it.samples);
@@ -241,7 +264,8 @@ impl Top {
     async fn read(&self, by: &str, last: u64, points: u64) -> anyhow::Result<Usage> {
         let mut route =
             routes::USAGE.query("by", &by).query("last", &last).query("points", &points);
-        let [since, until] = [self.since, self.until].map(|it| it.as_ref().map(u64::to_string));
+        let until = self.until.map(|end| end.after(self.since));
+        let [since, until] = [self.since, until].map(|it| it.as_ref().map(u64::to_string));
         for (name, value) in
             [("name", &self.name), ("host", &self.host), ("since", &since), ("until", &until)]
         {

@@ -16,16 +16,16 @@ Examples:
   mesolith why                        # the last 12 hours of everything that you may view
   mesolith why shop/web --since 3d    # also after it was deleted
   mesolith why node-3 --since 02:00 --until 04:00
-  mesolith why --json | jq '.incidents[] | select(.cause == null)'";
+  mesolith why --json | jq '.causes[0]'";
 
-/// Explain what went wrong, and list who changed or accessed what
+/// Trace what went wrong to its root causes, and list who changed or accessed what
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Why {
     #[command(flatten)]
     masters: Masters,
 
-    /// A service, job, application, namespace or host [default: all]
+    /// A service, job, application, namespace, host, framework or task [default: all]
     name: Option<String>,
 
     #[command(flatten)]
@@ -42,8 +42,8 @@ pub struct Period {
     pub since: Option<u64>,
 
     /// List incidents up to this age or UTC time [default: now]
-    #[arg(long, value_name = "TIME", value_parser = crate::times::until)]
-    pub until: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = crate::times::end)]
+    pub until: Option<crate::times::End>,
 
     /// Maximum number of incidents, and of actions
     #[arg(long, value_name = "COUNT", default_value_t = LIMIT_DEFAULT,
@@ -52,11 +52,16 @@ pub struct Period {
 }
 
 impl Period {
+    /// Returns `--until` in milliseconds.
+    pub fn end(&self) -> Option<u64> {
+        self.until.map(|until| until.after(self.since))
+    }
+
     pub async fn fetch(&self, leader: &Leader, name: Option<&str>) -> anyhow::Result<Report> {
         let parameters = [
             ("name", name.unwrap_or_default().to_owned()),
             ("since", self.since.map(|it| it.to_string()).unwrap_or_default()),
-            ("at", self.until.map(|it| moment_text(Time(it))).unwrap_or_default()),
+            ("at", self.end().map(|it| moment_text(Time(it))).unwrap_or_default()),
             ("limit", self.limit.to_string()),
         ];
         match leader.query("incidents", &parameters).await {

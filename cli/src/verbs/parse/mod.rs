@@ -44,7 +44,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     if has_invalid_flags {
         return Err(clap::Error::raw(ErrorKind::ValueValidation, report.message()));
     }
-    let parsed = parsed?;
+    let parsed = parsed.map_err(|error| help::suggest(&command, error))?;
     if let Verb::Agent(agent) = &parsed.verb {
         report.notices.extend(agent.notices());
     }

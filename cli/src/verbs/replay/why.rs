@@ -49,7 +49,7 @@ impl Why {
     fn task(&self) -> Option<&str> {
         self.task
             .as_deref()
-            .filter(|it| !it.starts_with('/') && self.period.since.or(self.period.until).is_none())
+            .filter(|it| !it.starts_with('/') && self.period.since.or(self.period.end()).is_none())
     }
 
     /// Returns whether no flag requires the name to be a task's.
@@ -60,7 +60,7 @@ impl Why {
     fn incidents(&self, journal: &Journal) -> anyhow::Result<Report> {
         let newest = States::at(journal, Moment::Now)?;
         let since = Time(self.period.since.unwrap_or(0));
-        let until = self.period.until.map_or(newest.time.max(since), Time);
+        let until = self.period.end().map_or(newest.time.max(since), Time);
         let question = Question::about(self.task.as_deref().unwrap_or_default(), until);
         Ok(incidents(journal, &newest, &Question { since, limit: self.period.limit, ..question })?)
     }

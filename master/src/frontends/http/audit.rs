@@ -6,7 +6,7 @@ use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Collected, Full};
 use hyper::body::Body as _;
 use identity::token::TokenError;
-use platform_state::audit::{Access, REASON_HEADER, TEXT_CHARS_MAX};
+use platform_state::audit::{Access, EXEC, REASON_HEADER, TEXT_CHARS_MAX};
 use routes::types::Problem;
 use scheduler_core::model::Path;
 use serde::Deserialize;
@@ -63,7 +63,7 @@ pub(crate) async fn granted(
     if access.workload.is_empty() {
         access.workload = workload_of(&access.task).unwrap_or_default();
     }
-    if access.action == "exec" {
+    if access.action == EXEC {
         access.detail =
             secrets::masked(master, &master.access.permissions(principal.as_ref()), &access.detail);
     }

@@ -1,10 +1,10 @@
-// What `mesolith why` prints: incidents with their causes and evidence, and then changes and access.
+// What `mesolith why` prints: root causes with their evidence and consequences, and then changes and access.
 import { Fragment, type VNode } from "preact";
 import { refresh, type Result, useApi } from "../api";
 import { dateTime, sentence } from "../format";
 import { link, type Params, route } from "../router";
 import type { Incident, IncidentReport } from "../types";
-import { shortName } from "../workloads";
+import { plural, shortName } from "../workloads";
 import { Card, Empty, Header, Load, Time } from "./basics";
 import { Search } from "./table";
 import { incidentLink, SPANS } from "./timeline";
@@ -14,6 +14,9 @@ export function useIncidents(params: Params, isEnabled = true): Result<IncidentR
   const period = SPANS[route().query.span ?? ""] ?? Number.MAX_SAFE_INTEGER;
   return useApi(isEnabled ? "incidents" : "", { period, ...params }, false);
 }
+
+/** The latest occurrence, or the start of something that lasts. */
+const timeOf = (it: Incident): number => (it.count > 1 ? it.last : it.first);
 
 function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
   const client = it.principal ?? it.origin;
@@ -25,8 +28,8 @@ function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
   }).filter(([, value]) => value);
   return (
     <li>
-      <a title="View the cluster at this moment" href={link([], { at: it.index ?? new Date(it.last).toISOString() })}>
-        <Time value={it.last} />
+      <a title="View the cluster at this moment" href={link([], { at: it.index ?? new Date(timeOf(it)).toISOString() })}>
+        <Time value={timeOf(it)} />
       </a>
       <div>
         <a class="name" href={incidentLink(it)}>
@@ -50,6 +53,12 @@ function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
             ))}
           </dl>
         )}
+        {it.consequences && (
+          <details>
+            <summary>Led to {plural(it.consequences.length, "problem")}</summary>
+            <List items={it.consequences} />
+          </details>
+        )}
       </div>
     </li>
   );
@@ -57,7 +66,14 @@ function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
 
 function List({ items, isAction = false }: { items: Incident[]; isAction?: boolean }): VNode {
   if (!items.length) return <Empty>None in this period.</Empty>;
-  return <ol class="incidents">{items.map((it, i) => <Item key={i} it={it} isAction={isAction} />).reverse()}</ol>;
+  return <ol class="incidents">{items.map((it, i) => <Item key={i} it={it} isAction={isAction || !!it.is_action} />)}</ol>;
+}
+
+/** Lists the conditions that no cause has, latest first. */
+function otherConditions({ causes = [], conditions }: IncidentReport): Incident[] {
+  const key = (it: Incident): string => `${it.kind} ${it.name} ${it.first}`;
+  const shown = new Set(causes.flatMap((it) => [it, ...(it.consequences ?? [])]).map(key));
+  return conditions.filter((it) => !shown.has(key(it))).reverse();
 }
 
 /** Without a name, it has a field for one. */
@@ -67,25 +83,25 @@ export function Incidents({ name }: { name?: string }): VNode {
   return (
     <div class="stack">
       <div class="path">
-        {!name && <Search name="name" label="Service, job or host" />}
+        {!name && <Search name="name" label="Service, job, host or framework" />}
         <button onClick={refresh}>Refresh</button>
-        {result.data && <span class="muted">As of {dateTime(result.data.until)}. Times inside texts are in UTC.</span>}
+        {result.data && <span class="muted">As of {dateTime(result.data.until)} local time. Times inside texts, and those that the command line reads, are in UTC.</span>}
       </div>
       <Load result={result}>
-        {({ incidents, conditions, actions, warnings }) => (
+        {(report) => (
           <div class="stack">
             <Card name="What went wrong">
-              <List items={incidents} />
+              <List items={report.causes ?? [...report.incidents].reverse()} />
             </Card>
-            {conditions.length > 0 && (
+            {otherConditions(report).length > 0 && (
               <Card name="Conditions">
-                <List items={conditions.map((condition) => ({ ...condition, last: condition.first }))} />
+                <List items={otherConditions(report)} />
               </Card>
             )}
             <Card name="Changes and access">
-              <List items={actions} isAction />
+              <List items={[...report.actions].reverse()} isAction />
             </Card>
-            {warnings.map((text) => (
+            {report.warnings.map((text) => (
               <p key={text} class="notice warn" role="status">
                 <b>Incomplete.</b> {sentence(text)}
               </p>

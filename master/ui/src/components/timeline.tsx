@@ -8,7 +8,7 @@ import type { Incident, Sample } from "../types";
 export const SPANS: Record<string, number | undefined> = { "15m": 900_000, "1h": 3_600_000, "24h": 86_400_000, "7d": 604_800_000 };
 
 export function incidentLink({ object, name }: Incident): string {
-  return link(["incidents"], { name: ["service", "job", "host"].includes(object) ? name : null, at: null });
+  return link(["incidents"], { name: ["service", "job", "host", "framework"].includes(object) ? name : null, at: null });
 }
 
 function marks(samples: Sample[]): { sample: Sample; kind: string; text: string }[] {

@@ -3,6 +3,7 @@
 mod containers;
 pub mod helper;
 mod lock;
+pub mod lookups;
 mod member;
 mod monitor;
 mod plane;

@@ -4,12 +4,15 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use super::lookups::Lookups;
 use super::{DIRECTORY, containers};
 use crate::directory::Directory;
 use crate::feed::{self, View};
+use crate::model::Workload;
 use crate::names::{self, Lookup};
+use crate::policy;
 
 /// Readings of the view are spaced by this multiple of the time that the last one took.
 const READ_SPACING: u32 = 4;
@@ -39,6 +42,7 @@ pub struct Resolver {
     /// The inode and modification time of the file that was read.
     version: Option<(u64, i64, i64)>,
     next_read: Instant,
+    lookups: Lookups,
 }
 
 impl Resolver {
@@ -49,6 +53,7 @@ impl Resolver {
             directory: Directory::default(),
             version: None,
             next_read: Instant::now(),
+            lookups: Lookups::new(work_dir),
         }
     }
 
@@ -72,10 +77,23 @@ impl Resolver {
         let Some(container) = containers::read(&self.work_dir.join(DIRECTORY), client) else {
             return Reply::Refuse;
         };
-        let directory = self.refresh();
+        self.refresh();
+        let directory = &self.directory;
         let identity = container.identity(directory);
         match names::resolve(directory, identity, client, name) {
-            Lookup::Found(addresses) => Reply::Answer(Some(addresses)),
+            Lookup::Found(addresses) => {
+                let is_allowed = |service: &Workload| policy::check(identity, service).is_ok();
+                if let Some((service, _)) = names::find(directory, identity, name, &is_allowed)
+                    && let Some(key) =
+                        container.workload.as_deref().filter(|key| *key != service.path)
+                {
+                    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                    let workload = key.strip_prefix("job:").unwrap_or(key);
+                    // A full disk must not fail the query.
+                    let _ = self.lookups.note(workload, &service.path, now.as_millis() as u64);
+                }
+                Reply::Answer(Some(addresses))
+            }
             Lookup::Missing => Reply::Answer(None),
             Lookup::Foreign => {
                 let is_confined = identity.namespace.is_some();

@@ -1,6 +1,6 @@
 //! Adds the recorded conditions to a report.
 
-use event_log::incidents::{Incident, Report, time_text};
+use event_log::incidents::{Clues, ConditionClues, Incident, Report, time_text};
 use platform_state::conditions::{Condition, ENDED_MAX};
 
 use super::search::Search;
@@ -15,7 +15,9 @@ pub(super) fn add(search: &Search<'_>, report: &mut Report, limit: usize) {
             Some(owner) => report.covers(owner) && search.may_view(owner, *start),
             None => report.paths.iter().any(String::is_empty),
         };
-        let is_on_host = report.host.is_none() || report.host.as_deref() == problem.host.as_deref();
+        let is_on_host = report.host.as_deref().is_none_or(|host| {
+            problem.host.iter().chain(&problem.peers).any(|named| **named == *host)
+        });
         if is_covered
             && is_on_host
             && start.0 <= report.until
@@ -43,9 +45,13 @@ pub(super) fn add(search: &Search<'_>, report: &mut Report, limit: usize) {
     }));
 }
 
-fn describe(Condition { problem, start, end, .. }: &Condition, until: u64) -> Incident {
+/// Describes a condition as it was at `until`.
+pub(super) fn describe(Condition { problem, start, end, .. }: &Condition, until: u64) -> Incident {
     let end = end.map(|end| end.0).filter(|end| *end <= until);
+    let peers = problem.peers.iter().map(ToString::to_string).collect();
+    let condition = Some(ConditionClues { is_open: end.is_none(), peers });
     Incident {
+        clues: Clues { condition, ..Clues::default() },
         kind: problem.code.to_string(),
         object: problem.kind.to_string(),
         summary: end.map_or_else(

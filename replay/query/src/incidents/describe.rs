@@ -2,16 +2,18 @@
 
 use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Note, Object, Recorded};
-use platform_state::audit::{Access, Event as Audit};
+use platform_state::audit::{Access, Event as Audit, SIGNAL};
 use platform_state::{Event as Platform, backups, failover, people, secrets};
 use protocol::redact::uri_passwords;
 use scheduler_core::model::{
-    ActionKind, EndCause, Eviction, Failure, Outcome, Path, Scale, Uuid, messages,
+    ActionKind, EndCause, Eviction, Failure, Outcome, Path, Scale, StopCause, Uuid, messages,
 };
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState, Time};
 use task_usage::names::workload_of;
 
+use super::commands::{self, Live};
+use super::placements::moved_instances;
 use super::search::{Entry, Found, Launched, Search};
 
 /// An incident whose cause has not been traced yet.
@@ -32,6 +34,19 @@ pub(super) struct Draft {
 }
 
 impl Draft {
+    pub(super) fn new(incident: Incident, category: Category, index: u64) -> Self {
+        Self {
+            incident,
+            category,
+            index,
+            agent: None,
+            version: None,
+            is_recurrence: false,
+            instance: None,
+            claimant: None,
+        }
+    }
+
     pub(super) fn of(search: &mut Search<'_>, entry: &Entry, note: &Note<'_>) -> Found<Self> {
         let at = entry.batch.at.0;
         let other = |object: &str, name: &str| Incident {
@@ -48,23 +63,17 @@ impl Draft {
             [incident.principal, incident.origin, incident.reason] =
                 [note.principal, note.origin, note.reason].map(|it| it.map(str::to_owned));
         }
-        let (category, index) = (note.category, entry.index);
-        let mut draft = Self {
-            incident,
-            category,
-            index,
-            agent,
-            version: None,
-            is_recurrence: false,
-            instance: None,
-            claimant: None,
-        };
+        let category = note.category;
+        let mut draft = Self { agent, ..Self::new(incident, category, entry.index) };
         match note.event {
             Recorded::Cluster(event) => draft.read_cluster(event),
             Recorded::Scheduler(event, _) if category == Category::Failure => {
                 draft.read_failure(search, event)?;
             }
-            Recorded::Scheduler(event, record) => draft.read_action(event, record),
+            Recorded::Scheduler(event, record) => {
+                draft.read_action(event, record);
+                draft.read_use(search.live, event, record);
+            }
         }
         if draft.incident.kind == "deployment-failed" {
             let events = entry.scheduled.iter().flat_map(|it| &it.events);
@@ -77,6 +86,11 @@ impl Draft {
             draft.read_facts(search, note.event);
         }
         Ok(draft)
+    }
+
+    /// Returns it as the possible cause of an incident.
+    pub(super) fn into_event(self) -> Incident {
+        Incident { is_action: self.category != Category::Failure, ..self.incident }
     }
 
     fn set(&mut self, kind: &str, summary: &str) {
@@ -203,7 +217,7 @@ impl Draft {
     }
 
     /// Describes the end of a task. An exit status does not say why a process exited.
-    fn read_end(&mut self, task: &str, cause: EndCause, message: &str) {
+    pub(super) fn read_end(&mut self, task: &str, cause: EndCause, message: &str) {
         let detail = messages::detail(cause, message);
         self.incident.task_id = Some(task.into());
         match cause {
@@ -260,6 +274,9 @@ impl Draft {
                     }
                     (Some((_, true)), ..) => self.set("rolled-back", "was rolled back"),
                     (Some((ActionKind::Start, _)), ..) => self.set("created", "was created"),
+                    (_, Some(spec), _) if spec.lifecycle.stopped => {
+                        self.set("stopped", "was stopped");
+                    }
                     (Some((ActionKind::Restart, _)), None, _) => {
                         self.set("restarted", "was restarted");
                     }
@@ -305,27 +322,78 @@ impl Draft {
                     );
                 }
             },
-            (Scheduled::Platform(Platform::Audit(Audit::AccessGranted { access, count })), _) => {
-                self.set("access", &access.action);
-                self.read_access(access, *count);
+            _ => {}
+        }
+    }
+
+    /// Describes what a client has run, signalled, killed or accessed.
+    fn read_use(&mut self, live: Option<&Live<'_>>, event: &Scheduled, record: &Record) {
+        match event {
+            Scheduled::Platform(Platform::Audit(Audit::AccessGranted {
+                access,
+                count,
+                command,
+            })) => {
+                if access.action == SIGNAL {
+                    self.set("signal", &format!("was sent {}", access.detail));
+                } else {
+                    self.set("access", &access.action);
+                    let detail = commands::detail(live, access, command.as_ref());
+                    self.read_access(access, *count, detail);
+                }
             }
-            (Scheduled::Platform(Platform::Audit(Audit::RequestsRefused { access, count })), _) => {
+            Scheduled::Platform(Platform::Audit(Audit::RequestsRefused { access, count })) => {
                 self.set("refused", &format!("refused {}", access.action));
-                self.read_access(access, *count);
+                self.read_access(access, *count, access.detail.clone());
+            }
+            Scheduled::InstanceWithdrawn { service, instance, stopping }
+                if stopping.cause == StopCause::Requested =>
+            {
+                self.set("killed", "had an instance killed");
+                self.incident.task_id = Some(format!("{}{instance}", service.task_prefix()));
+            }
+            Scheduled::JobDefined { job, spec, .. } if self.category == Category::Access => {
+                self.set("access", "run");
+                self.incident.add("job", [job.to_string()]);
+                self.incident.add("detail", commands::of_job(live, job, spec));
+            }
+            Scheduled::RunCreated { job, .. } => {
+                self.set("started", "was started");
+                for own in &record.events {
+                    let Scheduled::JobDefined { spec, .. } = own else { continue };
+                    self.incident.add("command", commands::of_job(live, job, spec));
+                    self.incident.add("secrets", spec.task.secrets.keys().map(ToString::to_string));
+                }
             }
             _ => {}
         }
     }
 
-    fn read_access(&mut self, access: &Access, count: u64) {
+    fn read_access(&mut self, access: &Access, count: u64, detail: String) {
         self.incident.count = count;
         self.incident.task_id = Some(access.task.clone()).filter(|it| !it.is_empty());
-        self.incident.add("detail", Some(access.detail.clone()).filter(|it| !it.is_empty()));
+        self.incident.add("detail", Some(detail).filter(|it| !it.is_empty()));
+    }
+}
+
+impl Entry {
+    /// Lists the notes that are incidents or actions of their own.
+    pub(super) fn reported_notes(&self) -> Vec<Note<'_>> {
+        let (mut notes, moved) = (self.notes(), moved_instances(&self.scheduled));
+        notes.retain(|note| match note.event {
+            _ if note.is_routine => false,
+            Recorded::Scheduler(Scheduled::InstanceWithdrawn { instance, .. }, _) => {
+                !moved.contains(instance)
+            }
+            Recorded::Scheduler(event, _) => stalled_task(event).is_none(),
+            Recorded::Cluster(_) => true,
+        });
+        notes
     }
 }
 
 /// Returns the task that a failing deployment has waited for, which is part of that incident.
-pub(super) fn stalled_task(event: &Scheduled) -> Option<&Failure> {
+fn stalled_task(event: &Scheduled) -> Option<&Failure> {
     let Scheduled::FailureRecorded { failure, .. } = event else { return None };
     matches!(failure.state, TaskState::Staging | TaskState::Starting | TaskState::Running)
         .then_some(&**failure)

@@ -10,6 +10,8 @@ use super::describe::Draft;
 
 /// A repetition after a longer pause is another incident.
 const PAUSE_MS_MAX: u64 = 3_600_000;
+/// A repetition after a longer pause can have another cause.
+const SERIES_PAUSE_MS_MAX: u64 = 300_000;
 /// Pairs of a kind, and the kind that replaces it if that follows within [`ESCALATION_MS`].
 const ESCALATIONS: [(&str, &str); 2] =
     [("health-check", "unhealthy"), ("disconnected", "unreachable")];
@@ -65,6 +67,10 @@ impl Merger {
         if let Some(known) = self.drafts.get_mut(position) {
             let (first, count) =
                 (known.incident.first, known.incident.count.saturating_add(new.incident.count));
+            let is_series =
+                new.incident.first.saturating_sub(known.incident.last) <= SERIES_PAUSE_MS_MAX;
+            new.incident.clues.onset =
+                if is_series { known.incident.clues.onset } else { new.incident.first };
             (known.incident, known.agent) = (Incident { count, first, ..new.incident }, new.agent);
         } else {
             new.is_recurrence = !alike.is_empty();

@@ -2,9 +2,13 @@
 //!
 //! It reads only the entries that the index lists for the name, so its cost does not depend on unrelated work.
 
+mod causes;
+mod commands;
 mod conditions;
 mod describe;
+mod frameworks;
 mod merge;
+mod pipelines;
 mod placements;
 mod scope;
 mod search;
@@ -13,16 +17,19 @@ mod trace;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-pub use event_log::incidents::{Evidence, Incident, LIMIT_DEFAULT, LIMIT_MAX, Report, time_text};
+pub use event_log::incidents::{
+    Clues, Evidence, Incident, LIMIT_DEFAULT, LIMIT_MAX, Report, time_text,
+};
 use history::Journal;
-use history::notes::{Category, Object, Recorded};
+use history::notes::{Category, Object};
 use history::states::States;
 use history::tenancy::Tenancy;
 use history::topics::Topic;
 use scheduler_core::Event;
 use statemachine::Time;
 
-use self::describe::{Draft, stalled_task};
+pub use self::commands::Live;
+use self::describe::Draft;
 use self::merge::Merger;
 use self::scope::Scope;
 use self::search::{Found, Search};
@@ -31,11 +38,14 @@ use crate::why::WhyError;
 /// The number of the newest entries of each category that are read for a name, and for all that a client may view.
 const NAMED_ENTRIES_MAX: usize = 1000;
 const ENTRIES_MAX: usize = 5000;
-const CATEGORIES: [(Category, &str); 4] = [
+/// The same for the starts of jobs, which are only listed.
+const START_ENTRIES_MAX: usize = 200;
+const CATEGORIES: [(Category, &str); 5] = [
     (Category::Failure, "failures"),
     (Category::Change, "changes"),
     (Category::Access, "accesses"),
     (Category::Refusal, "refusals"),
+    (Category::Start, "starts of jobs"),
 ];
 
 /// Selects incidents.
@@ -65,7 +75,7 @@ impl Question {
     }
 }
 
-/// Lists the incidents up to the entry of `newest`.
+/// Lists the incidents up to the entry of `newest`, with their root causes.
 ///
 /// # Errors
 /// Fails if the name is unknown, the period is reversed, or the journal cannot be read.
@@ -74,12 +84,45 @@ pub fn incidents(
     newest: &States,
     question: &Question,
 ) -> Result<Report, WhyError> {
+    let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
+    let mut report = list_with(search, question)?;
+    causes::add(search, &mut report, !question.hides_definitions)?;
+    Ok(report)
+}
+
+/// Lists the incidents without their root causes, so that a master can add those that the agents have observed.
+pub(crate) fn list(
+    journal: &Journal,
+    newest: &States,
+    question: &Question,
+    live: &Live<'_>,
+) -> Result<Report, WhyError> {
+    let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
+    search.live = Some(live);
+    list_with(search, question)
+}
+
+/// Adds the root causes to the result of [`list`].
+pub(crate) fn explain(
+    journal: &Journal,
+    newest: &States,
+    question: &Question,
+    mut report: Report,
+) -> Result<Report, WhyError> {
+    let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
+    search.cover(&(report.entries.0..=report.entries.1))?;
+    causes::add(search, &mut report, !question.hides_definitions)?;
+    Ok(report)
+}
+
+fn list_with(search: &mut Search<'_>, question: &Question) -> Result<Report, WhyError> {
+    let journal = search.journal;
     let Question { since, until, .. } = *question;
     history::Moment::Time(since).check_before(history::Moment::Time(until))?;
     let range =
         journal.first_since(since)?..=journal.first_since(until.after_ms(1))?.saturating_sub(1);
-    let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
-    let mut report = Report { since: since.0, until: until.0, ..Report::default() };
+    let entries = (*range.start(), *range.end());
+    let mut report = Report { since: since.0, until: until.0, entries, ..Report::default() };
     let covered = search.cover(&range)?;
     if covered > *range.start() {
         report.warnings.push(skipped(search, "events from before the upgrade", covered)?);
@@ -99,7 +142,19 @@ pub fn incidents(
         if is_workload { NAMED_ENTRIES_MAX } else { ENTRIES_MAX },
         &mut report.warnings,
     )?;
-    let (failures, actions) = collect(search, &scope, &report, entries)?.finish();
+    let (failures, mut actions) = collect(search, &scope, &report, entries)?.finish();
+    // Starts of jobs displace no other action.
+    let mut surplus = actions.len().saturating_sub(question.limit.min(LIMIT_MAX));
+    let listed = actions.len();
+    actions.retain(|draft| {
+        let is_omitted = surplus > 0 && draft.category == Category::Start;
+        surplus -= usize::from(is_omitted);
+        !is_omitted
+    });
+    report.warnings.extend((actions.len() < listed).then(|| {
+        let omitted = listed - actions.len();
+        format!("{omitted} starts of jobs exceed the limit; give a name, --until or --limit")
+    }));
     for (drafts, list, what) in
         [(failures, &mut report.incidents, "incidents"), (actions, &mut report.actions, "actions")]
     {
@@ -112,6 +167,8 @@ pub fn incidents(
         }
     }
     conditions::add(search, &mut report, question.limit.min(LIMIT_MAX));
+    pipelines::add(search, &mut report, question.limit.min(LIMIT_MAX));
+    frameworks::add(search, &scope, &mut report, question.limit.min(LIMIT_MAX))?;
     if is_workload {
         placements::add(search, &mut report, question.limit)?;
     }
@@ -155,6 +212,8 @@ fn select(
     });
     let mut entries = BTreeSet::new();
     for (topic, what) in below.chain(scope.agents.iter().map(|it| (Topic::Host(*it), "events"))) {
+        let is_start = matches!(topic, Topic::Below(_, Category::Start));
+        let limit = if is_start { START_ENTRIES_MAX } else { limit };
         let mut found = search.before(topic, *range.end(), limit + 1)?;
         found.retain(|it| range.contains(it));
         if let Some(index) = found.get(limit) {
@@ -180,11 +239,9 @@ fn collect(
         None
     };
     let founding = founding.map(|(place, _)| place.index);
-    let mut moved = BTreeSet::new();
     for index in entries {
         let entry = search.entry(index)?;
-        moved.extend(placements::moved_instances(&entry.scheduled));
-        for note in entry.notes() {
+        for note in entry.reported_notes() {
             let is_selected = match &note.object {
                 Object::Workload(name) => {
                     report.covers(name) && search.may_view(name, entry.batch.at)
@@ -192,13 +249,7 @@ fn collect(
                 Object::Host(_) => is_cluster,
                 Object::Cluster => is_cluster && founding != Some(index),
             };
-            let is_stalled =
-                matches!(note.event, Recorded::Scheduler(it, _) if stalled_task(it).is_some());
-            let has_moved = matches!(
-                note.event,
-                Recorded::Scheduler(Event::InstanceWithdrawn { instance, .. }, _) if moved.contains(instance)
-            );
-            if is_selected && !note.is_routine && !is_stalled && !has_moved {
+            if is_selected {
                 let draft = Draft::of(search, &entry, &note)?;
                 if scope.agents.is_empty()
                     || draft.agent.is_some_and(|it| scope.agents.contains(&it))

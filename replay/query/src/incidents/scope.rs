@@ -1,11 +1,15 @@
-//! Resolves the name of a service, job, application, namespace or host, also a deleted one.
+//! Resolves the name of a service, job, application, namespace, host, framework or task, also a deleted one.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use history::notes::Category;
+use history::resolve::framework_name;
 use history::topics::{Topic, path_of};
-use history::{IndexKey, Unknown, near};
+use history::{Field, IndexKey, Unknown, near};
+use statemachine::framework::Framework;
 use statemachine::{AgentId, Event, Time};
+use task_usage::names::may_have_task;
 
 use super::search::{Found, Search};
 use crate::why::WhyError;
@@ -14,10 +18,13 @@ use crate::why::WhyError;
 const AGENTS_MAX: usize = 20;
 
 /// What a report is about.
+#[derive(Default)]
 pub(super) struct Scope {
     pub(super) paths: Vec<String>,
     /// Empty unless the name is a host's.
     pub(super) agents: BTreeSet<AgentId>,
+    /// Empty unless the name is a framework's.
+    pub(super) frameworks: Vec<Arc<Framework>>,
 }
 
 /// Prefers workloads to hosts. A member may leave out its namespace.
@@ -28,7 +35,7 @@ pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyE
     };
     let relative = name.trim_matches('/');
     if relative.is_empty() {
-        return Ok(Scope { paths: roots, agents: BTreeSet::new() });
+        return Ok(Scope { paths: roots, ..Scope::default() });
     }
     let state = &search.newest.scheduler;
     let names = state
@@ -49,17 +56,40 @@ pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyE
         }
     }
     if !paths.is_empty() {
-        return Ok(Scope { paths, agents: BTreeSet::new() });
+        return Ok(Scope { paths, ..Scope::default() });
     }
     let agents = agents_named(search, name)?;
     if !agents.is_empty() {
-        return Ok(Scope { paths: roots, agents });
+        return Ok(Scope { paths: roots, agents, ..Scope::default() });
+    }
+    let frameworks = frameworks_named(search, name);
+    let paths = owners_of_task(name, &current);
+    if !frameworks.is_empty() || !paths.is_empty() {
+        return Ok(Scope { paths, frameworks, ..Scope::default() });
     }
     let hosts = search.newest.cluster.agents.values().map(|it| &*it.description.hostname);
     let (near, place) =
         (near(name, current.into_iter().chain(hosts)), "in the retained history".into());
     Err(Unknown { what: "service, job, application or host", name: name.into(), place, near }
         .into())
+}
+
+/// Finds frameworks by their name or id. Members see none.
+fn frameworks_named(search: &Search<'_>, name: &str) -> Vec<Arc<Framework>> {
+    let cluster = &search.newest.cluster;
+    let removed = cluster.completed_frameworks.iter().map(|removed| &removed.framework);
+    let is_named = |framework: &&Arc<Framework>| {
+        search.tenancy.is_none()
+            && (Field::Framework.is_asked(name, &framework.wire_id)
+                || framework_name(framework) == name)
+    };
+    cluster.frameworks.values().chain(removed).filter(is_named).cloned().collect()
+}
+
+/// Returns the paths of the workloads that can have a task with this id or short name.
+fn owners_of_task(name: &str, workloads: &[&str]) -> Vec<String> {
+    let owners = workloads.iter().filter(|workload| may_have_task(workload, name));
+    owners.map(|workload| path_of(workload)).collect()
 }
 
 fn has_existed(search: &mut Search<'_>, path: &str) -> Found<bool> {

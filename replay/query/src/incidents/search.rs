@@ -18,6 +18,8 @@ use scheduler_core::{Event as Scheduled, Record};
 use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Batch, Event, TaskId, Time};
 
+use super::commands::Live;
+
 /// The number of entries from before feature level 6 that are scanned, because the index lacks their topics.
 const SCANNED_MAX: u64 = 100_000;
 /// Launches are looked up only while a search has made fewer lookups than this. Each reads every segment's index.
@@ -57,6 +59,7 @@ pub(super) struct Search<'a> {
     pub(super) newest: &'a States,
     pub(super) names: Names,
     pub(super) tenancy: Option<&'a Tenancy>,
+    pub(super) live: Option<&'a Live<'a>>,
     scanned: BTreeMap<Subject, Vec<u64>>,
     lookups: BTreeMap<Subject, Rc<[u64]>>,
     hostnames: BTreeMap<AgentId, String>,
@@ -76,6 +79,7 @@ impl<'a> Search<'a> {
             newest,
             names: Names::later(&newest.cluster),
             tenancy,
+            live: None,
             scanned,
             lookups,
             hostnames,

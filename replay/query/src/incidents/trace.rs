@@ -8,15 +8,16 @@ use history::{Fact, IndexKey};
 use scheduler_core::Event as Scheduled;
 use statemachine::{AgentId, Event, Time};
 
+use super::commands;
 use super::describe::Draft;
 use super::search::{Found, Launched, Search};
 
-/// An update is the probable cause of the failures that begin within this time.
-const SUSPECT_MS: u64 = 10 * 60_000;
+/// An event can be the cause of the failures that begin within this time.
+pub(super) const SUSPECT_MS: u64 = 10 * 60_000;
 /// An agent reports the tasks that it has lost within this time of its return.
 const REPORT_MS: u64 = 10_000;
 /// The number of earlier entries about an object that are searched for a cause.
-const EARLIER_MAX: usize = 50;
+pub(super) const EARLIER_MAX: usize = 50;
 /// The number of changed fields that are shown.
 const FIELDS_MAX: usize = 8;
 
@@ -45,35 +46,39 @@ pub(super) fn last_change(
                 && accepts(event, entry.batch.at)
                 && search.may_view(name, entry.batch.at)
             {
-                return Ok(Some((Draft::of(search, &entry, note)?.incident, event.clone())));
+                return Ok(Some((Draft::of(search, &entry, note)?.into_event(), event.clone())));
             }
         }
     }
     Ok(None)
 }
 
-fn defines(event: &Scheduled) -> bool {
+pub(super) fn defines(event: &Scheduled) -> bool {
     matches!(event, Scheduled::ServiceDefined { spec: Some(_), .. } | Scheduled::JobDefined { .. })
 }
 
-/// Lists the fields that an update changed.
-fn changed_fields(
-    search: &mut Search<'_>,
-    (change, event): &Change,
-    has_values: bool,
-) -> Found<Vec<String>> {
-    let Some(index) = change.index.filter(|_| change.kind == "updated") else {
-        return Ok(Vec::new());
-    };
+/// Returns the definition that an update replaced.
+fn replaced(search: &mut Search<'_>, change: &Incident) -> Found<Option<Scheduled>> {
+    let Some(index) = change.index.filter(|_| change.kind == "updated") else { return Ok(None) };
     let is_base =
         |it: &Scheduled, _: Time| defines(it) || matches!(it, Scheduled::JobDeleted { .. });
-    let Some((_, before)) = last_change(search, &change.name, index.saturating_sub(1), is_base)?
-    else {
-        return Ok(Vec::new());
-    };
-    let compare =
-        if search.is_viewer(&change.name) { redefinition_for_viewer } else { redefinition };
-    let fields = compare(&before, event);
+    Ok(last_change(search, &change.name, index.saturating_sub(1), is_base)?.map(|found| found.1))
+}
+
+/// Returns whether an event stops a service, and keeps its containers.
+pub(super) fn is_stop(event: &Scheduled) -> bool {
+    matches!(event, Scheduled::ServiceDefined { spec: Some(spec), .. } if spec.lifecycle.stopped)
+}
+
+/// Lists the fields in which two definitions of a workload differ.
+pub(super) fn changed_fields(
+    search: &Search<'_>,
+    name: &str,
+    (before, event): (&Scheduled, &Scheduled),
+    has_values: bool,
+) -> Vec<String> {
+    let compare = if search.is_viewer(name) { redefinition_for_viewer } else { redefinition };
+    let fields = compare(before, event);
     let value = |it: &Fact| if it.is_empty() { "(unset)".to_owned() } else { it.to_string() };
     let lines = fields.iter().take(FIELDS_MAX).map(|(path, old, new)| {
         let path = path.trim_start_matches("definition.");
@@ -83,23 +88,33 @@ fn changed_fields(
             "a field that requires authentication to view".to_owned()
         }
     });
-    Ok(lines
-        .chain(
-            (fields.len() > FIELDS_MAX).then(|| format!("and {} more", fields.len() - FIELDS_MAX)),
-        )
-        .collect())
+    let more = fields.len().saturating_sub(FIELDS_MAX);
+    lines.chain((more > 0).then(|| format!("and {more} more"))).collect()
 }
 
-fn sentence(of: &Incident) -> String {
-    format!("{} {}{} at {}", of.name, of.summary, of.by(), time_text(of.last))
+/// Describes an action with its client, or a failure.
+pub(super) fn sentence(of: &Incident) -> String {
+    let by = if of.is_action { of.by() } else { String::new() };
+    let at = time_text(of.first.max(of.clues.onset));
+    if of.clues.condition.is_some() {
+        format!("{} had the condition {} from {at} on", of.name, of.kind)
+    } else {
+        format!("{} {}{by} at {at}", of.name, of.summary)
+    }
 }
 
 /// Appends an earlier event to the cause, and adopts its client.
-fn attribute(incident: &mut Incident, prefix: &str, earlier: Incident) {
+pub(super) fn attribute(incident: &mut Incident, prefix: &str, earlier: &Incident) {
     let own = incident.cause.take().map(|it| format!("{it}; ")).unwrap_or_default();
-    incident.cause = Some(format!("{own}{prefix}{}", sentence(&earlier)));
+    incident.cause = Some(format!("{own}{prefix}{}", sentence(earlier)));
     (incident.principal, incident.origin, incident.reason) =
-        (earlier.principal, earlier.origin, earlier.reason);
+        (earlier.principal.clone(), earlier.origin.clone(), earlier.reason.clone());
+}
+
+/// Ties an incident to what happened to its host.
+fn attribute_to_host(incident: &mut Incident, event: Incident) {
+    attribute(incident, "host ", &event);
+    incident.clues.trigger = Some(Box::new(Incident { evidence: Vec::new(), ..event }));
 }
 
 /// Completes an incident. `has_values` allows the contents of definitions.
@@ -117,6 +132,8 @@ pub(super) fn trace(
         )?;
     }
     draft.incident.host = draft.agent.map(|it| search.hostname(it)).transpose()?;
+    draft.incident.clues.version = draft.version.map(|version| version.0);
+    draft.incident.clues.is_recurrence = draft.is_recurrence;
     match draft.incident.kind.as_str() {
         "exited" | "failed" | "out-of-memory" | "unhealthy" | "health-check"
         | "deployment-failed" => {
@@ -131,40 +148,52 @@ pub(super) fn trace(
             if let Some(claimant) = &draft.claimant
                 && let Some((change, _)) = last_change(search, claimant, draft.index, is_demand)?
             {
-                attribute(&mut draft.incident, "", change);
+                attribute(&mut draft.incident, "", &change);
             }
         }
-        "updated" => {
-            let change =
-                last_change(search, &draft.incident.name, draft.index, |it, _| defines(it))?;
-            if let Some(change) = change.filter(|it| it.0.index == Some(draft.index)) {
-                draft.incident.add("change", changed_fields(search, &change, has_values)?);
-            }
-        }
+        "updated" => add_update(search, &mut draft, has_values)?,
         _ => {}
     }
     Ok(draft.incident)
 }
 
-/// Adds the change that defined the failing version.
+/// Adds what an update has changed, or the command of a new job.
+fn add_update(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -> Found<()> {
+    let incident = &mut draft.incident;
+    let change = last_change(search, &incident.name, draft.index, |it, _| defines(it))?;
+    let Some((change, event)) = change.filter(|it| it.0.index == Some(draft.index)) else {
+        return Ok(());
+    };
+    let before = replaced(search, &change)?.filter(defines);
+    if let Some(before) = &before {
+        let fields = changed_fields(search, &change.name, (before, &event), has_values);
+        if is_stop(before) {
+            incident.summary = "was started".into();
+        }
+        incident.add("change", fields);
+    } else if let Scheduled::JobDefined { job, spec, .. } = &event {
+        incident.add("command", commands::of_job(search.live, job, spec));
+    }
+    Ok(())
+}
+
+/// Adds the change that defined the failing version. Whether it is the cause depends on what else has failed.
 fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -> Found<()> {
     let (incident, version) = (&mut draft.incident, draft.version);
     let is_own =
         |it: &Scheduled, at: Time| defines(it) && version.is_none_or(|version| at <= version);
     // The entry of a failed deployment also has its rollback.
     let index = draft.index.saturating_sub(u64::from(version.is_none()));
-    let Some(change) = last_change(search, &incident.name, index, is_own)? else { return Ok(()) };
-    let fields = changed_fields(search, &change, has_values)?;
-    let is_suspect =
-        !fields.is_empty() && incident.first.saturating_sub(change.0.last) <= SUSPECT_MS;
-    if incident.kind == "deployment-failed" {
-        attribute(incident, "", change.0);
-    } else if is_suspect && !draft.is_recurrence {
-        attribute(incident, "probably because ", change.0);
-    } else {
-        incident.add("version", [sentence(&change.0)]);
+    let Some((change, event)) = last_change(search, &incident.name, index, is_own)? else {
+        return Ok(());
+    };
+    incident.add("version", [sentence(&change)]);
+    if let Some(before) = replaced(search, &change)? {
+        incident.add("change", changed_fields(search, &change.name, (&before, &event), has_values));
     }
-    incident.add("change", fields);
+    if incident.kind == "deployment-failed" {
+        incident.clues.trigger = Some(Box::new(change));
+    }
     Ok(())
 }
 
@@ -176,7 +205,7 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
     for index in search.before(Topic::Host(agent), draft.index, EARLIER_MAX)? {
         let entry = search.entry(index)?;
         for note in entry.notes().iter().rev().filter(|it| it.object == Object::Host(agent)) {
-            earlier.push(Draft::of(search, &entry, note)?.incident);
+            earlier.push(Draft::of(search, &entry, note)?.into_event());
         }
     }
     let host = draft.incident.host.clone().unwrap_or_default();
@@ -198,7 +227,7 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
         }
     };
     match latest.filter(is_current) {
-        Some(event) => attribute(&mut draft.incident, "host ", event),
+        Some(event) => attribute_to_host(&mut draft.incident, event),
         None if is_lost => {
             draft.incident.cause.get_or_insert_with(|| format!("host {host} stopped responding"));
         }
@@ -220,10 +249,11 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
                 .rfind(|it| matches!(it.event, Recorded::Cluster(it) if lists_host(it)))
             {
                 let (event, summary) = (
-                    Draft::of(search, &entry, note)?.incident,
+                    Draft::of(search, &entry, note)?.into_event(),
                     "was scheduled for maintenance".into(),
                 );
-                attribute(&mut draft.incident, "host ", Incident { name: host, summary, ..event });
+                let event = Incident { object: "host".into(), name: host, summary, ..event };
+                attribute_to_host(&mut draft.incident, event);
             }
         }
     }

@@ -9,7 +9,9 @@ use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::jobs::{blocking_stray, demand, head};
-use scheduler_core::model::{Attempt, Job, Run, RunCause, RunOutcome, Usage, UsageTotals, Verdict};
+use scheduler_core::model::{
+    Attempt, Job, Run, RunCause, RunOutcome, Spec, Usage, UsageTotals, Verdict,
+};
 use scheduler_core::preemption::explain_wait;
 use statemachine::{AgentId, TaskState};
 
@@ -84,8 +86,10 @@ pub(crate) fn with_attempts(context: Context<'_>, job: &Job, run: &Run) -> types
         run.superseded.iter().chain(&run.results).chain(active).collect();
     attempts.retain(|it| !it.is_unstarted());
     attempts.sort_by_key(|it| (it.index, it.number));
+    let is_masked = context.masks_job(&job.name, &job.spec);
+    let arguments = run.arguments.as_deref();
     types::Run {
-        arguments: run.arguments.as_deref().map(Into::into),
+        arguments: arguments.map(|text| if is_masked { Spec::MASK } else { text }.into()),
         failed_indexes: (run.failed > 0).then(|| run.failed_indexes().abbreviate(SHOWN_MAX)),
         tasks: Some(attempts.into_iter().map(|it| attempt(context, (job, run), it)).collect()),
         ..with_round(run, (usize::MAX, usize::MAX))

@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
 use scheduler_admission::launchable;
-use scheduler_core::template::Container;
+use scheduler_core::template::{COPY_OF_LABEL, Container};
 
 pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload};
 use self::context::{Context, Draft};
@@ -157,6 +157,9 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
             docker_options::Flag::Metadata,
             docker_options::AWAITS_CLIENT,
         );
+    }
+    if let Some(run) = context.target.one_off.as_ref().filter(|run| run.name == name) {
+        draft.container.labels.insert(COPY_OF_LABEL.into(), names::label(&run.service));
     }
     for (key, it) in std::mem::take(&mut draft.keys) {
         process::report_remaining(context, key, it);

@@ -232,7 +232,7 @@ impl Step<'_> {
         Some(())
     }
 
-    /// Sends the signals of a change.
+    /// Sends the signals of a change, and records each for the audit log.
     pub(super) fn send_signals(&mut self, treatments: &BTreeMap<Path, Treatment>) {
         let Some(own) = self.framework() else { return };
         for (id, treatment) in treatments {
@@ -240,6 +240,9 @@ impl Step<'_> {
             let (Treatment::Signal(number), Some(service)) = (*treatment, service) else {
                 continue;
             };
+            if self.host.view().has_level_6() {
+                self.record(&Event::signalled(id, number));
+            }
             for instance in service.instances.values() {
                 for task in &instance.tasks {
                     let (framework, task) = (own.wire_id.to_string(), task.id.to_string());

@@ -277,6 +277,15 @@ impl Event {
         Self::ReleaseAdvanced { project: project.clone(), release, stage, snapshot: None }
     }
 
+    /// Describes a client's signal to the containers of a service.
+    pub(crate) fn signalled(service: &Path, number: i32) -> Self {
+        use platform_state::audit::{Access, Event, SIGNAL};
+        let (action, workload) = (SIGNAL.into(), service.to_string());
+        let detail = docker_options::signal_name(number);
+        let access = Access { action, workload, detail, ..Access::default() };
+        Self::Platform(Event::AccessGranted { access, count: 1, command: None }.into())
+    }
+
     /// Returns the service that the event is about, if it is about exactly one.
     pub fn service(&self) -> Option<&Path> {
         match self {

@@ -15,6 +15,9 @@ const SYSTEM_PATHS: [&str; 9] = [
     "/etc/ssl",
 ];
 
+/// The label of a job of `compose run`. Its value is the last segment of the id of the service that the job is a copy of.
+pub const COPY_OF_LABEL: &str = "mesolith.copy-of";
+
 /// Returns whether every agent has a path, and no service keeps data in it.
 pub fn is_system_path(path: &str) -> bool {
     let mut rests = SYSTEM_PATHS.iter().filter_map(|it| path.strip_prefix(it));

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 pub use autoscale::Autoscale;
 pub use checks::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
 pub use cluster_network::{CLUSTER_NETWORK, ClusterNetwork, PublishedPort, Transport};
-pub use compose::is_system_path;
+pub use compose::{COPY_OF_LABEL, is_system_path};
 pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
     Runtime, Seccomp, Variable,

@@ -51,6 +51,7 @@ pub(super) fn run(input: &[u8]) -> bool {
         time_text::parse(text, UNIX_EPOCH + Duration::from_secs(1_774_742_401)).is_ok(),
         scheduler_admission::json::parse_timestamp(text).is_some(),
         times::since(text).and(times::until(text)).is_ok(),
+        times::end(text).map(|end| end.after(times::since(text).ok())).is_ok(),
         times::seconds(text).is_ok(),
         Moment::beginning(text).is_ok(),
         text.parse::<Moment>().map(|it| (it.begin(), it.to_string())).is_ok(),

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
-use routes::types::{ControlAction, ControlGroup, ServiceState};
+use routes::types::{ControlAction, ControlGroup, ServiceState, Started};
 
 use super::project::ProjectFlags;
 use super::seeds::volumes_of;
@@ -135,8 +135,16 @@ impl Kill {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let (group, mut body) = self.selection.request(leader, flags, ControlAction::Kill).await?;
+        let name = docker_options::signal(&self.signal).map(docker_options::signal_name);
         body.signal = Some(self.signal);
-        control(leader, &group, &body, self.selection.timeout).await
+        // Any other signal changes no definition, so there is no deployment to follow.
+        let Some(name) = name.filter(|name| name != "SIGKILL" && !body.services.is_empty()) else {
+            return control(leader, &group, &body, self.selection.timeout).await;
+        };
+        let submission = Submission::new(routes::CONTROL_GROUP.at(&group).with(&body));
+        let _: Started = submission.send(leader, true, false).await?;
+        say(&format!("sent {name} to {}", body.services.join(", ")));
+        Ok(ExitCode::SUCCESS)
     }
 }
 

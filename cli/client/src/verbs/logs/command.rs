@@ -1,5 +1,6 @@
 //! `mesolith logs`: prints the lines of all tasks that a workload has had.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,12 +9,13 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use event_log::Unknown;
 use task_logs::api::Stream;
+use task_usage::names::workload_of;
 
 use super::flags::LineFlags;
 use super::printer::Layout;
 use super::reader::{POLL_INTERVAL, Reader};
 use crate::client::{Leader, ServiceError};
-use crate::resolve::workload;
+use crate::resolve::{unlisted, workload};
 use crate::verbs::connection::{Masters, block_on};
 
 /// Following outlasts an outage of the masters of this length.
@@ -32,7 +34,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Logs {
-    /// A service, job, application or namespace. A leading slash excludes jobs
+    /// A service, job, application, namespace or task. A leading slash excludes jobs
     name: String,
 
     /// Keep printing, including the lines of new instances
@@ -68,17 +70,30 @@ impl Logs {
         }
     }
 
-    async fn print(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
+    fn reader(&self, workloads: Vec<String>) -> Reader {
         let mut reader = Reader::new(&self.lines, Layout::Prefixes, self.tail, self.follow);
-        let path = self.name.trim_matches('/');
-        ensure!(!path.is_empty(), "expected a name such as web or shop/web");
-        reader.query.workloads = workload::patterns(&self.name);
+        reader.query.workloads = workloads;
         reader.query.streams.extend(self.requests.then_some(Stream::Access));
         reader
             .query
             .streams
             .extend((self.requests || self.failed_requests).then_some(Stream::Error));
-        let printed = reader.print_all(leader).await;
+        reader
+    }
+
+    async fn print(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let path = self.name.trim_matches('/');
+        ensure!(!path.is_empty(), "expected a name such as web or shop/web");
+        let mut reader = self.reader(workload::patterns(&self.name));
+        let mut printed = reader.print_all(leader).await;
+        if !reader.is_known
+            && let Some(tasks) = unlisted::task_ids(leader, &self.name).await
+        {
+            let workloads: BTreeSet<_> = tasks.iter().filter_map(|id| workload_of(id)).collect();
+            reader = self.reader(workloads.into_iter().collect());
+            reader.query.tasks = Some(tasks);
+            printed = reader.print_all(leader).await;
+        }
         match &printed {
             Ok(code) if !reader.is_known && *code == ExitCode::SUCCESS => {
                 if let Some(unknown) =

@@ -13,8 +13,8 @@ pub(crate) struct LineFlags {
     since: Option<u64>,
 
     /// Only lines until this time or age
-    #[arg(long, value_name = "TIME", value_parser = times::until, conflicts_with = "follow")]
-    until: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = times::end, conflicts_with = "follow")]
+    until: Option<times::End>,
 
     /// Only lines that match this regular expression; `(?i)` at its start ignores case
     #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
@@ -32,7 +32,7 @@ pub(crate) struct LineFlags {
 impl LineFlags {
     /// Returns whether they select by time or text, which covers all tasks that a workload has had.
     pub(crate) fn is_search(&self) -> bool {
-        self.since.or(self.until).is_some() || self.grep.is_some()
+        self.since.is_some() || self.until.is_some() || self.grep.is_some()
     }
 
     /// Returns whether none is set, so that a sandbox's files would do.
@@ -43,7 +43,9 @@ impl LineFlags {
     pub(super) fn query(&self) -> Query {
         Query {
             since: self.since.map(|ms| ms.saturating_mul(1000)),
-            until: self.until.map(|ms| ms.saturating_mul(1000).saturating_add(999)),
+            until: self
+                .until
+                .map(|end| end.after(self.since).saturating_mul(1000).saturating_add(999)),
             grep: self.grep.clone(),
             ..Query::default()
         }

@@ -43,7 +43,7 @@ impl Submission {
         Self { request: change.request, label: None }
     }
 
-    async fn send<R: DeserializeOwned>(
+    pub(crate) async fn send<R: DeserializeOwned>(
         &self,
         leader: &Leader,
         force: bool,

@@ -1,15 +1,21 @@
-//! Adds the last lines of failed tasks, and the ingress's failing requests.
+//! Adds the last lines of failed tasks, and the errors that services have logged during an incident.
 
 use http::request::Parts;
 use query::incidents::Incident;
-use task_logs::api::{Entry, Query, Stream};
+use task_logs::api::{Entry, Query};
 
+use super::excerpt::{self, ERROR_WORDS};
 use crate::frontends::logs::read;
 use crate::service::master::Master;
 
-const LINES_MAX: usize = 5;
+/// The number of a task's last lines that are searched for errors, and how much older than the last one they may be.
+const SEARCHED_LINES_MAX: u64 = 200;
+const SEARCHED_US_MAX: u64 = 60_000_000;
+/// Errors are searched from this long before the start of an incident, until that long after it.
+const ERRORS_BEFORE_MS: u64 = 5000;
+const ERRORS_AFTER_MS: u64 = 60_000;
 /// Allows for the difference between the clocks of the masters and an agent.
-const MARGIN_MS: u64 = 2000;
+pub(super) const MARGIN_MS: u64 = 2000;
 
 pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut Incident) {
     let Some(task) = incident.task_id.clone() else { return };
@@ -20,7 +26,7 @@ pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut In
         until: ["health-check", "deployment-failed"]
             .contains(&incident.kind.as_str())
             .then(|| (incident.last + MARGIN_MS) * 1000),
-        tail: Some(LINES_MAX as u64),
+        tail: Some(SEARCHED_LINES_MAX),
         ..Query::default()
     };
     // A client can have access to the journal, and none to sandboxes.
@@ -30,39 +36,45 @@ pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut In
         .as_ref()
         .and_then(|it| page.failures.get(it))
         .filter(|_| page.entries.is_empty());
-    let lines = last_lines(&page.entries)
-        .into_iter()
-        .chain(failure.map(|it| format!("(unavailable: {it})")));
-    incident.add("log", lines);
+    let since = page.entries.last().map_or(0, |last| last.time.saturating_sub(SEARCHED_US_MAX));
+    let recent = page.entries.iter().filter(|entry| entry.time >= since);
+    let lines: Vec<&str> = recent.flat_map(Entry::lines).collect();
+    let unavailable = failure.map(|it| format!("(unavailable: {it})"));
+    incident.add("log", excerpt::ending(&lines).into_iter().chain(unavailable));
 }
 
-pub(super) async fn add_requests(master: &Master, parts: &Parts, incident: &mut Incident) {
+/// Returns the errors that each of some services has logged as an incident began.
+pub(super) async fn errors(
+    master: &Master,
+    parts: &Parts,
+    services: &[String],
+    incident: &Incident,
+) -> Vec<Vec<String>> {
+    let start = incident.first.max(incident.clues.onset);
     let query = Query {
-        workloads: vec![incident.name.clone()],
-        streams: vec![Stream::Error],
-        since: Some(incident.first.saturating_sub(super::usage::INTERVAL_MS + MARGIN_MS) * 1000),
-        until: Some((incident.last + MARGIN_MS) * 1000),
-        tail: Some(LINES_MAX as u64),
+        workloads: services.to_vec(),
+        since: Some(start.saturating_sub(ERRORS_BEFORE_MS) * 1000),
+        until: Some((incident.last + MARGIN_MS).min(start + ERRORS_AFTER_MS) * 1000),
+        grep: Some(format!("(?i){}", ERROR_WORDS.join("|"))),
         ..Query::default()
     };
-    let Ok(page) = read(master, parts, query).await else { return };
-    let Some(newest) = page.entries.last() else { return };
-    let lines = last_lines(&page.entries);
-    // The client, method, address, status and duration precede the cause. An instance's own 5xx has none.
-    incident.cause = lines
-        .iter()
-        .rev()
-        .find_map(|it| it.splitn(6, ' ').nth(5).filter(|it| !it.is_empty()))
-        .map(str::to_owned);
-    incident.task_id = Some(newest.task.clone()).filter(|it| !it.is_empty());
-    incident.last = newest.time / 1000;
-    incident.first = incident.first.min(incident.last);
-    incident.add("requests", lines);
+    let entries = read(master, parts, query).await.map(|page| page.entries).unwrap_or_default();
+    let of_service = |service: &String| {
+        let own = entries.iter().filter(|entry| entry.workload == *service);
+        excerpt::errors(&own.flat_map(Entry::lines).collect::<Vec<_>>())
+    };
+    services.iter().map(of_service).collect()
 }
 
-fn last_lines(entries: &[Entry]) -> Vec<String> {
-    let mut lines: Vec<_> =
-        entries.iter().flat_map(Entry::lines).rev().take(LINES_MAX).map(str::to_owned).collect();
-    lines.reverse();
-    lines
+/// Adds the errors of the services that an unexplained incident depends on.
+pub(super) async fn add_dependencies(master: &Master, parts: &Parts, incident: &mut Incident) {
+    let services = incident.clues.dependencies.clone();
+    if services.is_empty() {
+        return;
+    }
+    let found = errors(master, parts, &services, incident).await;
+    let lines = services.iter().zip(found).flat_map(|(service, lines)| {
+        lines.into_iter().map(move |line| format!("{service}: {line}"))
+    });
+    incident.add("errors", lines);
 }

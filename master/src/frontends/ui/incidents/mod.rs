@@ -1,26 +1,36 @@
 //! Serves `mesolith why`: the journal's incidents, with the evidence that only a running cluster has.
 
+mod excerpt;
 mod logs;
+mod requests;
+mod throttling;
 mod usage;
 mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use http::Response;
 use http::request::Parts;
-use query::incidents::{Incident, Report};
+use platform_state::Sealed;
+use platform_state::audit::COMMAND_CONTEXT;
+use platform_state::namespaces::{prefix_of, prefix_of_job};
+use query::incidents::{Incident, Live, Report};
 use query::{Engine, Request};
+use scheduler_api::permissions::is_administrator;
+use statemachine::Context;
 
 use super::reads;
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::caller;
 use crate::service::master::Master;
 
-/// The time for reading evidence from agents, and the number of incidents for which that happens at once.
-const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time for each of the two rounds that read evidence from agents, and the number of incidents that they read at once.
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(12);
 const CONCURRENT_INCIDENTS: usize = 4;
+const LATE: &str = "the agents did not return all evidence in time";
 
 pub(super) async fn handle(
     master: &Arc<Master>,
@@ -28,7 +38,17 @@ pub(super) async fn handle(
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
     let (now, permissions) = (master.now(), caller::permissions(master, parts));
-    let read = move |engine: &Engine, request: &Request| engine.incidents(request, now);
+    let context =
+        Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
+    let own = master.clone();
+    let read = move |engine: &Engine, request: &Request| {
+        let may_read = |workload: &str| may_read_commands(request, workload);
+        let open = |sealed: &Sealed| {
+            let plaintext = own.keyring.open(COMMAND_CONTEXT, sealed).ok()?;
+            Some(String::from_utf8_lossy(&plaintext).into_owned())
+        };
+        engine.list_incidents(request, &Live { may_read: &may_read, open: &open, context })
+    };
     let mut report = master.queries.run(request.clone(), read).await.ok_or_else(reads::busy)??;
     let has_evidence = request.get("evidence") != Some("false");
     if has_evidence {
@@ -37,25 +57,64 @@ pub(super) async fn handle(
     if has_evidence && report.until >= now.0 && report.host.is_none() {
         report = waiting::add(master, permissions, report).await.ok_or_else(reads::busy)?;
     }
+    let explain = move |engine: &Engine, request: &Request| engine.explain(request, &report);
+    let mut report = master.queries.run(request, explain).await.ok_or_else(reads::busy)??;
+    if has_evidence {
+        let reads =
+            report.causes.iter_mut().map(|root| complete_cause(master, parts, root).boxed());
+        let is_complete = read_all(reads.collect()).await;
+        report.warnings.extend((!is_complete).then(|| LATE.to_owned()));
+        report.warnings.dedup();
+    }
     Ok(body::json(serde_json::to_vec(&report).unwrap_or_default()))
+}
+
+/// Returns whether the client is an operator of a workload's namespace, or an authenticated administrator.
+fn may_read_commands(request: &Request, workload: &str) -> bool {
+    let viewer = &request.viewer;
+    let namespace =
+        if workload.starts_with('/') { Some(prefix_of(workload)) } else { prefix_of_job(workload) };
+    namespace.is_some_and(|name| viewer.rights.is_operator_of(name))
+        || !viewer.hides_definitions && is_administrator(&viewer.rights)
+}
+
+/// Returns whether all reads have ended in time.
+async fn read_all(reads: Vec<BoxFuture<'_, ()>>) -> bool {
+    let all = futures::stream::iter(reads).buffer_unordered(CONCURRENT_INCIDENTS).count().boxed();
+    tokio::time::timeout(EVIDENCE_TIMEOUT, all).await.is_ok()
 }
 
 async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report) {
     usage::discover(master, parts, report).await;
     report.incidents.sort_by_key(|it| it.last);
+    let mut related = vec![Vec::new(); report.incidents.len()];
     let mut reads = Vec::new();
-    for incident in report.incidents.iter_mut().rev() {
-        reads.push(complete(master, parts, incident).boxed());
+    for (incident, throttled) in report.incidents.iter_mut().zip(&mut related).rev() {
+        let read = async move {
+            complete(master, parts, incident).await;
+            *throttled = throttling::find(master, parts, incident).await.unwrap_or_default();
+        };
+        reads.push(read.boxed());
     }
-    let all = futures::stream::iter(reads).buffer_unordered(CONCURRENT_INCIDENTS).count().boxed();
-    if tokio::time::timeout(EVIDENCE_TIMEOUT, all).await.is_err() {
-        report.warnings.push("the agents did not return all evidence in time".into());
+    if !read_all(reads).await {
+        report.warnings.push(LATE.into());
     }
-    report.incidents.sort_by_key(|it| it.last);
+    for incident in related.into_iter().flatten() {
+        let overlaps = |known: &Incident| {
+            known.name == incident.name
+                && known.first <= incident.last
+                && incident.first <= known.last
+        };
+        if !report.related.iter().any(overlaps) {
+            report.related.push(incident);
+        }
+    }
 }
 
 async fn complete(master: &Arc<Master>, parts: &Parts, incident: &mut Incident) {
-    if incident.kind == "out-of-memory" && incident.index.is_none() {
+    if incident.object == "framework" {
+        return;
+    } else if incident.kind == "out-of-memory" && incident.index.is_none() {
         usage::locate_kills(master, parts, incident).await;
     } else if incident.kind == "out-of-memory" {
         usage::add_memory(master, parts, incident).await;
@@ -63,11 +122,19 @@ async fn complete(master: &Arc<Master>, parts: &Parts, incident: &mut Incident) 
         usage::add_disk(master, parts, incident).await;
     }
     match incident.kind.as_str() {
-        "requests" => logs::add_requests(master, parts, incident).await,
+        "requests" => requests::complete(master, parts, incident).await,
         "exited" | "failed" | "deployment-failed" | "out-of-memory" | "unhealthy"
         | "health-check" => {
             logs::add_output(master, parts, incident).await;
         }
         _ => {}
     }
+}
+
+/// Adds the evidence of a root cause in a dependency, and the errors of the dependencies of an unexplained one.
+async fn complete_cause(master: &Arc<Master>, parts: &Parts, root: &mut Incident) {
+    if root.clues.is_related {
+        complete(master, parts, root).await;
+    }
+    logs::add_dependencies(master, parts, root).await;
 }

@@ -17,14 +17,14 @@ const RETENTION_MS: u64 = 7 * 86_400_000;
 /// The number of steps in which a period is searched.
 const STEPS: u64 = 144;
 /// Failing requests after a longer pause are another incident.
-const PAUSE_MS_MAX: u64 = 3_600_000;
+const PAUSE_MS_MAX: u64 = 600_000;
 /// Disks are measured once a minute, so the sample with the cause can follow the fault.
 const DISK_MARGIN_MS: u64 = 150_000;
 /// Coarser samples cannot show that growth was sudden.
 const SPIKE_MS_MAX: u64 = 120_000;
 const SHOWN_MAX: usize = 5;
 
-async fn read(master: &Arc<Master>, parts: &Parts, query: &Query) -> Option<Usage> {
+pub(super) async fn read(master: &Arc<Master>, parts: &Parts, query: &Query) -> Option<Usage> {
     collect(master, parts, &caller::permissions(master, parts), query).await.ok()
 }
 
@@ -36,7 +36,7 @@ fn megabytes(bytes: u64) -> String {
 pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut Report) {
     let until = report.until.min(master.now().0);
     let since = report.since.max(master.now().0.saturating_sub(RETENTION_MS));
-    if since >= until {
+    if since >= until || report.paths.is_empty() {
         return;
     }
     // The first segment selects both the services and the jobs below a path.
@@ -102,6 +102,7 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
     found.sort_by_key(|it| std::cmp::Reverse(it.last));
     report.incidents.extend(found.into_iter().take(LIMIT_DEFAULT));
     warn_of_missing_hosts(&usage, report);
+    report.connections = usage.connections;
 }
 
 /// Returns whether the journal has an OOM kill of a workload during the step that begins at `time`, or next to it.

@@ -1,0 +1,111 @@
+//! Groups the symptoms of one object that follow each other into an episode.
+
+use std::collections::BTreeMap;
+
+use event_log::incidents::Incident;
+
+use super::symptom::{Class, Symptom};
+
+/// A time in which one workload or host has a problem.
+#[derive(Debug)]
+pub(super) struct Episode {
+    /// In the order of their starts. Never empty.
+    pub(super) symptoms: Vec<Symptom>,
+    pub(super) start: u64,
+    pub(super) end: u64,
+    /// The position of the symptom that explains the others.
+    lead: usize,
+}
+
+impl Episode {
+    pub(super) fn lead(&self) -> &Symptom {
+        &self.symptoms[self.lead]
+    }
+
+    /// Iterates over the symptoms other than the lead.
+    pub(super) fn others(&self) -> impl Iterator<Item = &Symptom> {
+        self.symptoms.iter().enumerate().filter(|(at, _)| *at != self.lead).map(|(_, other)| other)
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.lead().incident.name
+    }
+
+    pub(super) fn is_of_host(&self) -> bool {
+        self.lead().incident.object == "host"
+    }
+
+    /// Returns whether a symptom was present at its start, even if the cluster noticed that later.
+    pub(super) fn began_during(&self, other: &Symptom) -> bool {
+        other.start <= self.start.saturating_add(other.class.lag_ms()).min(self.end)
+            && self.start <= other.end
+    }
+
+    /// Returns when its failing requests had last succeeded.
+    pub(super) fn last_success(&self) -> Option<u64> {
+        self.symptoms.iter().find_map(|symptom| symptom.incident.clues.last_success)
+    }
+
+    /// Returns whether it has an occurrence of an event.
+    pub(super) fn contains(&self, event: &Incident) -> bool {
+        self.symptoms.iter().any(|symptom| is_occurrence(event, &symptom.incident))
+    }
+
+    fn takes(&self, new: &Symptom) -> bool {
+        let (incident, is_own) = (&new.incident, self.lead().class != Class::Action);
+        match new.class {
+            Class::Action | Class::Advisory => false,
+            // A drain during an outage is no part of it.
+            Class::Displaced => new.start <= self.start.saturating_add(new.class.lag_ms()),
+            Class::Outcome => is_own,
+            Class::Short if incident.clues.condition.is_none() => {
+                new.start <= self.end || self.symptoms.iter().any(is_open_shortage)
+            }
+            _ => {
+                // A deployment fails at its deadline, long after its first task.
+                let change =
+                    incident.clues.trigger.as_ref().filter(|_| new.class == Class::Deployment);
+                new.start <= self.end
+                    || is_own && change.is_some_and(|change| change.last <= self.start)
+            }
+        }
+    }
+
+    fn add(&mut self, new: Symptom) {
+        let rank = |symptom: &Symptom| (symptom.class, symptom.incident.clues.condition.is_some());
+        if self.began_during(&new) && rank(&new) < rank(self.lead()) {
+            self.lead = self.symptoms.len();
+        }
+        self.end = self.end.max(new.end);
+        self.symptoms.push(new);
+    }
+}
+
+fn is_open_shortage(symptom: &Symptom) -> bool {
+    symptom.is_open() && matches!(symptom.class, Class::Down | Class::Short)
+}
+
+/// Returns whether an event is one of the repetitions of an incident.
+pub(super) fn is_occurrence(event: &Incident, of: &Incident) -> bool {
+    (&event.kind, &event.name) == (&of.kind, &of.name)
+        && (of.first..=of.last).contains(&event.first)
+}
+
+/// Returns the episodes in the order of their starts.
+pub(super) fn group(mut symptoms: Vec<Symptom>) -> Vec<Episode> {
+    symptoms.sort_by_key(|symptom| (symptom.start, symptom.class));
+    let (mut episodes, mut by_object) = (Vec::<Episode>::new(), BTreeMap::<_, Vec<usize>>::new());
+    for symptom in symptoms {
+        let Incident { object, name, .. } = &symptom.incident;
+        let own = by_object.entry((object.clone(), name.clone())).or_default();
+        let candidates = own.iter().copied().filter(|at| episodes[*at].takes(&symptom));
+        if let Some(at) = candidates.max_by_key(|at| episodes[*at].end) {
+            episodes[at].add(symptom);
+        } else {
+            own.extend((symptom.class != Class::Advisory).then_some(episodes.len()));
+            let (start, end) = (symptom.start, symptom.end);
+            episodes.push(Episode { symptoms: vec![symptom], start, end, lead: 0 });
+        }
+    }
+    episodes
+}
