@@ -35,7 +35,7 @@ impl Adapter<Backups> for BackupAdapter {
         Reports {
             units: volume_units(&self.0, state, view.cluster),
             agents: agents::statuses(&self.0),
-            free_bytes: std::collections::BTreeMap::new(),
+            free_bytes: agents::free_bytes(&self.0),
             access: settings::fingerprint(&self.0, &state.platform.backups),
             is_recovering: recovery::is_pending(&self.0),
         }

@@ -2,6 +2,7 @@
 
 use platform_state::backups::{Source, Transfer};
 use scheduler_core::volumes::driver::{Agents, Driver, Progress, Work};
+use scheduler_core::volumes::units::Unit;
 use statemachine::AgentId;
 use statemachine::resources::Resource;
 
@@ -67,6 +68,14 @@ impl Agents for Context<'_, '_> {
                 if let Err(cause) = &self.reports.access {
                     return Progress::Failed(cause.clone());
                 }
+                let mut paths = self.reports.units.iter().flat_map(Unit::host_paths);
+                if self.state.is_rehearsal()
+                    && let Some((_, path)) = paths.find(|(part, _)| transfer.includes(&part.labels))
+                {
+                    let cause =
+                        "is a host path that the original may use, so a rehearsal leaves it alone";
+                    return Progress::Failed(format!("{path} {cause}"));
+                }
                 let saved = transfer.volumes.iter().map(|(_, id)| id.clone());
                 let volumes = volumes.into_iter().zip(saved).collect();
                 let snapshot =
@@ -79,7 +88,7 @@ impl Agents for Context<'_, '_> {
 
     fn measured_bytes(&self, (number, transfer): (u64, &Transfer)) -> Option<u64> {
         let Source::Agent(source) = transfer.source else { return None };
-        let name = format!("serve-{number}-{}-{}", transfer.at.0, self.peer(source)?.session.0);
+        let name = format!("serve-{}-{}", transfer.arrival(number), self.peer(source)?.session.0);
         match self.reports.agents.get(&source)?.get(&name)? {
             AgentStatus::Done(measured) => measured.as_ref().map(|it| it.bytes),
             AgentStatus::Running(_) | AgentStatus::Failed(_) => None,

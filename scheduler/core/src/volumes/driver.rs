@@ -109,7 +109,7 @@ impl Driver {
             let is_new_size = measured.is_some_and(|it| self.sizes.insert(number, it).is_none());
             let bytes = match transfer.source {
                 Source::Backup { bytes, .. } => Some(bytes),
-                Source::Agent(_) => self.sizes.get(&number).copied(),
+                Source::Agent(_) | Source::Kept { .. } => self.sizes.get(&number).copied(),
             };
             let lacks_space =
                 |agent| agents.free_bytes(agent).zip(bytes).is_some_and(|(free, it)| free <= it);

@@ -57,8 +57,9 @@ pub fn plan_move(
 }
 
 pub(super) fn restore_of(backup: &Backup, volumes: Pairs, phase: Phase) -> Transfer {
-    let source =
-        Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes: backup.bytes };
+    // A sparse file needs only the space that it had.
+    let bytes = backup.details.allocated_bytes.unwrap_or(backup.bytes);
+    let source = Source::Backup { snapshot: backup.snapshot.clone(), at: backup.at, bytes };
     Transfer { at: Time(0), source, volumes, phase }
 }
 
