@@ -59,7 +59,7 @@ class Application:
             service["depends_on"] = needs
         if path := CHECKS[self.check] if name != "mailer" else None:
             test = ["CMD", "wget", "-q", "-O", "/dev/null", f"http://127.0.0.1{path}"]
-            service["healthcheck"] = {"test": test, "interval": "4s", "timeout": "6s", "retries": 3, "start_period": "60s"}
+            service["healthcheck"] = {"test": test, "interval": "4s", "timeout": "6s", "retries": 3, "start_period": "30s"}
         return service
 
     def id(self, name: str) -> str:

@@ -44,8 +44,11 @@ pub(crate) async fn task_ids(leader: &Leader, name: &str) -> Option<BTreeSet<Str
         leader.call(routes::SERVICES).await.ok()?.services.into_iter().map(|service| service.id);
     let jobs = leader.call(routes::JOBS).await.ok()?.jobs.into_iter().map(|job| job.name);
     let workloads: Vec<_> = services.chain(jobs).filter(|own| may_have_task(own, name)).collect();
+    if workloads.is_empty() {
+        return None;
+    }
     let mut query = Query { workloads, tail: Some(SEARCH_LINES), ..Query::default() };
-    for _ in 0..if query.workloads.is_empty() { 0 } else { SEARCHES_MAX } {
+    for _ in 0..SEARCHES_MAX {
         let entries = leader.call(routes::LOGS.with(&query)).await.ok()?.entries;
         if entries.is_empty() {
             break;

@@ -114,7 +114,8 @@ async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report) 
 async fn complete(master: &Arc<Master>, parts: &Parts, incident: &mut Incident) {
     if incident.object == "framework" {
         return;
-    } else if incident.kind == "out-of-memory" && incident.index.is_none() {
+    }
+    if incident.kind == "out-of-memory" && incident.index.is_none() {
         usage::locate_kills(master, parts, incident).await;
     } else if incident.kind == "out-of-memory" {
         usage::add_memory(master, parts, incident).await;

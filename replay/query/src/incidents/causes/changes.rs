@@ -79,7 +79,8 @@ impl Changes {
             };
             if action.first < stopped_until {
                 continue;
-            } else if event.as_ref().is_some_and(halts) && action.kind != "created" {
+            }
+            if event.as_ref().is_some_and(halts) && action.kind != "created" {
                 stopped_until = until_next(&|(_, next)| next.as_ref().is_some_and(resumes));
                 symptom.end = stopped_until;
                 if action.kind == "updated" {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use event_log::incidents::Incident;
 
-use super::symptom::{Class, Symptom};
+use super::symptom::{Class, SKEW_MS, Symptom};
 
 /// A time in which one workload or host has a problem.
 #[derive(Debug)]
@@ -93,7 +93,11 @@ pub(super) fn is_occurrence(event: &Incident, of: &Incident) -> bool {
 
 /// Returns the episodes in the order of their starts.
 pub(super) fn group(mut symptoms: Vec<Symptom>) -> Vec<Episode> {
-    symptoms.sort_by_key(|symptom| (symptom.start, symptom.class));
+    // A request that an action makes fail can have arrived just before it.
+    symptoms.sort_by_key(|symptom| {
+        let head_start = if symptom.class == Class::Action { SKEW_MS } else { 0 };
+        (symptom.start.saturating_sub(head_start), symptom.class)
+    });
     let (mut episodes, mut by_object) = (Vec::<Episode>::new(), BTreeMap::<_, Vec<usize>>::new());
     for symptom in symptoms {
         let Incident { object, name, .. } = &symptom.incident;

@@ -134,18 +134,20 @@ fn is_near_fault(episode: &Episode, workloads: &Workloads, host: &Episode) -> bo
     let (lead, Some(workload)) = (episode.lead(), workloads.get(episode.name())) else {
         return false;
     };
+    let needs_others = matches!(lead.class, Class::Exited | Class::Unhealthy | Class::Requests);
+    let dependencies = workload.dependencies.iter().filter_map(|name| workloads.get(name));
+    let needed: Vec<&String> = dependencies.flat_map(|own| &own.hosts).collect();
     let explains = |fault: &Symptom| match fault.class {
         Class::HostFault => {
             let ran_on = lead.incident.host.as_deref().filter(|_| lead.incident.task_id.is_some());
-            (lead.class.is_indirect() || lead.class == Class::Failed)
-                && ran_on
-                    .map_or_else(|| workload.hosts.contains(host.name()), |own| own == host.name())
+            let is_own =
+                ran_on.map_or(workload.hosts.contains(host.name()), |own| own == host.name());
+            is_own && (lead.class.is_indirect() || lead.class == Class::Failed)
+                || needs_others && needed.iter().any(|own| *own == host.name())
         }
         Class::Network => {
-            let dependencies = workload.dependencies.iter().filter_map(|name| workloads.get(name));
-            let mut used = dependencies.chain([workload]).flat_map(|own| &own.hosts);
-            matches!(lead.class, Class::Exited | Class::Unhealthy | Class::Requests)
-                && used.any(|own| own == host.name() || fault.peers().contains(own))
+            let mut used = needed.iter().copied().chain(&workload.hosts);
+            needs_others && used.any(|own| own == host.name() || fault.peers().contains(own))
         }
         _ => false,
     };

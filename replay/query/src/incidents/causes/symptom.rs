@@ -47,7 +47,9 @@ impl Class {
             | (_, "agent-disconnected" | "agent-unreachable" | "agent-maintenance") => {
                 Self::HostDown
             }
-            (_, "disk-full" | "host-fault" | "agent-unhealthy") => Self::HostFault,
+            (_, "disk-full" | "host-fault" | "agent-unhealthy" | "data-path-failing") => {
+                Self::HostFault
+            }
             (_, "link-failing" | "network-failing") => Self::Network,
             (_, "lost" | "disconnected") => Self::Lost,
             (_, "evacuated" | "preempted") => Self::Displaced,
