@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod environment;
 pub mod event_queue;
 pub mod executor;
+pub mod failover;
 pub mod invariants;
 pub mod lending;
 pub mod network;

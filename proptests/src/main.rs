@@ -12,7 +12,9 @@ use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
 use proptests::placement::{openb, spread};
 use proptests::shares::{Mix, Share, measure};
-use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations, volumes};
+use proptests::{
+    Outcome, Plan, PlanError, Shape, failover, run, shrink::shrink, violations, volumes,
+};
 
 /// The same allocator as in `mesolith`.
 #[global_allocator]
@@ -59,6 +61,9 @@ struct Options {
     /// Move and restore volumes under faults, and check their contents. With --bugs, plant the bugs of transfers.
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "hours", "write"])]
     volumes: bool,
+    /// Fail a database over under faults, and check its writers. With --bugs, plant the bugs of leases.
+    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "sharing", "shares", "lending", "volumes", "spread", "openb", "hours", "write"])]
+    failover: bool,
     /// Lose, maintain and add hosts, and check the spread of replicas. Also plants the bugs of placement.
     #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "shares", "volumes", "hours", "write"])]
     spread: bool,
@@ -103,11 +108,20 @@ fn hours(text: &str) -> Result<f64, String> {
     }
 }
 
+/// A simulation of moves or restores, for a seed and a planted bug.
+type Transfers = fn(u64, Option<&'static str>) -> volumes::Outcome;
+
 fn main() -> ExitCode {
     let options = Options::parse();
     let outcome = match &options.plan {
-        _ if options.volumes && options.bugs => Ok(hunt_in_transfers(&options)),
-        _ if options.volumes => Ok(run_transfers(&options)),
+        _ if options.volumes && options.bugs => {
+            Ok(hunt_in_transfers(&options, volumes::run, &volumes::BUGS))
+        }
+        _ if options.volumes => Ok(run_transfers(&options, volumes::run)),
+        _ if options.failover && options.bugs => {
+            Ok(hunt_in_transfers(&options, failover::run, &failover::BUGS))
+        }
+        _ if options.failover => Ok(run_transfers(&options, failover::run)),
         _ if options.spread => Ok(check_spread(&options)),
         _ if options.openb.is_some() => {
             Ok(options.openb.iter().map(|directory| pack_trace(directory, &options)).sum())
@@ -234,10 +248,10 @@ fn compare_shares(options: &Options) -> u64 {
 }
 
 /// Returns the number of seeds with a violation.
-fn run_transfers(options: &Options) -> u64 {
+fn run_transfers(options: &Options, simulate: Transfers) -> u64 {
     let (first, mut failures, mut transfers) = (options.seed.unwrap_or_else(seed_from_clock), 0, 0);
     for seed in (0..options.seeds).map(|more| first.wrapping_add(more)) {
-        let outcome = volumes::run(seed, None);
+        let outcome = simulate(seed, None);
         if options.trace {
             print_line(format_args!("{}", outcome.trace.join("\n")));
         }
@@ -255,15 +269,13 @@ fn run_transfers(options: &Options) -> u64 {
 }
 
 /// Returns the number of planted bugs that their invariants do not detect.
-fn hunt_in_transfers(options: &Options) -> u64 {
+fn hunt_in_transfers(options: &Options, simulate: Transfers, bugs: &[(&'static str, &str)]) -> u64 {
     let (mut missed, mut passes) = (0, BTreeMap::new());
-    for (bug, invariant) in volumes::BUGS {
+    for &(bug, invariant) in bugs {
         let mut seeds = (0..options.seeds).map(|more| options.seed.unwrap_or(0).wrapping_add(more));
         let found = seeds.find(|seed| {
-            volumes::run(*seed, Some(bug)).violation.is_some_and(|it| it.invariant == invariant)
-                && *passes
-                    .entry(*seed)
-                    .or_insert_with(|| volumes::run(*seed, None).violation.is_none())
+            simulate(*seed, Some(bug)).violation.is_some_and(|it| it.invariant == invariant)
+                && *passes.entry(*seed).or_insert_with(|| simulate(*seed, None).violation.is_none())
         });
         missed += u64::from(found.is_none());
         let result =

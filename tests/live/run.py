@@ -161,6 +161,7 @@ from scenarios import (
     usage,
     vanished_scheduler,
     volume_archives,
+    volume_failover,
     webhooks,
     what_if,
     why,
@@ -359,6 +360,7 @@ ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_fau
 ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": backups_repository.run_owner}
 ON_REQUEST |= {"backups-append-only": backups_repository.run_append_only}
+ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitions": volume_failover.run_partitions}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 

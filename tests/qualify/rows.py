@@ -42,6 +42,7 @@ SETUP = {
     "ingress-sites": '"$(tests/live/setup)" -m pip install -q django gunicorn uvicorn websockets requests python-socketio websocket-client',
     "rollouts-applications": "conda_package gitea; python_packages django gunicorn; "
     'export GITEA="$TOOLS/gitea/bin/gitea" DJANGO_PATH="$TOOLS/django"',
+    "volume-failover-partitions": "conda_package seaweedfs",
     "upgrade": "release MESOLITH_PREVIOUS d80d0e8",
     "upgrade-workloads": "release MESOLITH_0_2 637a5f4d",
 }
@@ -53,7 +54,7 @@ def seeds(first: int) -> Row:
     for offset, (size, services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
         flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"
         parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
-    parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "shares", "spread", "lending")}
+    parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in ("volumes", "failover", "shares", "spread", "lending")}
     parts["seeds-sharing"] = f'cd "$BUILT"; ./proptests --seed={first} --seeds=500 --shrink=0 --services --sharing {SIZES[-1]}'
     return Row("seeds", parts, is_parallel=True, program="proptests")
 
@@ -96,6 +97,7 @@ def rows(seed: int) -> list[Row]:
         live("operations", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("repository", "backups-repository", "backups-owner", "backups-append-only"),
+        live("failover", "volume-failover", "volume-failover-partitions"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "why"),

@@ -4,6 +4,7 @@ use platform_state::nodes::Role;
 use scheduler_core::model::Spec;
 use scheduler_core::placement::capable_agents;
 use scheduler_core::template::{Failover, MountSource};
+use scheduler_core::volumes::units::LABEL;
 use scheduler_core::{State, View};
 
 use crate::definition::ServiceDefinition;
@@ -41,7 +42,7 @@ fn obstacle(
         "cannot be used with an external volume, which no backup has"
     } else if template.volumes.is_empty() && template.written_volumes().next().is_none() {
         "requires a named or persistent volume that the service writes to"
-    } else if labels.any(|own| own.get("mesolith.backup").is_some_and(|value| value == "off")) {
+    } else if labels.any(|own| own.get(LABEL).is_some_and(|value| value == "off")) {
         "requires backups, which the label mesolith.backup turns off"
     } else {
         return None;

@@ -8,6 +8,7 @@ mod chronos_tasks;
 mod conditions;
 mod data;
 mod differences;
+mod failover;
 mod images;
 mod launch_message;
 mod launchable;

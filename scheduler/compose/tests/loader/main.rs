@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod bundles;
+mod failover;
 mod generated;
 mod images;
 mod projects;

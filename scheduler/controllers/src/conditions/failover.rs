@@ -27,7 +27,10 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     }
     let units = units(state, view.cluster);
     let all = protected(state, &units);
-    for own in all.iter().filter(|own| own.max_loss_ms().is_some()) {
+    // A running move or restore counts against the capacity of its target, and reports its own progress.
+    let is_resting =
+        |own: &&Protected<'_>| !state.platform.backups.running().any(|it| own.is_in(it));
+    for own in all.iter().filter(|own| own.max_loss_ms().is_some()).filter(is_resting) {
         let cause = match readiness((state, view), (&units, &all), own, |_| true) {
             Ok(ready) => {
                 findings.has_passed(ready.valid_until.after_ms(1), view.now);

@@ -14,12 +14,17 @@ pub(super) fn latest<'a>(state: &'a State, parts: &[&Part]) -> Option<&'a Backup
         saved().next().is_some()
             && part.volumes().all(|own| saved().any(|saved| saved.id() == own.id()))
     };
-    let mut catalog = backups.catalog.values().rev();
-    let backup = catalog.find(|backup| parts.iter().all(|part| has(backup, part)))?;
+    let complete = backups.catalog.values().filter(|it| parts.iter().all(|part| has(it, part)));
+    let backup = complete.max_by_key(|backup| backup.at)?;
     let is_replaced = backups.transfers.values().any(|transfer| {
-        matches!(transfer.phase, Phase::Done(_))
+        let has_other_content = match &transfer.source {
+            Source::Agent(_) => false,
+            Source::Backup { snapshot, .. } => *snapshot != backup.snapshot,
+            Source::Kept { .. } => true,
+        };
+        has_other_content
+            && matches!(transfer.phase, Phase::Done(_))
             && transfer.at >= backup.at
-            && matches!(&transfer.source, Source::Backup { snapshot, .. } if *snapshot != backup.snapshot)
             && parts.iter().any(|part| transfer.includes(&part.labels))
     });
     (!is_replaced).then_some(&**backup)

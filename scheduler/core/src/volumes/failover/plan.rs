@@ -79,6 +79,9 @@ pub fn readiness<'a>(
     if state.is_restore_unconfirmed || state.platform.backups.is_rehearsal() {
         return Err("the masters were restored; see `mesolith backup confirm-restore`".into());
     }
+    if state.platform.backups.displaced_by.is_some() {
+        return Err("another copy of this cluster has taken over its backups".into());
+    }
     for user in own.unit.users.keys() {
         let Workload::Service(id) = user else { continue };
         let service = state.services.get(id);

@@ -1,0 +1,318 @@
+//! The leader, the hosts and the network between them, one tick at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use controllers::failover::{Failover, Reports};
+use controllers::{Driver, Input};
+use platform_state::backups::{Backup, Command, Content, Details, Source, Transfer};
+use scheduler_core::testing::Harness;
+use scheduler_core::volumes::driver::{self, Agents, Progress, Work};
+use scheduler_core::volumes::failover::next_backup;
+use scheduler_core::volumes::units::units;
+use scheduler_core::{Host as _, State, services};
+use statemachine::AgentId;
+use statemachine::agent::{Cause, Disconnect};
+use statemachine::resources::Resource;
+use task_lease::{Renewal, Report};
+
+use super::host::{Fault, Host};
+use super::ledger::{Ledger, RETAINED};
+use super::workload;
+use crate::invariants::{Violation, require};
+use crate::rng::Rng;
+
+pub(super) const TICK_MS: u64 = 500;
+
+/// What one leadership has in memory.
+#[derive(Default)]
+struct Leader {
+    controller: Driver<Failover>,
+    transfers: driver::Driver,
+    uptime_ms: u64,
+    reports: BTreeMap<AgentId, Report>,
+}
+
+/// A holder's request, or its grant.
+struct Packet {
+    due: u64,
+    holder: usize,
+    renewal: Renewal,
+    is_granted: bool,
+}
+
+pub(super) struct Site {
+    pub(super) harness: Harness,
+    /// `None` while the masters are down.
+    leader: Option<Leader>,
+    pub(super) hosts: Vec<Host>,
+    packets: Vec<Packet>,
+    pub(super) lease: String,
+    pub(super) ledger: Ledger,
+    pub(super) rng: Rng,
+    ticks: u64,
+    /// The chance in a thousand that a message takes up to half a minute.
+    pub(super) lateness: u64,
+    pub(super) are_backups_failing: bool,
+}
+
+/// Performs the orders of transfers at once, on the hosts that the leader reaches.
+struct Disks<'a> {
+    state: &'a State,
+    hosts: Vec<&'a mut Host>,
+    ledger: &'a mut Ledger,
+    result: Result<(), Violation>,
+}
+
+fn is_reachable(host: &Host) -> bool {
+    host.is_agent_running() && !host.has(&[Fault::CutFromMasters])
+}
+
+impl Agents for Disks<'_> {
+    fn work(
+        &mut self,
+        target: AgentId,
+        (number, transfer): (u64, &Transfer),
+        work: Work,
+    ) -> Progress {
+        let Some(host) = self.hosts.iter_mut().find(|host| host.agent == Some(target)) else {
+            return Progress::Unconfirmed;
+        };
+        if let (Work::Install, Source::Backup { snapshot, .. }) = (work, &transfer.source) {
+            let record = self.state.platform.failover.failovers.get(&number).map(|own| &**own);
+            match self.ledger.restore(host.number, snapshot, record) {
+                Ok(content) => host.copy = content,
+                Err(violation) => self.result = Err(violation),
+            }
+        }
+        Progress::Done
+    }
+
+    fn retire(&mut self, agent: AgentId, _: &[Resource], may_be_newer: bool) -> Progress {
+        let is_idle = |host: &&mut &mut Host| host.agent == Some(agent) && host.tasks.is_empty();
+        let Some(host) = self.hosts.iter_mut().find(is_idle) else { return Progress::Unconfirmed };
+        let is_needed = self.ledger.diverged.contains(&host.number);
+        if let Err(violation) = require(may_be_newer || !is_needed, RETAINED, String::new) {
+            self.result = Err(violation);
+        }
+        self.ledger.diverged.retain(|number| *number != host.number);
+        host.copy = None;
+        Progress::Done
+    }
+}
+
+impl Site {
+    pub(super) fn new(seed: u64) -> Self {
+        let (mut harness, mut rng) = (Harness::new(&[]), Rng::new(seed));
+        let count = rng.between(3, 4) as usize;
+        let mut hosts: Vec<_> = (0..count).map(|number| Host::new(number, &mut rng)).collect();
+        for host in &mut hosts {
+            host.register(&mut harness);
+        }
+        let lease = workload::deploy(&mut harness, rng.chance(500));
+        Self {
+            harness,
+            leader: Some(Leader::default()),
+            hosts,
+            packets: Vec::new(),
+            lease,
+            ledger: Ledger::default(),
+            rng,
+            ticks: 0,
+            lateness: 0,
+            are_backups_failing: false,
+        }
+    }
+
+    pub(super) fn note(&mut self, text: std::fmt::Arguments<'_>) {
+        self.ledger.trace.push(format!("{:?}: {text}", self.harness.host.world.now));
+    }
+
+    pub(super) fn stop_masters(&mut self) {
+        self.note(format_args!("the leader is lost"));
+        self.leader = None;
+    }
+
+    /// Elects a leader. With a backup, it starts from that.
+    pub(super) fn start_masters(&mut self, backup: Option<&(statemachine::State, State)>) {
+        self.note(format_args!("a leader is elected; restored: {}", backup.is_some()));
+        if let Some(backup) = backup {
+            let restore = self.harness.restore(backup, true);
+            for host in &mut self.hosts {
+                host.admission =
+                    host.agent.map(|id| restore.hello(&mut self.harness.host.world, id));
+            }
+        } else {
+            let term = self.harness.cluster().cluster.term + 1;
+            self.harness.host.world.lead(term);
+            self.harness.restart_scheduler();
+        }
+        self.hosts.iter_mut().for_each(|host| host.is_registered = false);
+        self.leader = Some(Leader::default());
+    }
+
+    pub(super) fn has_leader(&self) -> bool {
+        self.leader.is_some()
+    }
+
+    pub(super) fn pass(&mut self, seconds: u64) -> Result<(), Violation> {
+        (0..seconds * 1000 / TICK_MS).try_for_each(|_| self.tick())
+    }
+
+    /// Returns the tick at which a message arrives.
+    fn arrival(&mut self) -> u64 {
+        self.ticks + if self.rng.chance(self.lateness) { self.rng.below(60) } else { 0 }
+    }
+
+    pub(super) fn tick(&mut self) -> Result<(), Violation> {
+        self.ticks += 1;
+        self.harness.checks_snapshots = self.ticks.is_multiple_of(100);
+        if let Some(leader) = &mut self.leader {
+            leader.uptime_ms += TICK_MS;
+            self.harness.pass_ms(TICK_MS);
+        } else {
+            self.harness.host.world.now = self.harness.host.world.now.after_ms(TICK_MS);
+        }
+        for number in 0..self.hosts.len() {
+            let now = self.harness.host.world.now;
+            self.hosts[number].run_shims((now, TICK_MS), &mut self.ledger)?;
+            self.run_session(number);
+            if self.hosts[number].is_agent_running() {
+                self.run_agent(number);
+            }
+        }
+        self.deliver_packets();
+        self.back_up();
+        self.transfer()?;
+        self.control();
+        Ok(())
+    }
+
+    /// Connects or disconnects an agent. The leader may notice a silent one only much later.
+    fn run_session(&mut self, number: usize) {
+        let (Some(leader), host) = (&mut self.leader, &mut self.hosts[number]) else { return };
+        let Some(agent) = host.agent else { return };
+        if is_reachable(host) {
+            if !host.is_registered {
+                leader.reports.remove(&agent);
+                host.reports.clear();
+                host.register(&mut self.harness);
+            }
+            while host.reports.front().is_some_and(|(due, _)| *due <= self.ticks) {
+                leader.reports.extend(host.reports.pop_front().map(|(_, report)| (agent, report)));
+            }
+            return host.follow(&mut self.harness);
+        }
+        let session = self.harness.cluster().agents.get(&agent).and_then(|agent| agent.session());
+        if let Some(session) =
+            session.filter(|_| host.has(&[Fault::AgentKilled]) || self.rng.chance(15))
+        {
+            host.is_registered = false;
+            leader.reports.remove(&agent);
+            self.harness.call(Disconnect { agent, session, cause: Cause::Closed });
+        }
+    }
+
+    fn run_agent(&mut self, number: usize) {
+        let host = &mut self.hosts[number];
+        let (renewals, report) =
+            host.run_agent((&self.lease, self.ticks), &mut self.ledger, &mut self.rng);
+        if is_reachable(host) && self.leader.is_some() {
+            let due = self.arrival();
+            self.hosts[number].reports.push_back((due, report));
+        }
+        for renewal in renewals {
+            let due = self.arrival();
+            self.packets.push(Packet { due, holder: number, renewal, is_granted: false });
+        }
+    }
+
+    fn deliver_packets(&mut self) {
+        let (due, later): (Vec<_>, _) = std::mem::take(&mut self.packets)
+            .into_iter()
+            .partition(|it: &Packet| it.due <= self.ticks);
+        self.packets = later;
+        for packet in due {
+            let Renewal { successor, name, epoch, ticket, .. } = &packet.renewal;
+            let is_successor = |host: &Host| successor.hostname == format!("host{}", host.number);
+            let Some(successor) = self.hosts.iter().position(is_successor) else { continue };
+            if [packet.holder, successor]
+                .iter()
+                .any(|it| self.hosts[*it].has(&[Fault::CutFromAgents]))
+            {
+                continue;
+            }
+            let due = self.arrival();
+            let host = &mut self.hosts[if packet.is_granted { packet.holder } else { successor }];
+            let (now_ms, is_running) = (host.clock_ms, host.is_agent_running());
+            let Some(keeper) = &mut host.keeper else { continue };
+            if !is_running {
+                self.packets.push(packet);
+            } else if packet.is_granted {
+                keeper.accept(&packet.renewal);
+            } else if keeper.grant(name, *epoch, ticket, now_ms) {
+                self.packets.push(Packet { due, is_granted: true, ..packet });
+            }
+        }
+    }
+
+    pub(super) fn request(&mut self, command: &services::Command) -> bool {
+        let result = self.harness.request(command).map(drop);
+        self.note(format_args!("{:.300}: {result:?}", format!("{command:?}")));
+        result.is_ok()
+    }
+
+    fn back_up(&mut self) -> Option<()> {
+        let (state, now) = (self.harness.state(), self.harness.host.world.now);
+        let is_idle = state.platform.backups.active().next().is_none();
+        (self.leader.is_some() && !self.are_backups_failing && is_idle).then_some(())?;
+        let unit = units(state, self.harness.cluster()).pop()?;
+        next_backup(state, &unit).filter(|due| *due <= now)?;
+        let is_owner = |host: &&Host| host.agent == unit.agent() && is_reachable(host);
+        let host = self.hosts.iter().find(is_owner)?;
+        let snapshot: Arc<str> = self.ledger.snapshots.len().to_string().into();
+        self.ledger.snapshots.insert(snapshot.clone(), (host.copy, now));
+        let content = Content::Volumes(unit.protected(host.agent?));
+        let backup =
+            Arc::new(Backup { at: now, snapshot, bytes: 1, content, details: Details::default() });
+        self.request(&services::Command::Platform(Command::RecordBackup { backup }.into()));
+        Some(())
+    }
+
+    fn transfer(&mut self) -> Result<(), Violation> {
+        let Some(leader) = &mut self.leader else { return Ok(()) };
+        let (state, view) = (self.harness.state(), self.harness.host.view());
+        let hosts = self.hosts.iter_mut().filter(|host| is_reachable(host)).collect();
+        let mut disks = Disks { state, hosts, ledger: &mut self.ledger, result: Ok(()) };
+        let outcome =
+            leader.transfers.advance((state, view), &units(state, view.cluster), &mut disks);
+        disks.result?;
+        for command in outcome.commands {
+            if !self.request(&services::Command::Platform(command.clone().into()))
+                && let Some(next) = driver::after_rejection(&command, "it was rejected")
+            {
+                self.request(&services::Command::Platform(next.into()));
+            }
+        }
+        Ok(())
+    }
+
+    fn control(&mut self) {
+        let Some(leader) = &mut self.leader else { return };
+        let (state, view) = (self.harness.state(), self.harness.host.view());
+        let input = Input { state, view, calendar: view.now, uptime_ms: leader.uptime_ms };
+        let reports =
+            Reports { units: units(state, view.cluster).into(), agents: leader.reports.clone() };
+        let mut plan = leader.controller.step(input, &reports);
+        for group in &plan.commands {
+            let _ = group.iter().all(|command| self.request(command));
+        }
+        for number in 0..self.hosts.len() {
+            let (due, host) = (self.arrival(), &mut self.hosts[number]);
+            let orders = host.agent.and_then(|agent| plan.output.remove(&agent));
+            if host.is_registered && !host.has(&[Fault::CutFromMasters]) {
+                host.orders.push_back((due, orders.unwrap_or_default()));
+            }
+        }
+    }
+}
