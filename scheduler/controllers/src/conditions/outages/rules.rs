@@ -40,6 +40,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(Code::JOB_FAILED, Warning, "Job {} is failing"),
     rule(Code::MEMORY_LOW, Warning, "Host {} is short of memory"),
     rule(Code::DISK_LOW, Warning, "Host {} is short of disk space"),
+    rule(Code::DATA_PATH_FAILING, Warning, "A data path of host {} is failing"),
     rule(Code::NODE_CLONED, Warning, "Another machine uses the key of host {}"),
     rule(Code::NETWORK_FAILING, Warning, "The cluster network on host {} is failing"),
     rule(Code::LOG_SHIPPING_FAILING, Warning, "Host {} cannot ship logs"),
@@ -47,6 +48,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(Code::VOTER_BEHIND, Warning, "Master {} is behind"),
     rule(Code::CERTIFICATE_FAILING, Warning, "The order of a certificate for {} has failed"),
     rule(Code::BACKUP_OVERDUE, Warning, "The backup of {} is overdue"),
+    rule(Code::DRILL_FAILED, Warning, "The backup of {} cannot be restored"),
     rule(Code::IMAGE_UNAVAILABLE, Warning, "Image {} is unavailable"),
     rule(Code::WEBHOOK_FAILING, Warning, "Webhook {} cannot deliver"),
 ];
