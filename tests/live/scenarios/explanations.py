@@ -72,6 +72,8 @@ def check_health(shell: Shell, port: int) -> None:
     assert cause in shell.run("task", "show", "killed").stdout
     ending = shell.json("replay", "why", "frontend")["ending"]
     assert "because its health checks failed" in ending and ending.lower().count("refused") == 1, ending
+    [root] = wait("the framework's failure", lambda: shell.json("why", "mesolith execute")["causes"])
+    assert (root["object"], root["kind"], root["task_id"], root["host"]) == ("framework", "unhealthy", "killed", "node-1"), root
 
     for offset, task_id in enumerate(("web-1", "web-2")):
         shell.spawn("execute", "--task", replica(task_id, port + offset, 1_000_000))
@@ -104,6 +106,7 @@ def check_quota(shell: Shell) -> None:
     for command in (["framework", "explain", name], ["replay", "why-not", "--framework", name]):
         [agent] = shell.json(*command)["roles"][0]["agents"]
         assert agent["verdict"] == "LIMIT" and "role 'analytics' consumes 1 of its limit of 1 cpus" in agent["message"], agent
+    assert "role 'analytics' consumes 1 of its limit of 1 cpus" in shell.run("why", name).stdout
 
 
 def check_names(shell: Shell, journal: Path) -> None:
