@@ -141,11 +141,12 @@ impl Attempt {
             context.round.wake_in(0);
             return false;
         };
-        let Backup { snapshot, bytes, .. } = &*self.backup;
+        let Backup { snapshot, bytes, details, .. } = &*self.backup;
+        let bytes = details.allocated_bytes.unwrap_or(*bytes);
         let order = AgentOrder::Drill {
             arrival: self.arrival.clone(),
             volumes: self.backup.volumes().iter().map(|it| it.id().into()).collect(),
-            snapshot: Snapshot { id: snapshot.clone(), bytes: *bytes, ..Snapshot::default() },
+            snapshot: Snapshot { id: snapshot.clone(), bytes, ..Snapshot::default() },
         };
         let (timeout_ms, timer) = (
             HOUR_MS + bytes / SLOWEST_BYTES_PER_MS,
