@@ -56,7 +56,7 @@ impl RecoveryFlags {
             .key
             .read()?
             .context("pass the recovery key in MESOLITH_RECOVERY_KEY or with --key-file")?;
-        let secrets = Secrets { key, environment: secrets::environment(location) };
+        let secrets = Secrets { key, environment: secrets::environment(location), pruning: None };
         let mut repository = Repository::of_cluster(location, &secrets);
         repository.is_read_only = true;
         repository.open()?;
