@@ -36,7 +36,7 @@ impl<V: ?Sized> Verifier<V> {
     ) -> Result<(), Error> {
         // rustls has no variant for this webpki error.
         let is_ca = matches!(&error, Error::InvalidCertificate(CertificateError::Other(cause))
-            if format!("{cause:?}").contains("CaUsedAsEndEntity"));
+            if cause.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity));
         if !is_ca {
             return Err(error);
         }

@@ -42,11 +42,12 @@ class Team:
         self.lock, self.failovers = threading.Lock(), []
 
     def fail_over(self) -> None:
-        """Kills the leader, which affects all running sequences, unless that has just happened."""
+        """Kills the leader, which affects all running sequences, unless that has just happened or would cost the quorum."""
         # An overloaded cluster can be between two leaders.
         with self.lock, contextlib.suppress(StopIteration, AssertionError, OSError, subprocess.SubprocessError):
             pause = FAILOVER_SECONDS[len(self.failovers) % len(FAILOVER_SECONDS)]
-            if all(time.monotonic() - at > pause for at in self.failovers):
+            is_due = all(time.monotonic() - at > pause for at in self.failovers)
+            if is_due and all(self.hosts.request("GET", "/ready", address=host.address)[0] == 200 for host in self.hosts):
                 self.hosts.leader().kill_master()
                 self.failovers.append(time.monotonic())
 
