@@ -367,15 +367,13 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     if is_socket && !["/api/v1/executor", "/api/v1"].contains(&path.as_str()) {
-        return reply::text(
-            StatusCode::FORBIDDEN,
-            "This endpoint is not available on the executor socket",
-        );
+        let cause = "This endpoint is not available on the executor socket";
+        return reply::text(StatusCode::FORBIDDEN, cause);
     }
+    let writing = ["/api/v1", "/logging/toggle", "/volumes/import", "/port-forward"];
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
-        () if is("/api/v1") || is("/logging/toggle") || is("/volumes/import") => Realm::ReadWrite,
-        () if is("/port-forward") => Realm::ReadWrite,
+        () if writing.into_iter().any(is) => Realm::ReadWrite,
         () if is("/images") => return Box::pin(serve_images(api, request)).await,
         () if is("/volumes/source") => return Box::pin(volumes::serve_move(api, request)).await,
         () if is(peer::PATH) => return renew_lease(api, request.headers()),

@@ -34,10 +34,11 @@ pub(crate) struct Commitments<'a> {
 
 impl Sizes {
     pub(crate) fn new(config: &Config) -> Self {
-        let named = resource::parse(&config.resources, &config.default_role).unwrap_or_default();
+        let configured =
+            resource::parse(&config.resources, &config.default_role).unwrap_or_default();
         let names = ["cpus", "mem", "disk"]
             .into_iter()
-            .filter(|name| named.iter().all(|it| it.name != *name));
+            .filter(|name| configured.iter().all(|it| it.name != *name));
         Self {
             names: names.collect(),
             work_dir: config.work_dir.clone(),

@@ -116,8 +116,8 @@ pub(super) fn invalidate(copy: &Path, relative: &Path) -> io::Result<()> {
 }
 
 /// Sets the modification time of a file, in seconds and nanoseconds.
-pub(super) fn set_modified(path: &Path, (tv_sec, tv_nsec): (i64, i64)) -> io::Result<()> {
-    let time = Timespec { tv_sec, tv_nsec };
+pub(super) fn set_modified(path: &Path, (seconds, nanos): (i64, i64)) -> io::Result<()> {
+    let time = Timespec { tv_sec: seconds, tv_nsec: nanos };
     let times = Timestamps { last_access: time, last_modification: time };
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -68,15 +68,7 @@ impl RecoveryFlags {
         };
         let versions = self.versions(&snapshots)?;
         let (mut keys, _) = read_keys(&newest_first(snapshots.iter()))?;
-        if !self.rehearsal
-            && !self.take_over
-            && let Some(master) = responding_master(&keys).await?
-        {
-            bail!(
-                "the original cluster still runs, with a master at {master}; pass --rehearsal to restore beside it, \
-                 or --take-over to end its backups"
-            );
-        }
+        self.check_original(&keys).await?;
         if self.at.is_some() {
             (keys, _) = read_keys(&versions)?;
         }
@@ -102,7 +94,7 @@ impl RecoveryFlags {
         let volumes = Repository::of_volumes(location, &secrets);
         let volumes = volumes.open().and_then(|()| volumes.snapshots(&mut || Ok(())));
         let volumes = volumes.inspect_err(|error| {
-            say(&format!("warning: cannot list the backups of volumes: {error}"))
+            say(&format!("warning: cannot list the backups of volumes: {error}"));
         });
         if !self.rehearsal {
             say(
@@ -126,6 +118,20 @@ impl RecoveryFlags {
         Writer::durable().private().replace(&host.dir().path().join(RECOVERY_FILE), &recovery)?;
         durable_file::rename(&restored, &host.work_dir.join("master"))?;
         Ok(serde_json::from_value(authority)?)
+    }
+
+    /// Fails if the original cluster still runs, and no flag says what happens to its backups.
+    async fn check_original(&self, keys: &Keys) -> anyhow::Result<()> {
+        if !self.rehearsal
+            && !self.take_over
+            && let Some(master) = responding_master(keys).await?
+        {
+            bail!(
+                "the original cluster still runs, with a master at {master}; pass --rehearsal to restore beside it, \
+                 or --take-over to end its backups"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the snapshots up to `--at`, in the order in which they are tried.

@@ -139,6 +139,7 @@ pub struct Started {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[schemars(rename = "BackupOverview")]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent JSON key")]
 pub struct Overview {
     pub now_ms: u64,
     pub is_enabled: bool,

@@ -89,8 +89,8 @@ impl Agents for Disks<'_> {
     }
 
     fn retire(&mut self, agent: AgentId, _: &[Resource], may_be_newer: bool) -> Progress {
-        let is_idle = |host: &&mut &mut Host| host.agent == Some(agent) && host.tasks.is_empty();
-        let Some(host) = self.hosts.iter_mut().find(is_idle) else { return Progress::Unconfirmed };
+        let idle = self.hosts.iter_mut().find(|it| it.agent == Some(agent) && it.tasks.is_empty());
+        let Some(host) = idle else { return Progress::Unconfirmed };
         let is_needed = self.ledger.diverged.contains(&host.number);
         if let Err(violation) = require(may_be_newer || !is_needed, RETAINED, String::new) {
             self.result = Err(violation);

@@ -49,13 +49,13 @@ pub(super) fn mismatch(state: &State, cluster: &statemachine::State) -> Option<S
     let webhooks = state.platform.webhooks.webhooks.values();
     webhooks.filter(|it| it.subscription.selects_outages()).find_map(|webhook| {
         let keys = || webhook.outages.values().flat_map(|outage| outage.members.keys());
-        let stale = keys().find(|key| !open.contains_key(*key));
+        let outdated = keys().find(|key| !open.contains_key(*key));
         let missing = open.iter().find(|(key, it)| {
             *it.problem.code == *Code::AGENT_UNREACHABLE.name
                 && is_lost(&it.problem.object)
                 && !keys().any(|known| known == *key)
         });
-        let stale = stale.map(|key| format!("the outage of {key} has not ended"));
-        stale.or_else(|| missing.map(|(key, _)| format!("{key} is in no outage")))
+        let outdated = outdated.map(|key| format!("the outage of {key} has not ended"));
+        outdated.or_else(|| missing.map(|(key, _)| format!("{key} is in no outage")))
     })
 }

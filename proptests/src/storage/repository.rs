@@ -134,7 +134,9 @@ impl Repository {
         let describe = |(id, it): (&Arc<str>, &Stored)| {
             let mut backup =
                 it.description.as_ref().map(|description| description.backup(snapshot(id)));
-            backup.iter_mut().for_each(|backup| backup.details.original.clone_from(&it.original));
+            if let Some(backup) = &mut backup {
+                backup.details.original.clone_from(&it.original);
+            }
             backups::Stored {
                 id: id.clone(),
                 original: it.original.clone(),

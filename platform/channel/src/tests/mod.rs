@@ -122,6 +122,7 @@ fn a_truncated_message_is_an_error_and_a_corrupt_one_causes_no_panic() {
         let update = Update {
             change: any.view().change_since(None),
             volume_orders: Some(any.map(Generator::volume_order)),
+            lease_orders: Some(any.map(Generator::lease_order)),
         };
         let reports = Reports { log_shipping: Some(String::new()), ..any.reports() };
         let messages: [(Vec<u8>, Accepts); 4] = [

@@ -92,7 +92,7 @@ impl Member {
     ) {
         let monitoring =
             monitor::run(views.clone(), self.applied.subscribe(), &*reporter, |subnets| {
-                *lock(&self.avoided) = subnets
+                *lock(&self.avoided) = subnets;
             });
         tokio::join!(self.follow(config, views, &reporter), monitoring);
     }

@@ -74,16 +74,8 @@ pub(crate) fn decide(
         Command::ClaimRepository { owner } => state.claim(now, *owner),
         Command::RecordOwner { owner } => return Ok(Vec::from_iter(state.notice(*owner))),
         Command::RequestBackup { path } => {
-            let cause = match &state.policy {
-                Some(policy) if policy.is_rehearsal => "a rehearsal takes no backups",
-                Some(policy) if !policy.is_paused => {
-                    return Ok(vec![Event::BackupRequested { path: path.clone() }]);
-                }
-                _ => {
-                    "backups are off; an administrator turns them on with `mesolith backup enable`"
-                }
-            };
-            return Err(Rejection::Conflict(cause.to_owned()));
+            check_request(state)?;
+            Event::BackupRequested { path: path.clone() }
         }
         Command::CheckRepository { repository } => {
             let is_same = state.policy.as_ref().is_some_and(|it| it.repository == *repository);
@@ -119,18 +111,7 @@ pub(crate) fn decide(
         Command::RecordDeletion { numbers } => Event::BackupsDeleted { numbers: numbers.clone() },
         Command::StartTransfers { transfers } => return start(state, now, transfers),
         Command::AdvanceTransfer { number, phase } => advance(state, *number, phase)?,
-        Command::CancelTransfer { number } => {
-            if state
-                .transfers
-                .get(number)
-                .is_some_and(|it| matches!(it.phase, Phase::Installing(_)))
-            {
-                return Err(Rejection::Conflict(format!(
-                    "transfer {number} cannot be cancelled, because its volumes lack their data"
-                )));
-            }
-            advance(state, *number, &Phase::Failed("it was cancelled".into()))?
-        }
+        Command::CancelTransfer { number } => cancel(state, *number)?,
         Command::ReleaseFormerCopy { agent, .. } => Event::FormerCopyReleased { agent: *agent },
         Command::AbandonAgents {} => {
             let fail = |(number, _)| Event::TransferAdvanced {
@@ -141,6 +122,24 @@ pub(crate) fn decide(
         }
     };
     Ok(vec![event])
+}
+
+fn check_request(state: &State) -> Result<(), Rejection> {
+    let cause = match &state.policy {
+        Some(policy) if policy.is_rehearsal => "a rehearsal takes no backups",
+        Some(policy) if !policy.is_paused => return Ok(()),
+        _ => "backups are off; an administrator turns them on with `mesolith backup enable`",
+    };
+    Err(Rejection::Conflict(cause.to_owned()))
+}
+
+fn cancel(state: &State, number: u64) -> Result<Event, Rejection> {
+    if state.transfers.get(&number).is_some_and(|it| matches!(it.phase, Phase::Installing(_))) {
+        return Err(Rejection::Conflict(format!(
+            "transfer {number} cannot be cancelled, because its volumes lack their data"
+        )));
+    }
+    advance(state, number, &Phase::Failed("it was cancelled".into()))
 }
 
 impl Policy {

@@ -38,6 +38,7 @@ named! {
 }
 
 impl State {
+    #[expect(clippy::too_many_lines, reason = "a few lines for each kind of event")]
     pub(crate) fn apply(&mut self, at: Time, event: &Event) {
         match event {
             Event::BackupsConfigured { policy, keeps_catalog } => {

@@ -41,8 +41,8 @@ fn set(
         let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);
         found.ok_or_else(|| Error::invalid("/kinds", format!("must be among {names}")))
     };
-    let named = body.format.as_deref().unwrap_or(Format::Json.as_str());
-    let format = Format::ALL.into_iter().find(|it| it.as_str() == named).ok_or_else(|| {
+    let requested = body.format.as_deref().unwrap_or(Format::Json.as_str());
+    let format = Format::ALL.into_iter().find(|it| it.as_str() == requested).ok_or_else(|| {
         let names = Format::ALL.map(Format::as_str).join(", ");
         Error::invalid("/format", format!("must be among {names}"))
     })?;

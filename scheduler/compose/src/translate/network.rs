@@ -55,11 +55,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for (name, attachment) in networks.into_iter().flat_map(Node::entries) {
         check_network(context, name, attachment);
     }
-    let is_internal = |name: &&str| {
-        context.resource("networks", name).is_some_and(|it| it.str_of("internal") == "true")
-    };
-    let is_internal =
-        networks.is_some() && !segments.is_empty() && segments.iter().all(is_internal);
+    let is_internal = networks.is_some() && are_internal(context, &segments);
     let segments = segments.into_iter().map(Into::into).collect();
     let mut cluster =
         ClusterNetwork { segments, internal: is_internal, ..ClusterNetwork::default() };
@@ -79,9 +75,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             );
             publish(context, draft, port, &mut cluster);
         }
-        // A route declares its own port.
-        let is_routed = draft.node.get(EXTENSION).and_then(|it| it.get("ingress")).is_some();
-        if !is_routed && !context.target.existing.lacks_level_7 {
+        if !context.target.existing.lacks_level_7 {
             cluster.exposed = exposed(draft.node);
         }
     } else {
@@ -90,8 +84,19 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.service.template.network = Network::Cluster(cluster);
 }
 
+fn are_internal(context: &Context<'_>, networks: &[&str]) -> bool {
+    let is_internal = |name: &&str| {
+        context.resource("networks", name).is_some_and(|it| it.str_of("internal") == "true")
+    };
+    !networks.is_empty() && networks.iter().all(is_internal)
+}
+
 /// Returns the single TCP ports of `expose`. A range seldom means that all its ports are open.
 fn exposed(service: &Node) -> Vec<u16> {
+    // A route declares its own port.
+    if service.get(EXTENSION).and_then(|it| it.get("ingress")).is_some() {
+        return Vec::new();
+    }
     let ports =
         service.items_of("expose").iter().map(|port| port.as_str().trim_end_matches("/tcp"));
     let numbers = ports.filter_map(|port| port.parse::<u16>().ok()).filter(|port| *port != 0);

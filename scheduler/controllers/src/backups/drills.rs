@@ -6,7 +6,7 @@ use std::sync::Arc;
 use platform_state::backups::{Backup, Volume};
 use platform_state::restores::{Command, Drill, REQUEST_RETENTION_MS};
 use scheduler_core::volumes::trials::drill_hosts;
-use scheduler_core::volumes::units::Unit;
+use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 
 use super::context::{Context, HOUR_MS};
@@ -82,7 +82,7 @@ fn newest<'r, 'a>(context: &Context<'r, 'a>) -> Vec<(&'a Arc<Backup>, &'r Unit, 
     for unit in reports.units.iter() {
         let protected =
             unit.parts.iter().filter(|part| !part.is_marker() && !unit.is_excluded(part));
-        let volumes = protected.flat_map(|part| part.volumes());
+        let volumes = protected.flat_map(Part::volumes);
         existing.extend(volumes.map(|it| (it.key().into_owned(), (unit, it))));
     }
     let found = state.catalog.values().rev().filter_map(|backup| {

@@ -138,7 +138,7 @@ impl Maintenance {
                 self.prepared = Some(job);
             }
             (Task::Verify { .. }, Ok(_)) => {
-                context.record([failed("the snapshots were not listed")])
+                context.record([failed("the snapshots were not listed")]);
             }
             (Task::Verify { .. }, Err(cause)) => context.record([failed(&cause)]),
             (_, Err(cause)) => {

@@ -10,8 +10,8 @@ use scheduler_core::services::status;
 use scheduler_core::{State, View};
 use statemachine::Time;
 
-use super::{backups, failover, hosts, platform, workloads};
 use super::findings::{FailingRequests, Findings, Verdict};
+use super::{backups, failover, hosts, platform, workloads};
 
 /// How long a new leader needs before the absence of a [`Source::Collected`] problem means anything.
 const COLLECTION_MS: u64 = 60_000;

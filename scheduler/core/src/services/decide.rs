@@ -27,6 +27,9 @@ pub fn decide(
         super::namespaces::check(state, command)?;
         super::routes::check_release(state, command)?;
     }
+    let platform = |command: &platform_state::Command| -> Result<Vec<Event>, Rejection> {
+        Ok(state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect())
+    };
     let events = match command {
         Command::Change(change) => return deploy(state, now, seed, change),
         // This predicts its deployment. The engine records the release itself.
@@ -42,16 +45,11 @@ pub fn decide(
             }]
         }
         Command::Promote(id) => promote(state, running(id)?)?,
-        Command::Kill { instances, wipe } => stop(
-            state,
-            now,
-            instances,
-            if *wipe || crate::planted("KillWipes") {
-                StopCause::Wiped
-            } else {
-                StopCause::Requested
-            },
-        )?,
+        Command::Kill { instances, wipe } => {
+            let wipes = *wipe || crate::planted("KillWipes");
+            let cause = if wipes { StopCause::Wiped } else { StopCause::Requested };
+            stop(state, now, instances, cause)?
+        }
         Command::Release(instances) => release(state, now, instances),
         Command::Autoscale(decision) => super::autoscale::decide(state, decision)?,
         Command::Wipe(instances) => wipe(state, now, instances)?,
@@ -79,17 +77,13 @@ pub fn decide(
         }
         Command::Platform(platform_state::Command::Backups(RecordVerification { at, expired })) => {
             let expired = super::releases::spare_snapshots(state, *at, expired);
-            let command = RecordVerification { at: *at, expired };
-            state.platform.decide(now, &command.into())?.into_iter().map(Event::Platform).collect()
+            platform(&RecordVerification { at: *at, expired }.into())?
         }
         Command::Platform(platform_state::Command::Backups(ExpireBackups { numbers })) => {
-            let command =
-                ExpireBackups { numbers: super::releases::spare_snapshots(state, now, numbers) };
-            state.platform.decide(now, &command.into())?.into_iter().map(Event::Platform).collect()
+            let numbers = super::releases::spare_snapshots(state, now, numbers);
+            platform(&ExpireBackups { numbers }.into())?
         }
-        Command::Platform(command) => {
-            state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect()
-        }
+        Command::Platform(command) => platform(command)?,
         Command::ResetBackoff(id) => {
             vec![Event::BackoffChanged { service: find(state, id)?.id.clone(), backoff: None }]
         }

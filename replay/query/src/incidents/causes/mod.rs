@@ -115,7 +115,7 @@ fn explained(symptom: &Symptom, episode: &Episode, cause: Cause<'_>, lead: &Symp
             }
         }
         (Cause::Update(update), _) if symptom.class >= Class::OutOfMemory => {
-            blame(&mut incident, update)
+            blame(&mut incident, update);
         }
         _ => {}
     }
