@@ -94,7 +94,7 @@ def rows(seed: int) -> list[Row]:
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
-        live("operations", "operations-proof"),
+        live("sequences", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("repository", "backups-repository", "backups-owner", "backups-append-only"),
         live("failover", "volume-failover", "volume-failover-partitions"),

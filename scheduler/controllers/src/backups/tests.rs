@@ -213,7 +213,7 @@ fn a_missing_snapshot_is_a_loss_unless_it_expires_and_its_predecessor_stays() {
         site.settle();
         let kept = (4..=6).map(|number| if number == missing { number - 3 } else { number });
         let catalog = site.state().catalog.keys().copied();
-        assert_eq!(BTreeSet::from_iter(catalog), kept.collect(), "{missing}");
+        assert_eq!(catalog.collect::<BTreeSet<_>>(), kept.collect(), "{missing}");
         assert_eq!(site.state().loss().is_some(), missing > 3, "{missing}");
     }
 }

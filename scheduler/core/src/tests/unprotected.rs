@@ -16,6 +16,7 @@ use crate::services::{self, Change, Rejection, prepared_on};
 use crate::template::{Image, Mount, MountSource, VolumeKind};
 use crate::testing::{Harness, definition};
 use crate::volumes::transfers::plan_move;
+use crate::volumes::units::Part;
 use crate::volumes::unprotected::{self, unprotected};
 
 /// Returns a definition that writes to `/srv`, and has an empty volume of each kind.
@@ -59,7 +60,7 @@ fn an_anchor_is_saved_and_restored_only_with_its_files() {
         let all = std::slice::from_ref(&own);
         plan_move(harness.state(), harness.host.view(), all, &own).expect_err("its files stay");
         // An earlier release has saved every anchor.
-        save(&mut harness, "all", own.parts.iter().flat_map(|it| it.volumes()).collect());
+        save(&mut harness, "all", own.parts.iter().flat_map(Part::volumes).collect());
         lose_hosts(&mut harness);
         assert_eq!(restores(&harness, "").iter().map(|it| it.volumes.len()).sum::<usize>(), saved);
         assert_eq!(serving_on(&mut harness), []);
