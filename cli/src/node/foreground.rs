@@ -69,14 +69,17 @@ impl Children {
                 let Some(status) = status.filter(|it| !it.success()) else { continue };
                 match *restart {
                     None => {
+                        *restart = Some(Instant::now() + RESTART_DELAY);
+                        // Masters that hang must not delay the agent, or its leases would end.
                         if *daemon == Daemon::Agent {
-                            self.host.check_membership().await?;
+                            timeout(RESTART_DELAY, self.host.check_membership())
+                                .await
+                                .unwrap_or(Ok(()))?;
                         }
                         say(&format!(
                             "the {} has exited with {status}; restarting it in {RESTART_DELAY:?}",
                             daemon.name()
                         ));
-                        *restart = Some(Instant::now() + RESTART_DELAY);
                     }
                     Some(at) if at <= Instant::now() => {
                         (*child, *restart) =
