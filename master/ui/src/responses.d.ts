@@ -33,8 +33,10 @@ export type Autoscale = {
   scaleDownAfter?: Seconds | null;
 };
 export type Backoff = { factor: number; initial: Seconds; maximum: Seconds; };
+export type BackupDrill = { atMs: number; backupMs: number; failure: string | null; host: string; volume: string; };
 export type BackupOverview = {
   backups: Array<VolumeBackup>;
+  drills: Array<BackupDrill>;
   intervalMs: number;
   isAppendOnly: boolean;
   isEnabled: boolean;
@@ -46,6 +48,7 @@ export type BackupOverview = {
   retentionMs: number;
   subjects: Array<BackupSubject>;
   transfers: Array<VolumeTransfer>;
+  unprotected: Array<UnprotectedMount>;
   unrestorable: Array<string>;
 };
 export type BackupSubject = {
@@ -126,6 +129,7 @@ export type Container = {
   preStop?: Array<Hook>;
   printsDigest?: boolean;
   readinessChecks?: Array<ReadinessCheck>;
+  requiredPaths?: Array<string>;
   resources: Resources;
   tty?: boolean;
   user?: string | null;
@@ -141,6 +145,15 @@ export type CreatedToken = {
   principal: string;
   state: string;
   token: string;
+};
+export type DataPath = {
+  fault: string | null;
+  freeInodes: number;
+  freeMb: number;
+  inodes: number;
+  isSeparate: boolean;
+  path: string;
+  sizeMb: number;
 };
 export type Deployment = {
   actions: Array<Action>;
@@ -220,6 +233,7 @@ export type ExternalVolume = {
   size?: number | null;
 };
 export type FailedIndexes = { count: number; indexes: string; };
+export type Failover = { maxLoss: Seconds; };
 export type Failure = {
   appId: string;
   host: string;
@@ -268,6 +282,8 @@ export type Hook = {
 };
 export type HostOverview = {
   address: string | null;
+  isCurrent: boolean;
+  isExpected: boolean;
   isSilent: boolean;
   mtu: number | null;
   name: string;
@@ -275,6 +291,19 @@ export type HostOverview = {
   subnet: string | null;
 };
 export type HostPaths = { hosts: Array<string>; paths: Array<string>; };
+export type HostRecord = {
+  architecture: string;
+  dataPaths: Array<DataPath>;
+  hasKernelWireguard: boolean | null;
+  kernel: string;
+  memoryMb: number;
+  ports: Array<number>;
+  routes: Array<HostRoute>;
+  shortfalls: Array<Shortfall>;
+  swapMb: number;
+  tools: Record<string, string>;
+};
+export type HostRoute = { interface: string; table: number | null; to: string; };
 export type Identity = {
   administrator: boolean;
   groups: Array<string>;
@@ -444,10 +473,24 @@ export type JobSummary = {
 export type JobUsage = { attempts: number; cpuSeconds: number; peakMemoryBytes: number; };
 export type Jobs = { jobs: Array<JobSummary>; };
 export type JoinToken = { expires_ms: number; id: string; role: Role; token?: string | null; };
+export type KeptCopies = { copies: Array<KeptCopy>; unlistedHosts: Array<string>; };
+export type KeptCopy = {
+  bytes: number | null;
+  expiresMs: number | null;
+  host: string;
+  id: string;
+  isDeleting: boolean;
+  isIntact: boolean;
+  keptMs: number;
+  kind: string;
+  transfer: number | null;
+  volume: string;
+};
 export type Key = { active: boolean; id: string; missingOn: Array<string>; values: number; };
 export type Keys = { keys: Array<Key>; };
 export type Lifecycle = {
   autoscale?: Autoscale | null;
+  failover?: Failover | null;
   homes?: Array<string> | null;
   keepsContainers?: boolean;
   monitor?: Seconds | null;
@@ -521,8 +564,10 @@ export type NetworkOverview = {
   hosts: Array<HostOverview>;
   isAvailable: boolean;
   isDefault: boolean;
+  isEncryptionOn?: boolean | null;
   range: string | null;
   services: Array<ServiceOverview>;
+  unencryptedHosts: number;
 };
 export type NodeInfo = {
   agent: string | null;
@@ -543,6 +588,7 @@ export type Nodes = {
   is_rotating: boolean;
   nodes: Array<NodeInfo>;
 };
+export type ObservedHost = { agentId: string; name: string; record: HostRecord | null; };
 export type Overlap = "skip" | "queue" | "replace" | "allow";
 export type Pace = { batch: number; minimumReady: Seconds; stopsFirst: boolean; };
 export type Parameter = { key: string; value: string; };
@@ -602,7 +648,7 @@ export type Problem = { code: ErrorCode; deployments: Array<Lock>; details: Arra
 export type ProjectRecords = { homes: Record<string, HostPaths>; images: Record<string, string>; isolated: boolean; };
 export type Proxy = { connections: number; hostname: string; ports: Array<number>; problems: Array<string>; };
 export type PublishedPort = { loopback?: boolean; port: number; protocol?: Transport; target: number; };
-export type Pushed = { hosts: number; missing: Array<string>; };
+export type Pushed = { architectures: Array<string>; hosts: number; missing: Array<string>; };
 export type PushedImage = {
   bytes: number;
   hosts: number;
@@ -919,6 +965,7 @@ export type ServiceSummary = {
 };
 export type Services = { services: Array<ServiceSummary>; };
 export type SharedDirectory = { path: string; readOnly: boolean; };
+export type Shortfall = { offered: number; resource: string; };
 export type Skip = { cause: SkipCause; count: number; first: string; };
 export type SkipCause = "overlap" | "missed" | "unknown";
 export type SourceFile = { name: string; text: string; };
@@ -975,6 +1022,7 @@ export type Transport = "tcp" | "udp";
 export type Treatment = "stop" | "restart" | "replace" | "finish" | "stop-last" | "unknown";
 export type Undefined = { id: string; kind: WorkloadKind; tasks: Array<string>; volumes: number; };
 export type UndefinedWorkloads = { workloads: Array<Undefined>; };
+export type UnprotectedMount = { path: string; reason: string; workload: string; };
 export type Unreachable = "keep" | { replace: { after: Seconds; expungeAfter: Seconds; }; };
 export type Update = {
   autoRollback: boolean;
@@ -1056,13 +1104,14 @@ export type Volume2 = {
   state: VolumeState;
 };
 export type VolumeBackup = { atMs: number; bytes: number; snapshot: string; volumes: Array<string>; };
-export type VolumeKind = "named" | "external" | "directory" | "file" | "anchor" | "anonymous";
+export type VolumeKind = "named" | "external" | "directory" | "file" | "anchor" | "anonymous" | "hostPath";
 export type VolumeState = "in-use" | "idle" | "retained" | "unreachable" | "lost" | "destroying" | "unknown";
 export type VolumeTransfer = {
   atMs: number;
   backupMs: number | null;
   detail: string | null;
   host: string | null;
+  keptMs: number | null;
   number: number;
   phase: string;
   volumes: Array<string>;

@@ -94,7 +94,7 @@ def check_tags(hosts: Hosts, repository: Path, key: str) -> None:
     assert {"volume=/team/shop/data", "volume=/team/shop/log", "release=1"} <= set(tags), tags
     values = dict(tag.split("=", 1) for tag in tags)
     [agent] = json.loads(hosts.cli("agent", "list", "--json"))
-    assert agent["id"].startswith(values["cluster"]) and int(values["epoch"]) > 0 and int(values["allocated_bytes"]) > 0, values
+    assert agent["agent_id"].startswith(values["cluster"]) and int(values["epoch"]) > 0 and int(values["allocated_bytes"]) > 0, values
 
 
 def check_relocation(shop: Shop, first: Path, key: str) -> Path:
@@ -181,8 +181,11 @@ def start_writer(hosts: Hosts, shared: Path) -> None:
     mount = {"type": "bind", "source": str(shared), "target": "/shared", "x-mesolith": {"shared": True}}
     writer = {"image": "plain", "command": ["sh", "-c", "echo >>/shared/starts; sleep 1000000"], "volumes": [mount]}
     writer |= {"restart": "always", "stop_grace_period": "0s", "x-mesolith": {"monitor": "0s"}}
-    (hosts.directory / "files.yaml").write_text(json.dumps({"name": "files", "services": {"writer": writer}}))
-    hosts.cli("compose", "-f", hosts.directory / "files.yaml", "up", "--wait")
+    # A path within the project's directory would be uploaded.
+    file = hosts.directory / "files/compose.yaml"
+    file.parent.mkdir()
+    file.write_text(json.dumps({"services": {"writer": writer}}))
+    hosts.cli("compose", "-f", file, "up", "--wait")
 
 
 def on(host: Host, *words: str | Path) -> subprocess.CompletedProcess:

@@ -151,8 +151,8 @@ def set_up(site: Site) -> None:
 def check_planned_work(site: Site) -> None:
     hosts = site.hosts
     site.release(2)
-    site.project.run("scale", "web=2")
-    site.project.run("scale", "web=1")
+    for instances in ("2", "1"):
+        hosts.cli("service", "scale", site.service("web")["id"], instances)
     site.project.run("restart")
     site.project.run("stop")
     site.expect_nothing("a release, scaling, a restart and a stop")

@@ -217,7 +217,7 @@ def check_push_through_follower(hosts: Hosts) -> None:
     leader, token = hosts.leader(), hosts.cli("token", "create").split()[-1]
     [follower] = [it for it in hosts.masters() if it is not leader]
     environment = hosts.environment | {"XDG_CONFIG_HOME": str(hosts.directory / "no-config"), "MESOLITH_TOKEN": token}
-    environment |= {"MESOLITH_MASTER": follower.address, "MESOLITH_CA": str(follower.work_dir / "node/ca.pem")}
+    environment |= {"MESOLITH_MASTER": follower.address, "MESOLITH_CA": (follower.work_dir / "node/ca.pem").read_text()}
     archive = save(hosts.directory / "web.tar", [small_layer(os.urandom(1 << 20).hex())], architecture="s390x")
     ip(f"route add unreachable {leader.ip}")
     result = hosts.cli("image", "push", archive, "web:1", env=environment, check=False)
