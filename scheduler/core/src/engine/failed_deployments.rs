@@ -1,5 +1,6 @@
 //! Ends a deployment as failed, and records what its services run afterwards.
 
+use std::cmp::Reverse;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -9,7 +10,9 @@ use crate::model::{
     Deployment, EndCause, FailedUpdate, Failure, Outcome, Path, Phase, Recovery, Rollout, Service,
     Uuid,
 };
-use crate::services::{Hold, monitor, reinstatement, reverse, status, successor, yielded};
+use crate::services::{
+    Hold, condition, monitor, reinstatement, reverse, status, successor, yielded,
+};
 
 /// The number of services whose recovery the cause of a failed deployment describes.
 const OUTLOOKS_MAX: usize = 5;
@@ -130,15 +133,21 @@ impl Step<'_> {
     }
 
     /// Returns the event that names a task which never became ready, so that its output can be found, unless a task of
-    /// the update has failed by itself.
+    /// this attempt has failed by itself.
     fn stalled_task(&self, service: &Service) -> Option<Event> {
         let (target, view) = (service.target()?, self.host.view());
-        if service.last_failure.as_ref().is_some_and(|it| it.version >= target.changed_at) {
+        let has_failed = service.last_failure.as_ref().is_some_and(|it| {
+            it.version >= target.changed_at && it.version.max(it.at) >= target.at
+        });
+        if has_failed {
             return None;
         }
-        let mut instances = service.instances.values();
-        let instance =
-            instances.find(|it| it.ready_at.is_none() && !service.is_outdated(it, target))?;
+        // An instance that has not started yet has no output.
+        let instance = service
+            .instances
+            .values()
+            .filter(|it| it.ready_at.is_none() && !service.is_outdated(it, target))
+            .min_by_key(|it| Reverse(condition(&self.scheduler.state, view.cluster, it)))?;
         let unhealthy = instance.tasks.iter().find(|it| it.health_failures() > 0);
         let task =
             self.scheduler.state.task(view.cluster, &unhealthy.or(instance.tasks.first())?.id)?;
