@@ -15,4 +15,4 @@ pub(super) use self::printer::Layout;
 pub(super) use self::reader::{POLL_INTERVAL, Reader};
 pub(super) use self::sandboxes::{Listed, sandbox_of};
 pub(crate) use self::shipping::LogShipping;
-pub(super) use self::tasks::TaskOutput;
+pub(super) use self::tasks::{FailedTask, TaskOutput};

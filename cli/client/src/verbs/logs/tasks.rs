@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use protocol::v1::Task;
 use task_logs::api::{Page, Query};
@@ -13,7 +14,7 @@ use task_usage::names::{short_name, workload_of};
 
 use super::flags::LineFlags;
 use super::printer::Layout;
-use super::reader::Reader;
+use super::reader::{POLL_INTERVAL, Reader};
 use super::sandboxes::Listed;
 use super::unfinished::Unfinished;
 use crate::client::{Leader, OutputError, RouteError};
@@ -24,6 +25,31 @@ use crate::say::{chain, say};
 const QUERY_TASKS_MAX: usize = 200;
 /// Each query reaches several agents at every poll, so tasks beyond this many queries are followed in their sandboxes.
 const QUERIES_MAX: usize = 16;
+
+/// A task whose output explains a failure.
+pub(crate) struct FailedTask {
+    pub(crate) framework: String,
+    pub(crate) id: String,
+    pub(crate) host: String,
+}
+
+impl FailedTask {
+    /// Finds the task of a workload that has written its last line.
+    pub(crate) async fn last_of(
+        leader: &Leader,
+        workload: &str,
+        retry_timeout: Duration,
+    ) -> anyhow::Result<Option<Self>> {
+        let query =
+            Query { workloads: vec![workload.to_owned()], tail: Some(1), ..Query::default() };
+        let Page { mut entries, framework_id: framework, failures, .. } =
+            first_page(leader, &query, None, retry_timeout).await?;
+        if let Some((host, cause)) = failures.first_key_value().filter(|_| entries.is_empty()) {
+            anyhow::bail!("cannot read the logs on {host}: {cause}");
+        }
+        Ok(entries.pop().map(|entry| Self { framework, id: entry.task, host: entry.host }))
+    }
+}
 
 /// The position in the output of a changing set of tasks.
 pub(crate) struct TaskOutput {
@@ -84,20 +110,24 @@ impl TaskOutput {
         Ok(result)
     }
 
-    /// Prints the last lines of a task that has failed. The store returns them in one request, whereas a sandbox needs dozens,
-    /// and may be deleted meanwhile.
+    /// Prints the last lines of a task that has failed, and returns whether they were readable. The store returns them in one
+    /// request, whereas a sandbox needs dozens, and may be deleted meanwhile.
     pub(crate) async fn print_end(
         leader: &Leader,
-        framework: &str,
-        id: String,
+        FailedTask { framework, id, host }: FailedTask,
         lines: u64,
-    ) -> anyhow::Result<()> {
+        retry_timeout: Duration,
+    ) -> anyhow::Result<bool> {
         let mut stored = Self { prefers_store: true, ..Self::new(Some(lines), false) };
-        if !Box::pin(stored.print_without_sandbox(leader, &id)).await? {
-            let task = Listed { id, has_ended: true, agent: None };
-            Box::pin(Self::print_once(leader, framework, &[task], Some(lines))).await?;
+        if let Some(query) = query_of(&[id.as_str()], Some(lines))
+            && let Ok(first) = first_page(leader, &query, Some(host.as_str()), retry_timeout).await
+            && Box::pin(stored.print_stored(leader, &id, query, first)).await?
+        {
+            return Ok(true);
         }
-        Ok(())
+        let task = Listed { id, has_ended: true, agent: None };
+        let code = Box::pin(Self::print_once(leader, &framework, &[task], Some(lines))).await?;
+        Ok(code == ExitCode::SUCCESS)
     }
 
     /// Prints the new output of these tasks, and the rest of those that the previous call named.
@@ -195,6 +225,17 @@ impl TaskOutput {
         let Some(query) = query_of(&[id], self.tail) else { return Ok(false) };
         // The caller has the more specific error.
         let Ok(first) = leader.call(routes::LOGS.with(&query)).await else { return Ok(false) };
+        self.print_stored(leader, id, query, first).await
+    }
+
+    /// Like [`Self::print_without_sandbox`], with the first page already read.
+    async fn print_stored(
+        &mut self,
+        leader: &Leader,
+        id: &str,
+        query: Query,
+        first: Page,
+    ) -> anyhow::Result<bool> {
         let deleted = first.deleted_until.clone();
         self.reader.query = query;
         let last = self.reader.print_from(leader, first).await?;
@@ -287,6 +328,24 @@ impl TaskOutput {
     fn failure_of(&self, id: &str, page: &Page) -> Option<String> {
         let host = self.reader.hosts.get(id)?;
         Some(format!("cannot read the logs on {host}: {}", page.failures.get(host)?))
+    }
+}
+
+/// Reads a first page. Repeats that while it is empty because `host`, or without that any host, has not responded.
+async fn first_page(
+    leader: &Leader,
+    query: &Query,
+    host: Option<&str>,
+    retry_timeout: Duration,
+) -> anyhow::Result<Page> {
+    let started = Instant::now();
+    loop {
+        let page = leader.call(routes::LOGS.with(query)).await?;
+        let is_late = page.failures.keys().any(|name| host.is_none_or(|own| own == name.as_str()));
+        if !is_late || !page.entries.is_empty() || started.elapsed() >= retry_timeout {
+            return Ok(page);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -11,14 +11,13 @@ use routes::types::{
     Deployment, DeploymentProgress, DeploymentState, Failure, ReasonCode, ServiceState,
     ServiceSummary,
 };
-use task_logs::api::Query;
 
 use super::delays::Delays;
 use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::plain::plain;
 use crate::say::say;
-use crate::verbs::logs::TaskOutput;
+use crate::verbs::logs::{FailedTask, TaskOutput};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval grows to this while a deployment lasts.
@@ -31,6 +30,8 @@ const OUTPUT_LINES: u64 = 20;
 const OUTPUTS_MAX: usize = 5;
 /// The agent of a failed task may be dead, or only overloaded.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much longer that agent may take if its task has failed the deployment.
+const OUTPUT_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const HIDDEN: &str =
     "the change was accepted; its services are now removed, or the ACLs do not let you view them";
@@ -96,7 +97,7 @@ impl WaitFlags {
     }
 
     async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
-        let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
+        let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeMap::new());
         let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
         let (mut delays, started) = (Delays::default(), Instant::now());
         loop {
@@ -126,8 +127,9 @@ impl WaitFlags {
                     print_failed_check(leader, &service.id).await;
                 }
                 let has_failed = failure(service, &deployment).is_some();
-                if has_failed && printed.len() < OUTPUTS_MAX && printed.insert(service.id.clone()) {
-                    print_output(leader, &service.id, &deployment).await;
+                if has_failed && printed.len() < OUTPUTS_MAX && !printed.contains_key(&service.id) {
+                    let was_read = print_output(leader, &service.id, &deployment).await;
+                    printed.insert(service.id.clone(), was_read);
                 }
             }
             if let Some(cause) = delays.explain(leader, &pending).await {
@@ -167,12 +169,12 @@ impl WaitFlags {
     }
 }
 
-/// Prints the outcome of a deployment, after the output of the task that failed it unless that is `printed`.
-async fn conclude(leader: &Leader, deployment: &Deployment, printed: &BTreeSet<String>) {
+/// Prints the outcome of a deployment, after the output of the task that failed it unless `printed` says that it was read.
+async fn conclude(leader: &Leader, deployment: &Deployment, printed: &BTreeMap<String, bool>) {
     // Masters up to release 0.3.0 do not name the service.
     let first = deployment.actions.first().filter(|_| deployment.cause.is_some());
     let culprit = deployment.failed_service.as_ref().or(first.map(|action| &action.service));
-    if let Some(service) = culprit.filter(|service| !printed.contains(*service)) {
+    if let Some(service) = culprit.filter(|service| printed.get(*service) != Some(&true)) {
         print_output(leader, service, deployment).await;
     }
     let cause = deployment.cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
@@ -197,39 +199,53 @@ async fn print_failed_check(leader: &Leader, id: &str) {
     }
 }
 
-/// Returns the framework and the id of a service's failed task, if it can have output.
+/// Returns a service's failed task, if it can have output.
 async fn failed_task(
     leader: &Leader,
     id: &str,
     deployment: &Deployment,
-) -> anyhow::Result<Option<(String, String)>> {
+    retry_timeout: Duration,
+) -> anyhow::Result<Option<FailedTask>> {
     let service = match leader.call(routes::SERVICE.at(id)).await {
         // The rollback of a rename has removed the service.
         Err(error) if ServiceError::is_not_found(&error) => {
-            let query = Query { workloads: vec![id.to_owned()], tail: Some(1), ..Query::default() };
-            let mut page = leader.call(routes::LOGS.with(&query)).await?;
-            return Ok(page.entries.pop().map(|entry| (page.framework_id, entry.task)));
+            return FailedTask::last_of(leader, id, retry_timeout).await;
         }
         service => service?,
     };
+    // A deployment that repeats an unfinished definition takes over its instances, which keep their version.
+    let stable = service.versions.iter().find(|version| version.stable);
+    let inherited = service.summary.last_failure.as_ref().filter(|failure| {
+        failure.timestamp >= deployment.version
+            && stable.is_none_or(|stable| failure.version > stable.version)
+    });
     // A task that the master rejected has no sandbox.
-    let failure =
-        failure(&service.summary, deployment).filter(|failure| failure.state != "TASK_ERROR");
-    Ok(failure.map(|failure| (service.framework_id.unwrap_or_default(), failure.task_id.clone())))
+    let failure = failure(&service.summary, deployment).or(inherited);
+    Ok(failure.filter(|failure| failure.state != "TASK_ERROR").map(|failure| FailedTask {
+        framework: service.framework_id.clone().unwrap_or_default(),
+        id: failure.task_id.clone(),
+        host: failure.host.clone(),
+    }))
 }
 
-/// Prints the end of the output of a service's failed task. An error does not change the deployment's result.
-async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
+/// Prints the end of the output of a service's failed task, and returns whether it was read. An error does not change the
+/// deployment's result.
+async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) -> bool {
+    let has_ended = deployment.state != DeploymentState::Running;
+    let retry_timeout = if has_ended { OUTPUT_RETRY_TIMEOUT } else { Duration::ZERO };
     let print = async {
-        if let Some((framework, id)) = failed_task(leader, id, deployment).await? {
-            TaskOutput::print_end(leader, &framework, id, OUTPUT_LINES).await?;
+        match failed_task(leader, id, deployment, retry_timeout).await? {
+            Some(task) => TaskOutput::print_end(leader, task, OUTPUT_LINES, retry_timeout).await,
+            None => anyhow::Ok(false),
         }
-        anyhow::Ok(())
     };
-    let result = tokio::time::timeout(OUTPUT_TIMEOUT, print).await;
-    if let Err(error) = result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        say(&format!("cannot read the output of the failed task of {id}: {error:#}"));
-    }
+    let result = tokio::time::timeout(OUTPUT_TIMEOUT + retry_timeout, Box::pin(print)).await;
+    result.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {
+        say(&format!(
+            "cannot read the output of the failed task of {id}: {error:#}; try `mesolith service logs {id}`"
+        ));
+        false
+    })
 }
 
 fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
