@@ -1,14 +1,17 @@
 """The first process of the scenario's namespaces: python -m shop MESOLITH DIRECTORY proof|benchmark"""
 
+import contextlib
+import http.client
 import os
 import statistics
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from contained import private_hosts
-from daemons import wait
+from daemons import TIMEOUT, wait
 from web.clients import Load
 
 from shop import images
@@ -83,6 +86,16 @@ def timed(action: Callable[[], object]) -> float:
     return time.monotonic() - began
 
 
+def await_site(side: Side) -> None:
+    deadline = time.monotonic() + TIMEOUT
+    while True:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            if side.request("GET", "/health")[0] == 200:
+                return
+        assert time.monotonic() < deadline, "the site does not serve"
+        time.sleep(0.1)
+
+
 def measure(shop: Cluster, reference: Side) -> None:
     sides, results = {"Mesolith": shop, "Docker Compose": reference}, {}
     journal = shop.journal()
@@ -93,7 +106,10 @@ def measure(shop: Cluster, reference: Side) -> None:
         side.compose("down")
     for _ in range(ROUNDS):
         for name, side in sides.items():
-            seconds = timed(lambda side=side: side.compose("up", "--wait"))
+            with ThreadPoolExecutor(1) as pool:
+                served = pool.submit(timed, lambda side=side: await_site(side))
+                seconds = timed(lambda side=side: side.compose("up", "--wait"))
+            results.setdefault(f"{name}: until the site serves", []).append(served.result())
             results.setdefault(f"{name}: up --wait", []).append(seconds)
             results.setdefault(f"{name}: the same without the application's own start", []).append(seconds - side.own_start())
             side.compose("down")
