@@ -55,7 +55,7 @@ SAMPLES = [(shape, [Release(1), release]) for shape, release in [
     (Shape(), Release(2, name="app")),
     (Shape(), Release(2, "crashing", name="app")),
     (Shape(order="stop-first"), Release(2, "broken", name="app")),
-]] + [(Shape(), [Release(1, "crashing")])]
+]] + [(Shape(), [Release(1, "crashing")]), (Shape(), [Release(1), *2 * [Release(2, "hanging", deadline=5)]])]
 
 
 def as_new(release: Release) -> Release:
