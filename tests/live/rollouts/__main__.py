@@ -3,6 +3,7 @@
 import os
 import random
 import sys
+import time
 import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -37,10 +38,10 @@ def passes(sequence: Sequence) -> bool:
     try:
         project.play(releases)
     except Exception:  # noqa: BLE001 (one sequence must not end the others)
-        print(project.directory, project.shape, *releases, traceback.format_exc(limit=-2), sep="\n  ", flush=True)
+        print(f"{time.strftime('%T')} {project.directory}", project.shape, *releases, traceback.format_exc(limit=-2), sep="\n  ", flush=True)
         project.start("down", *DOWN).wait()
         return False
-    print(f"  {project.name} passes: {dict(project.counts)}", flush=True)
+    print(f"  {time.strftime('%T')} {project.name} passes: {dict(project.counts)}", flush=True)
     return True
 
 

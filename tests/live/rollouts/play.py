@@ -136,9 +136,13 @@ class Project:
     def check_alias(self) -> None:
         number, port = self.serving.number, self.serving.port
         words = ("exec", self.serving.name, "wget", "-qO-", f"release{number}:{port}")
-        # The failover of another sequence can interrupt the command.
-        poll("the old alias", lambda: self.start("exec", *words).wait(TIMEOUT_SECONDS) == 0, 30, pause=5)
-        assert f"release-{number}" in self.output("exec"), "the old alias leads elsewhere"
+
+        def has_run() -> bool:
+            return self.start("exec", *words).wait(TIMEOUT_SECONDS) == 0 or "mesolith: " not in self.output("exec")
+
+        # `exec` needs a leader, unlike the alias, whose first request must succeed.
+        poll("a leader for `exec`", has_run, pause=5)
+        assert f"release-{number}" in self.output("exec"), f"the old alias does not serve: {self.output('exec')}"
 
     def settle(self) -> None:
         def is_steady() -> bool:
@@ -157,7 +161,7 @@ class Project:
             assert self.latest()["state"] == ("succeeded" if release.is_good else "failed"), self.latest()
             return
         output = self.output(release.number)
-        assert status == (0 if release.is_good else 1), f"release {release.number} has the status {status}"
+        assert status == (0 if release.is_good else 1), f"release {release.number} has the status {status}: {output[-400:]}"
         expected = self.program.symptom if release.behavior == "broken" else f"starting release-{release.number}"
         if not release.is_good and expected not in output:
             self.without_log.append(release.number)
