@@ -10,6 +10,7 @@ use super::address::Address;
 use super::http::{self as wire, HttpError, HttpResponse};
 use super::source::MasterSource;
 use super::{forwarding, trust};
+use crate::say::say;
 
 /// Maximum number of redirects followed before the next master is tried.
 const REDIRECTS_MAX: usize = 5;
@@ -35,6 +36,7 @@ pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub struct Leader {
     sources: Vec<MasterSource>,
     retry_timeout: Option<Duration>,
+    election_timeout: Duration,
     /// Whether any master may serve reads.
     anywhere: bool,
 }
@@ -75,7 +77,7 @@ impl Leader {
 
     /// Finds the leader through the values of `--master`.
     pub fn new(sources: Vec<MasterSource>) -> Self {
-        Self { sources, retry_timeout: None, anywhere: false }
+        Self { sources, retry_timeout: None, election_timeout: ELECTION_TIMEOUT, anywhere: false }
     }
 
     /// Returns the masters to contact, reading ZooKeeper if necessary.
@@ -88,6 +90,11 @@ impl Leader {
     /// Retries for this long even while no master is reachable.
     pub(crate) fn with_retry_timeout(self, retry_timeout: Duration) -> Self {
         Self { retry_timeout: Some(retry_timeout), ..self }
+    }
+
+    /// Waits this long for reachable masters to elect a leader, and says so after the usual time.
+    pub(crate) fn with_election_timeout(self, election_timeout: Duration) -> Self {
+        Self { election_timeout, ..self }
     }
 
     /// Reads from the first reachable master, whose state may lag behind the leader's.
@@ -129,7 +136,9 @@ impl Leader {
         body: &[u8],
     ) -> Result<(Address, HttpResponse), LeaderError> {
         let headers = &[headers, if self.anywhere { &[ANYWHERE] } else { &[] }].concat();
-        let retry_timeout = self.retry_timeout.unwrap_or(ELECTION_TIMEOUT);
+        let retry_timeout = self.retry_timeout.unwrap_or(self.election_timeout);
+        let mut notice_at =
+            (self.election_timeout > ELECTION_TIMEOUT).then(|| Instant::now() + ELECTION_TIMEOUT);
         let mut deadline = None;
         // Set once a master may have executed the request without responding.
         let mut undecided = false;
@@ -172,6 +181,9 @@ impl Leader {
                     Some(error) if !elsewhere => LeaderError::Unreachable(error),
                     _ => LeaderError::NoLeader(retry_timeout, last),
                 });
+            }
+            if notice_at.take_if(|at| *at <= Instant::now()).is_some() {
+                say(&format!("no leading master responds; retrying for up to {retry_timeout:?}"));
             }
             sleep(RETRY_INTERVAL).await;
         }

@@ -98,13 +98,15 @@ enum Verb {
 impl Compose {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let (leader, project) = (&self.masters.leader(), &self.project);
+        // A pipeline should not fail because of a slow election.
+        let waiting = &leader.clone().with_election_timeout(releases::OUTAGE_TIMEOUT);
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Up(verb) => {
-                    Box::pin(verb.run(leader, project)).await.context("cannot deploy the project")
+                    Box::pin(verb.run(waiting, project)).await.context("cannot deploy the project")
                 }
                 Verb::Down(verb) => {
-                    verb.run(leader, project).await.context("cannot remove the project")
+                    verb.run(waiting, project).await.context("cannot remove the project")
                 }
                 Verb::Rm(verb) => {
                     verb.run(leader, project).await.context("cannot remove the services")
@@ -135,7 +137,9 @@ impl Compose {
                 Verb::Releases(verb) => {
                     verb.run(leader, project).await.context("cannot list the releases")
                 }
-                Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
+                Verb::Rollback(verb) => {
+                    verb.run(waiting, project).await.context("cannot roll back")
+                }
                 Verb::Restore(verb) => verb.run(leader, project).await,
                 Verb::Config(verb) => verb.run(project).context("cannot load the project"),
                 Verb::Pull(verb) => verb.run(leader, project).await,

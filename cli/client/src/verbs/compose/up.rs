@@ -144,7 +144,7 @@ impl Up {
         };
         let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
         let stack = Stack::prepare(leader, &project, target, policy).await?;
-        // The masters have responded, so a slow election must not make the command fail, least of all after its release.
+        // The masters have responded, so their restart must not make the command fail, least of all after its release.
         let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let stack = self.recreate.apply(stack, &self.services)?;
