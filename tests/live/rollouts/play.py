@@ -40,6 +40,9 @@ class Team:
     def __init__(self, hosts: Hosts) -> None:
         self.hosts, self.environment = hosts, start_team(hosts, are_masters=True)
         self.lock, self.failovers = threading.Lock(), []
+        # Agents read all tracked connections whenever an instance stops. The visitors' closed ones took half of a debug agent's CPU time.
+        for host in hosts:
+            host.run("sh", "-c", "echo 2 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait")
 
     def fail_over(self) -> None:
         """Kills the leader, which affects all running sequences, unless that has just happened or would cost the quorum."""
