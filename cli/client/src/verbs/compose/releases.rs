@@ -5,9 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use routes::types::{DeploymentState, ErrorCode, Release, ReleaseState, StartedRelease};
+use compose::Names;
+use routes::types::{
+    DefineRelease, DeploymentState, ErrorCode, JobChanges, Plan, Release, ReleaseState,
+    ServiceState, StartedRelease,
+};
 
-use super::project::ProjectFlags;
+use super::project::{Deployed, ProjectFlags};
+use super::stack::Stack;
 use crate::client::{Leader, ServiceError, TooOld};
 use crate::say::say;
 use crate::table::{self, JsonFlag, Row, or_dash};
@@ -72,6 +77,56 @@ pub(super) async fn are_supported(leader: &Leader, group: &str) -> anyhow::Resul
 
 async fn read(leader: &Leader, group: &str, number: u64) -> anyhow::Result<Option<Release>> {
     Ok(leader.call(routes::RELEASES.at(group).query("number", &number)).await?.releases.pop())
+}
+
+/// Validates a release, and returns what it would do.
+pub(super) async fn validate(
+    leader: &Leader,
+    stack: &Stack,
+    names: &Names,
+    request: &mut DefineRelease,
+) -> anyhow::Result<(Plan, JobChanges)> {
+    loop {
+        let result = Box::pin(stack.validate_release(leader, request)).await;
+        match result {
+            Ok(plan) => return Ok(plan),
+            Err(error) => Box::pin(skip_removed(leader, names, request, error)).await?,
+        }
+    }
+}
+
+/// Hands a release to the leader.
+pub(super) async fn start(
+    leader: &Leader,
+    stack: &Stack,
+    names: &Names,
+    request: &mut DefineRelease,
+) -> anyhow::Result<StartedRelease> {
+    loop {
+        let result = leader.call(stack.release(&stack.workloads, request)).await;
+        match result {
+            Ok(started) => return Ok(started),
+            Err(error) => Box::pin(skip_removed(leader, names, request, error)).await?,
+        }
+    }
+}
+
+/// Drops the orphans from a rejected request that an earlier release has removed meanwhile. Without any, returns `error`.
+async fn skip_removed(
+    leader: &Leader,
+    names: &Names,
+    request: &mut DefineRelease,
+    error: anyhow::Error,
+) -> anyhow::Result<()> {
+    let count = request.remove.len() + request.remove_jobs.len();
+    if count == 0 || !ServiceError::is_not_found(&error) {
+        return Err(error);
+    }
+    let Deployed { mut services, jobs, .. } = Deployed::read(leader, names.clone(), None).await?;
+    services.retain(|service| service.state != ServiceState::Removing);
+    request.remove.retain(|id| services.iter().any(|service| service.id == *id));
+    request.remove_jobs.retain(|name| jobs.iter().any(|job| job.name == *name));
+    if request.remove.len() + request.remove_jobs.len() < count { Ok(()) } else { Err(error) }
 }
 
 /// Fails if a release waits for promotion, or something has replaced its definitions.

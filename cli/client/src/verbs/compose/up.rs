@@ -162,7 +162,7 @@ impl Up {
             ..DefineRelease::default()
         };
         let (plan, changes) = if is_release {
-            stack.validate_release(leader, &request).await?
+            releases::validate(leader, &stack, &deployed.names, &mut request).await?
         } else {
             stack.validate(leader, &request.remove).await?
         };
@@ -182,7 +182,7 @@ impl Up {
         let code = if is_release {
             request.source = encode(&project.source);
             // From here on, the leader needs nothing of this client.
-            let started = leader.call(stack.release(&stack.workloads, &request)).await?;
+            let started = releases::start(leader, &stack, &deployed.names, &mut request).await?;
             if !started.is_new && started.deployment_id.is_none() {
                 say("no changes");
                 warn_of_missing_instances(&deployed);
