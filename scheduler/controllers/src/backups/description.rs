@@ -6,7 +6,6 @@ use platform_state::backups::{Backup, Command, Content, Details, Listing, Volume
 use scheduler_core::State;
 use scheduler_core::model::Path;
 use scheduler_core::model::releases::History;
-use statemachine::Time;
 
 use super::context::Context;
 use super::orders::{Description, Snapshot};
@@ -64,8 +63,14 @@ impl Description {
     }
 
     /// Returns the command that records its snapshot.
-    pub(super) fn success(&self, snapshot: Snapshot, now: Time) -> Command {
-        let backup = self.backup(snapshot);
-        Command::RecordBackup { backup: Arc::new(Backup { at: backup.at.min(now), ..backup }) }
+    pub(super) fn success(&self, snapshot: Snapshot, context: &Context<'_, '_>) -> Command {
+        // A scheduled backup also satisfies the requests that precede its instant, such as that of a release.
+        let is_requested = context.state.requests.iter().any(|(path, at)| {
+            *at >= self.at && self.volumes.iter().any(|volume| volume.is_under(path))
+        });
+        let mut backup = self.backup(snapshot);
+        backup.at = backup.at.min(context.now);
+        backup.details.is_scheduled &= !is_requested;
+        Command::RecordBackup { backup: Arc::new(backup) }
     }
 }

@@ -151,6 +151,21 @@ fn a_snapshot_is_deleted_after_its_expiry_and_the_next_leader_retries() {
     assert!(site.state().expired.is_empty() && site.state().failures.is_empty());
 }
 
+#[test]
+fn a_scheduled_backup_that_satisfies_a_request_is_retained_like_a_requested_one() {
+    let mut site = Site::at_level(FeatureLevel::LATEST);
+    site.rig.pass_ms(1);
+    let name = site.agent_order().expect("a scheduled backup");
+    site.rig.pass_ms(10);
+    site.rig.request(Command::RequestBackup { path: "".into() });
+    site.rig.pass_ms(10);
+    let snapshot = Snapshot { delay_ms: 15, ..site.snapshot() };
+    site.statuses = [(name, AgentStatus::Done(Some(snapshot)))].into();
+    site.settle();
+    let backup = site.state().catalog.values().next().expect("a backup");
+    assert!(!backup.volumes().is_empty() && !backup.details.is_scheduled);
+}
+
 /// Returns the command that restores the first of some backups.
 fn restore<'a>(mut all: impl Iterator<Item = &'a Arc<backups::Backup>>) -> Command {
     let backup = all.next().expect("a backup");

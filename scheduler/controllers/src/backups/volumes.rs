@@ -201,7 +201,8 @@ impl Attempt {
                 return true;
             }
             Some(AgentStatus::Done(Some(snapshot))) => {
-                context.record([self.description.success(snapshot, context.now)]);
+                let command = self.description.success(snapshot, context);
+                context.record([command]);
             }
             Some(AgentStatus::Failed(cause)) => fail(context, &self.volumes, self.at, &cause),
             None | Some(AgentStatus::Done(None)) => {
