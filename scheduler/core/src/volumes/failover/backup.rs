@@ -3,7 +3,7 @@
 use platform_state::backups::{Backup, Phase, Source};
 use statemachine::Time;
 
-use crate::model::State;
+use crate::model::{State, Workload};
 use crate::volumes::units::{Part, Unit};
 
 /// Returns the newest backup that shows one instant of all parts, unless a restore has replaced their content since.
@@ -30,6 +30,15 @@ pub(super) fn latest<'a>(state: &'a State, parts: &[&Part]) -> Option<&'a Backup
     (!is_replaced).then_some(&**backup)
 }
 
+/// Returns when the current release of a unit's services has ended. Its steps may have migrated the data.
+fn released_at(state: &State, unit: &Unit) -> Option<Time> {
+    let projects = unit.users.keys().filter_map(|user| match user {
+        Workload::Service(id) => state.projects.get(&id.parent()?),
+        Workload::Job(_) => None,
+    });
+    projects.filter_map(|history| history.current()?.ended_at).max()
+}
+
 /// Returns when a unit that can fail over needs its next backup.
 pub fn next_backup(state: &State, unit: &Unit) -> Option<Time> {
     let settings = unit.users.values().filter_map(|spec| spec.lifecycle.failover);
@@ -42,7 +51,10 @@ pub fn next_backup(state: &State, unit: &Unit) -> Option<Time> {
     unit.parts.iter().all(|part| part.agent == Some(agent)).then_some(())?;
     let volumes = parts.iter().flat_map(|part| part.volumes());
     let failed = volumes.filter_map(|volume| Some(backups.failures.get(&*volume.key())?.at)).max();
-    let scheduled = latest(state, &parts).map_or(Time(0), |backup| backup.at.after_ms(interval_ms));
+    let scheduled = latest(state, &parts).map_or(Time(0), |backup| {
+        let next = backup.at.after_ms(interval_ms);
+        released_at(state, unit).filter(|at| *at > backup.at).map_or(next, |at| at.min(next))
+    });
     let retry = failed.map_or(Time(0), |at| at.after_ms(interval_ms / 2));
     (!parts.is_empty()).then_some(scheduled.max(retry))
 }
