@@ -2,7 +2,7 @@
 
 use platform_state::backups;
 use platform_state::conditions::Code;
-use platform_state::failover::Phase;
+use platform_state::failover::{Failover, Phase};
 use scheduler_core::volumes::failover::{Protected, describe, is_requested, protected, readiness};
 use scheduler_core::volumes::units::units;
 use scheduler_core::{State, View};
@@ -13,8 +13,11 @@ use super::findings::Findings;
 const NOTICE_MS: u64 = 86_400_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
-    for failover in state.platform.failover.failovers.values() {
+    for (number, failover) in &state.platform.failover.failovers {
         let Some(at) = failover.completed_at else { continue };
+        if is_undone(state, *number, failover) {
+            continue;
+        }
         let exists = |id: &&str| id.parse().is_ok_and(|id| state.service(&id).is_some());
         for id in failover.services.iter().map(|id| &**id).filter(exists) {
             if !findings.has_passed(at.after_ms(NOTICE_MS), view.now) {
@@ -42,6 +45,15 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
             findings.add(Code::FAILOVER_BLOCKED.of(id, cause).owned_by(id));
         }
     }
+}
+
+/// Returns whether the copy that the failover with this number has left behind is back in the place of its volumes.
+fn is_undone(state: &State, number: u64, failover: &Failover) -> bool {
+    state.platform.backups.transfers.range(number..).any(|(_, later)| {
+        matches!(later.source, backups::Source::Kept { at } if at >= failover.stopped_at)
+            && later.phase == backups::Phase::Done(failover.former)
+            && failover.reservations.iter().any(|labels| later.includes(labels))
+    })
 }
 
 /// Returns what a unit that is ready to fail over still waits for.
