@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use task_tools::archive::{Destination, Source};
 
-use super::restore::Choice;
+use super::restore::{Choice, full_name};
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::details::time_ms;
@@ -38,7 +38,8 @@ pub(in crate::verbs) struct Extract {
 impl Extract {
     pub(super) async fn run(&self, leader: &Leader) -> anyhow::Result<()> {
         ensure!(!self.destination.is_empty(), "the destination is empty");
-        let mut archive = download(leader, (&self.volume, &self.source), &self.choice).await?;
+        let volume = full_name(self.volume.clone());
+        let mut archive = download(leader, (&volume, &self.source), &self.choice).await?;
         if self.destination == "-" {
             return Ok(io::copy(&mut archive, &mut io::stdout()).map(drop)?);
         }

@@ -70,7 +70,8 @@ impl RestoreFlags {
     /// Restores the volume with a name.
     pub(super) async fn run_for_volume(&self, leader: &Leader, name: String) -> anyhow::Result<()> {
         anyhow::ensure!(!self.undo, "to undo its restore, use `mesolith backup restore-copy`");
-        self.restore(leader, Selection { volume: Some(name), ..self.choice.select(None) }).await
+        let volume = Some(full_name(name));
+        self.restore(leader, Selection { volume, ..self.choice.select(None) }).await
     }
 
     async fn restore(&self, leader: &Leader, selection: Selection) -> anyhow::Result<()> {
@@ -106,4 +107,9 @@ pub fn announce(started: &Started) {
         ));
     }
     started.skipped.iter().for_each(|it| say(&format!("warning: {it}, so it is not restored")));
+}
+
+/// Adds the leading slash that paths may omit. The name of a framework's volume has a colon instead.
+pub(super) fn full_name(volume: String) -> String {
+    if volume.starts_with('/') || volume.contains(':') { volume } else { format!("/{volume}") }
 }
