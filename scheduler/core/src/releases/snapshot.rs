@@ -53,7 +53,9 @@ fn volumes(state: &State, view: View<'_>, project: &Path) -> Result<Vec<Volume>,
         }
     }
     if found.is_empty() && has_excluded {
-        Err(failure("its volumes have opted out of backups"))
+        Err(failure(
+            "its data is in host paths, or has opted out of backups; see `mesolith backup status`",
+        ))
     } else {
         Ok(found)
     }
