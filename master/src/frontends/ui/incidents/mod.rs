@@ -88,17 +88,25 @@ async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report) 
     usage::discover(master, parts, report).await;
     report.incidents.sort_by_key(|it| it.last);
     let mut related = vec![Vec::new(); report.incidents.len()];
+    let mut outages = vec![Vec::<Incident>::new(); report.incidents.len()];
     let mut reads = Vec::new();
-    for (incident, throttled) in report.incidents.iter_mut().zip(&mut related).rev() {
+    let all = report.incidents.iter_mut().zip(&mut related).zip(&mut outages);
+    for ((incident, throttled), earlier) in all.rev() {
         let read = async move {
+            *earlier = usage::split_outages(master, parts, incident).await.unwrap_or_default();
             complete(master, parts, incident).await;
             *throttled = throttling::find(master, parts, incident).await.unwrap_or_default();
+            for outage in earlier {
+                complete(master, parts, outage).await;
+                throttled.extend(throttling::find(master, parts, outage).await.unwrap_or_default());
+            }
         };
         reads.push(read.boxed());
     }
     if !read_all(reads).await {
         report.warnings.push(LATE.into());
     }
+    report.incidents.extend(outages.into_iter().flatten());
     for incident in related.into_iter().flatten() {
         let overlaps = |known: &Incident| {
             known.name == incident.name

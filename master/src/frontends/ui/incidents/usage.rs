@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use query::incidents::{Incident, LIMIT_DEFAULT, Report, time_text};
-use task_samples::api::{Grouping, Query, Sample, Usage, is_failing};
+use task_samples::api::{
+    FAILING_ERRORS_MIN, Grouping, POINTS_MAX, Query, Sample, Usage, is_failing,
+};
 use task_usage::names::short_name;
 
 use crate::frontends::http::caller;
@@ -18,6 +20,10 @@ const RETENTION_MS: u64 = 7 * 86_400_000;
 const STEPS: u64 = 144;
 /// Failing requests after a longer pause are another incident.
 const PAUSE_MS_MAX: u64 = 600_000;
+/// Requests that succeed for this long separate two outages, which can have different causes.
+const RECOVERY_MS: u64 = 30_000;
+/// The number of outages that one incident is divided into. The first takes all earlier ones.
+const OUTAGES_MAX: usize = 4;
 /// Disks are measured once a minute, so the sample with the cause can follow the fault.
 const DISK_MARGIN_MS: u64 = 150_000;
 /// Coarser samples cannot show that growth was sudden.
@@ -67,18 +73,13 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
         };
         let failing: Vec<_> = series.samples.iter().filter(|it| it.errors > 0).collect();
         for run in failing.chunk_by(is_near) {
-            let (errors, requests): (u64, u64) =
-                (run.iter().map(|it| it.errors).sum(), run.iter().map(|it| it.requests).sum());
+            let (errors, requests) = totals(run);
             // The threshold is for one minute, and a longer step must not dilute a short outage.
             let minutes = (usage.step_ms / 60_000).max(1);
             if is_failing(requests, errors)
                 || run.iter().any(|it| is_failing(it.requests / minutes, it.errors))
             {
-                found.push(Incident {
-                    kind: "requests".into(),
-                    summary: format!("failed {errors} of {requests} requests"),
-                    ..during(run)
-                });
+                found.push(failed_requests(run, during(run)));
             }
         }
         let is_new = |it: &&Sample| !has_oom_kill(report, &series.workload, it.time, usage.step_ms);
@@ -103,6 +104,71 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
     report.incidents.extend(found.into_iter().take(LIMIT_DEFAULT));
     warn_of_missing_hosts(&usage, report);
     report.connections = usage.connections;
+}
+
+/// Returns the numbers of errors and of requests.
+fn totals(run: &[&Sample]) -> (u64, u64) {
+    (run.iter().map(|it| it.errors).sum(), run.iter().map(|it| it.requests).sum())
+}
+
+fn failed_requests(run: &[&Sample], period: Incident) -> Incident {
+    let (errors, requests) = totals(run);
+    let summary = format!("failed {errors} of {requests} requests");
+    Incident { kind: "requests".into(), summary, ..period }
+}
+
+/// Limits an incident of failing requests to its latest outage, and returns the earlier ones. The steps of a whole period hide
+/// the recoveries between them, so the cause of the first would be blamed for all.
+pub(super) async fn split_outages(
+    master: &Arc<Master>,
+    parts: &Parts,
+    incident: &mut Incident,
+) -> Option<Vec<Incident>> {
+    if incident.kind != "requests" {
+        return None;
+    }
+    let (name, since, until) = (incident.name.clone(), incident.first, incident.last);
+    let query = Query {
+        name,
+        since,
+        until,
+        points: POINTS_MAX,
+        by: Grouping::Workload,
+        ..Query::default()
+    };
+    let usage = read(master, parts, &query).await.filter(|it| !it.truncated)?;
+    let series = usage.series.iter().find(|it| it.workload == incident.name)?;
+    let mut found = Vec::new();
+    for run in outages(&series.samples, usage.step_ms) {
+        let last = until.min(run.last()?.time + usage.step_ms);
+        let period = Incident::of_workload(&incident.name, run.first()?.time.max(since));
+        found.push(failed_requests(&run, Incident { last, ..period }));
+    }
+    *incident = found.pop()?;
+    Some(found)
+}
+
+/// Returns the samples with errors of each outage, oldest first.
+fn outages(samples: &[Sample], step_ms: u64) -> Vec<Vec<&Sample>> {
+    let (mut runs, mut successes) = (Vec::<Vec<&Sample>>::new(), 0);
+    for sample in samples {
+        if sample.errors == 0 {
+            successes += sample.requests;
+            continue;
+        }
+        let previous = runs.last().and_then(|run| run.last());
+        let has_recovered = successes >= FAILING_ERRORS_MIN
+            && previous.is_some_and(|it| it.time + step_ms + RECOVERY_MS <= sample.time);
+        match runs.last_mut() {
+            Some(run) if !has_recovered => run.push(sample),
+            _ => runs.push(vec![sample]),
+        }
+        successes = 0;
+    }
+    runs.retain(|run| totals(run).0 >= FAILING_ERRORS_MIN);
+    let latest = runs.split_off(runs.len().saturating_sub(OUTAGES_MAX - 1));
+    let earlier = (!runs.is_empty()).then(|| runs.concat());
+    earlier.into_iter().chain(latest).collect()
 }
 
 /// Returns whether the journal has an OOM kill of a workload during the step that begins at `time`, or next to it.
@@ -249,6 +315,29 @@ pub(super) async fn add_disk(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn successful_requests_separate_outages() {
+        // Each letter is a sample: all requests fail, one fails, all succeed, or there are none.
+        let starts = |course: &str| -> Vec<u64> {
+            let sample = |(letter, at): (char, u64)| {
+                let (requests, errors) = match letter {
+                    'F' => (10, 10),
+                    'f' => (10, 1),
+                    '.' => (10, 0),
+                    _ => (0, 0),
+                };
+                Sample { time: at * INTERVAL_MS, requests, errors, ..Sample::default() }
+            };
+            let samples: Vec<_> = course.chars().zip(0..).map(sample).collect();
+            outages(&samples, INTERVAL_MS).iter().map(|run| run[0].time / INTERVAL_MS).collect()
+        };
+        assert_eq!(starts("FF...FF"), [0, 5]);
+        assert_eq!(starts("FF..FF"), [0]);
+        assert_eq!(starts("FF____FF"), [0]);
+        assert_eq!(starts("f...FF...f"), [4]);
+        assert_eq!(starts("F...F...F...F...F"), [0, 8, 12, 16]);
+    }
 
     #[test]
     fn a_leak_differs_from_a_spike() {
