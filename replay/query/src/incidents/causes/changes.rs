@@ -162,8 +162,9 @@ fn end_of(search: &Search<'_>, at: u64, event: &Event) -> Option<(u64, bool)> {
     let state = &search.newest.scheduler;
     match event {
         Event::ServiceDefined { deployment, .. } => {
-            let ended = state.finished.iter().rfind(|ended| ended.id == *deployment)?;
-            let (end, outcome) = ended.outcome.as_ref()?;
+            // A pruned deployment has ended at an unknown time, so only an immediate failure is evidence.
+            let Some(known) = state.deployment(*deployment) else { return Some((at, false)) };
+            let (end, outcome) = known.outcome.as_ref()?;
             Some((end.0, *outcome == Outcome::Succeeded))
         }
         Event::JobDefined { job, .. } => {
