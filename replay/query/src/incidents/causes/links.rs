@@ -146,8 +146,19 @@ fn is_near_fault(episode: &Episode, workloads: &Workloads, host: &Episode) -> bo
                 || needs_others && needed.iter().any(|own| *own == host.name())
         }
         Class::Network => {
-            let mut used = needed.iter().copied().chain(&workload.hosts);
-            needs_others && used.any(|own| own == host.name() || fault.peers().contains(own))
+            let is_needed = |name: &str| needed.iter().any(|own| *own == name);
+            let is_used = |name: &str| is_needed(name) || workload.hosts.contains(name);
+            // An instance's own response has reached the proxy, whose host is unknown.
+            let is_of_proxy = lead.class == Class::Requests && lead.incident.cause.is_some();
+            let crosses = |from: &str, to: &str| {
+                is_used(from) && is_needed(to) || is_of_proxy && workload.hosts.contains(to)
+            };
+            let is_crossed = |peer: &str| crosses(host.name(), peer) || crosses(peer, host.name());
+            needs_others
+                && match fault.peers() {
+                    [] => is_used(host.name()),
+                    peers => peers.iter().map(String::as_str).any(is_crossed),
+                }
         }
         _ => false,
     };

@@ -125,6 +125,15 @@ fn broken_links_lead_to_the_host_that_they_share() {
 }
 
 #[test]
+fn a_broken_link_explains_only_the_traffic_that_crosses_it() {
+    let link = |peer: &str| vec![related(condition("host2", "link-failing", 925, &[peer]))];
+    check(&explain(vec![requests(920, 919)], link("host1")), (WEB, "requests", None));
+    check(&explain(vec![requests(920, 919)], link("host3")), (WEB, "requests", None));
+    let unanswered = Incident { cause: Some("cannot connect".into()), ..requests(920, 919) };
+    check(&explain(vec![unanswered], link("host1")), ("host2", "link-failing", None));
+}
+
+#[test]
 fn a_drain_during_an_outage_is_a_later_cause_of_its_own() {
     let drain = action("host1", "drained", 950, "eve");
     let clues = Clues { trigger: Some(Box::new(drain.clone())), ..Clues::default() };
