@@ -100,6 +100,12 @@ impl Changes {
         found
     }
 
+    /// Lists what clients have run or accessed.
+    pub(super) fn accesses(&self) -> Vec<Incident> {
+        let actions = self.0.iter().map(|(action, _)| action);
+        actions.filter(|action| action.kind == "access").cloned().collect()
+    }
+
     /// Lists the updates and restarts. Automatic rollbacks and starts return to what has worked, and do not count.
     pub(super) fn updates(&self, search: &Search<'_>, has_values: bool) -> Vec<Update> {
         let (mut found, mut before) = (Vec::new(), None::<&Event>);

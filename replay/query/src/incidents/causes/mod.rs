@@ -20,9 +20,13 @@ use self::changes::Update;
 use self::episode::Episode;
 use self::links::{Cause, Links};
 use self::surroundings::Workloads;
-use self::symptom::{Class, GAP_MS, Source, Symptom};
+use self::symptom::{Class, GAP_MS, SKEW_MS, Source, Symptom};
 use super::search::{Found, Search};
 use super::trace::{attribute, sentence};
+
+/// An unexplained failure lists this many accesses, from this long before it.
+const ACCESSES_MAX: usize = 3;
+const ACCESS_AGE_MS_MAX: u64 = 60_000;
 
 /// Sets the report's causes, and names them in its incidents. `has_values` allows the contents of definitions.
 pub(super) fn add(search: &mut Search<'_>, report: &mut Report, has_values: bool) -> Found<()> {
@@ -70,6 +74,7 @@ fn conclude(report: &mut Report, symptoms: Vec<Symptom>, workloads: &Workloads) 
         }
         if matches!(cause, Cause::Own) && first.lead().class.is_indirect() {
             add_dependencies(&mut head, first, &episodes, workloads);
+            add_accesses(&mut head, first, workloads);
         }
         let later = members.iter().filter(|at| **at != root).flat_map(|at| &episodes[*at].symptoms);
         let mut consequences: Vec<&Symptom> = first.others().chain(later).collect();
@@ -158,4 +163,16 @@ fn add_dependencies(head: &mut Incident, own: &Episode, episodes: &[Episode], al
     };
     let lines: Vec<String> = head.clues.dependencies.iter().map(describe).collect();
     head.add("needs", lines);
+}
+
+/// Lists the latest accesses to a failing workload and to its dependencies. Their effects are unknown, so none is blamed.
+fn add_accesses(head: &mut Incident, own: &Episode, all: &Workloads) {
+    let Some(workload) = all.get(own.name()) else { return };
+    let period = own.start.saturating_sub(ACCESS_AGE_MS_MAX)..=own.start.saturating_add(SKEW_MS);
+    let used = workload.dependencies.iter().filter_map(|name| all.get(name)).chain([workload]);
+    let mut found: Vec<&Incident> = used.flat_map(|other| &other.accesses).collect();
+    found.retain(|access| period.contains(&access.first));
+    found.sort_by_key(|access| access.first);
+    let omitted = found.len().saturating_sub(ACCESSES_MAX);
+    head.add("access", found.into_iter().skip(omitted).map(sentence));
 }

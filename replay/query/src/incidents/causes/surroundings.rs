@@ -37,6 +37,8 @@ pub(super) struct Workload {
     pub(super) hosts: BTreeSet<String>,
     /// Oldest first.
     pub(super) updates: Vec<Update>,
+    /// The commands that clients have run in it or in its copies, and their other access. Oldest first.
+    pub(super) accesses: Vec<Incident>,
 }
 
 pub(super) type Workloads = BTreeMap<String, Workload>;
@@ -81,6 +83,7 @@ pub(super) fn collect(
         let hosts = hosts(search, &name, symptoms)?;
         if let Some(workload) = workloads.get_mut(&name) {
             (workload.hosts, workload.updates) = (hosts, changes.updates(search, has_values));
+            workload.accesses = changes.accesses();
         }
     }
     add_conditions(search, &workloads, (since, report.until), symptoms);

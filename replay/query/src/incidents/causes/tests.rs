@@ -54,7 +54,8 @@ fn explain(incidents: Vec<Incident>, others: Vec<Symptom>) -> Report {
     };
     let on = |host: &str| Workload { hosts: [host.to_owned()].into(), ..Workload::default() };
     let web = Workload { dependencies: vec![DB.into()], updates: vec![update], ..on("host1") };
-    let workloads = Workloads::from([(WEB.into(), web), (DB.into(), on("host3"))]);
+    let db = Workload { accesses: vec![action(DB, "access", 919, "joe")], ..on("host3") };
+    let workloads = Workloads::from([(WEB.into(), web), (DB.into(), db)]);
     let mut report = Report { until: NOW * 1000, incidents, ..Report::default() };
     let mut symptoms = symptoms_of(&report);
     symptoms.extend(others);
@@ -131,6 +132,15 @@ fn a_broken_link_explains_only_the_traffic_that_crosses_it() {
     check(&explain(vec![requests(920, 919)], link("host3")), (WEB, "requests", None));
     let unanswered = Incident { cause: Some("cannot connect".into()), ..requests(920, 919) };
     check(&explain(vec![unanswered], link("host1")), ("host2", "link-failing", None));
+}
+
+#[test]
+fn an_access_just_before_an_unexplained_failure_is_listed_without_blame() {
+    for (first, is_listed) in [(900, false), (920, true), (990, false)] {
+        let report = explain(vec![requests(first, first - 1)], Vec::new());
+        check(&report, (WEB, "requests", None));
+        assert_eq!(report.to_string().contains("/shop/db access by joe"), is_listed, "{report}");
+    }
 }
 
 #[test]
