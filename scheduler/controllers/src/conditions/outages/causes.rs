@@ -25,6 +25,8 @@ const DEPTH_MAX: usize = 16;
 const FRESH_ERRORS: u64 = 5;
 /// A dependency with one of these causes the problems of its dependants.
 const BREAKING: [Code; 3] = [Code::SERVICE_DOWN, Code::SERVICE_CRASHING, Code::REQUESTS_FAILING];
+/// A full or broken disk raises several of these on its host.
+const OF_STORAGE: [Code; 3] = [Code::AGENT_UNHEALTHY, Code::DISK_LOW, Code::DATA_PATH_FAILING];
 
 /// What has caused a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,6 +162,8 @@ impl<'a> Causes<'a> {
                         trace.origin = self.of_hosts(peers);
                     }
                     trace.group = Some("links".into());
+                } else if OF_STORAGE.contains(&rule.code) {
+                    trace.group = Some(subject("storage", &problem.object));
                 }
             }
             "master" => trace.origin = self.of_hosts(self.host_of_master(&problem.object)),
@@ -204,7 +208,9 @@ impl<'a> Causes<'a> {
         let service = self.state.services.get(id)?;
         let (own, application) = (self.standing(service), id.parent().filter(|it| !it.is_root()));
         trace.origin = if own.origin == Origin::Own { self.upstream(service) } else { own.origin };
-        let agents = service.instances.values().map(|instance| instance.agent);
+        // An evicted service has no instance left on the host that has caused that.
+        let failed = service.last_failure.as_ref().filter(|_| own.has_failed).map(|it| it.agent);
+        let agents = service.instances.values().map(|instance| instance.agent).chain(failed);
         trace.hosts = agents.filter_map(|agent| self.host_of(agent)).cloned().collect();
         trace.group = application.as_ref().map(|it| it.as_str().into());
         if trace.rule.code == Code::REQUESTS_FAILING {

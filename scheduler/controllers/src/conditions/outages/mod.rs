@@ -57,7 +57,7 @@ struct Suspect<'a> {
     member: Member,
     /// The absent host that has caused it.
     absent_host: Option<Arc<str>>,
-    /// The hosts of its service's instances.
+    /// The hosts of its service's instances, and of a failed one that is not replaced yet.
     hosts: Vec<Arc<str>>,
     start: Time,
     /// Whether its condition is open.

@@ -169,6 +169,17 @@ fn a_host_with_an_outage_is_reported_again_when_it_dies() {
 }
 
 #[test]
+fn a_full_disk_is_one_outage() {
+    let mut site = Site::new(&["shop/web"]);
+    site.reports.add(Code::AGENT_UNHEALTHY.of("node-0", "no inodes"));
+    site.run(4);
+    site.reports.add(Code::DISK_LOW.of("node-0", "almost full"));
+    site.crash("shop/web");
+    site.wait(40);
+    assert_eq!(site.sent("ops"), ["Host node-0 cannot run tasks. Affected: /shop/web."]);
+}
+
+#[test]
 fn a_service_that_crashes_every_35_seconds_is_one_outage() {
     let mut site = Site::new(&["shop/web"]);
     for count in 1..=20 {
