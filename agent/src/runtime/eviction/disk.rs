@@ -58,6 +58,15 @@ fn space(directory: &Path) -> Option<(u64, u64)> {
     ))
 }
 
+/// Returns whether [`space`] is limited by the free inodes, so that its amounts differ from those of `df`.
+fn lacks_inodes(directory: &Path) -> bool {
+    statvfs(directory).is_ok_and(|disk| {
+        let free = disk.blocks_available().saturating_mul(disk.fragment_size());
+        disk.files_available() < disk.files() / RESERVE_DIVISOR
+            && space(directory).is_some_and(|(_, usable)| usable < free / 2)
+    })
+}
+
 fn is_new(directory: &Path) -> bool {
     let created = directory.metadata().and_then(|it| it.created());
     created.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < GROWTH_PERIOD))
@@ -183,11 +192,17 @@ impl DiskMonitor {
         } else {
             "tasks and volumes"
         };
-        let cause = format!(
-            "less than {}MB of the work directory's disk is free, and {owner} use most of it; eviction begins below {}MB",
-            2 * self.reserve_mb,
-            self.reserve_mb
-        );
+        let cause = if lacks_inodes(&self.inventory.work_dir) {
+            format!(
+                "the work directory's disk is almost out of inodes, and {owner} use most of them"
+            )
+        } else {
+            format!(
+                "less than {}MB of the work directory's disk is free, and {owner} use most of it; eviction begins below {}MB",
+                2 * self.reserve_mb,
+                self.reserve_mb
+            )
+        };
         self.workloads.feed.report(|all| &mut all.disk_shortage, &cause);
     }
 
@@ -303,6 +318,16 @@ impl DiskMonitor {
         }
     }
 
+    /// Returns the end of the cause of an eviction for the host's shortage.
+    fn circumstances(&self) -> String {
+        let describe = |used| format!(", while files outside tasks and volumes used {used}MB");
+        let mut text = self.outside_mb.map(describe).unwrap_or_default();
+        if lacks_inodes(&self.inventory.work_dir) {
+            text.push_str(" (the disk lacks inodes, so each file counts as its share of the size)");
+        }
+        text
+    }
+
     /// Stops one user of the disk. For a volume or a host path, that evicts its writers among `neighbors`.
     fn stop<'a>(
         &self,
@@ -312,10 +337,7 @@ impl DiskMonitor {
         relief: &mut Relief<'a>,
     ) {
         let limit_mb = victim.reserved_mb;
-        let outside = self.outside_mb.filter(|_| shortage == HOST_SHORTAGE);
-        let outside = outside
-            .map(|used| format!(", while files outside tasks and volumes used {used}MB"))
-            .unwrap_or_default();
+        let outside = if shortage == HOST_SHORTAGE { self.circumstances() } else { String::new() };
         let amounts = format!("used {}MB with {limit_mb}MB reserved{outside}", victim.bytes >> 20);
         relief.is_needed = true;
         match &victim.kind {
