@@ -38,6 +38,7 @@ const HANDLERS: &[&str] = &[
     "/state-summary",
     "/tasks",
     "/ui",
+    "/volumes/lease",
     "/weights",
 ];
 /// Handlers whose requests are so frequent that they are logged at debug level.
@@ -50,6 +51,7 @@ const FREQUENT: &[&str] = &[
     "/metrics",
     "/ready",
     "/ui",
+    "/volumes/lease",
 ];
 /// Further requests in the same second are logged at debug level.
 const LINES_PER_SECOND: u32 = 100;
