@@ -64,6 +64,7 @@ pub struct Status {
     absent: Option<(AgentId, bool)>,
     /// Set if only its anonymous volumes keep that instance there.
     absent_replica: Option<DataHold>,
+    failover: Option<crate::template::Failover>,
 }
 
 /// The kind of a [`Status::reason`].
@@ -90,6 +91,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
             .filter(|it| it.may_have_data() && !service.current.spec.template.has_group_volumes())
             .and_then(|it| Some(DataHold::Replica { number: it.replica?.number, agent: it.agent })),
         absent: absent.map(|it| (it.agent, stays)),
+        failover: service.current.spec.lifecycle.failover,
         probe: (plan.healthy < plan.desired).then(|| failing_probe(state, view, service)).flatten(),
         desired: plan.desired,
         serving: service
@@ -151,7 +153,9 @@ impl Status {
         let Some(hold) = self.hold else {
             if let Some((id, stays)) = self.absent.filter(|_| self.serving < self.desired) {
                 let host = hostname(view, id);
-                let outlook = if stays {
+                let outlook = if self.failover.is_some() {
+                    "it fails over once its lease has expired, unless that is blocked"
+                } else if stays {
                     "its instance cannot move, and waits for it"
                 } else {
                     "its instances are replaced unless it returns"
