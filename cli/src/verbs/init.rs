@@ -13,6 +13,7 @@ use pki::api::NewToken;
 use pki::{Authority, Role};
 
 use super::init_restore::{self, RecoveryFlags};
+use super::init_unused::LateSnapshots;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::{login, start};
@@ -64,13 +65,14 @@ impl Init {
         block_on(async {
             let began = pki::now();
             let host = self.prepare(mode).await.context("cannot create a cluster")?;
+            let late = LateSnapshots::read(&host);
             start::run(&host, (mode, start::Occasion::Repetition), async || {
                 announce(host.clone()).await?;
                 if self.recovery.repository.is_none() {
                     return Ok(());
                 }
                 let restored = login::as_administrator(&host, async |leader| {
-                    init_restore::follow(leader, began.0).await
+                    init_restore::follow(leader, began.0, &late).await
                 })
                 .await;
                 match restored

@@ -18,6 +18,7 @@ use journal::BackupScope;
 use keyring::Keyring;
 use pki::Authority;
 
+use super::init_unused::LateSnapshots;
 use crate::node::host::Host;
 use crate::node::setup;
 
@@ -200,7 +201,11 @@ fn read_newest<T>(
 }
 
 /// Follows the restores of a cluster's volumes, and fails if a volume is still missing.
-pub(super) async fn follow(leader: &Leader, since_ms: u64) -> anyhow::Result<()> {
+pub(super) async fn follow(
+    leader: &Leader,
+    since_ms: u64,
+    late: &LateSnapshots,
+) -> anyhow::Result<()> {
     let overview = read(leader, None).await?;
     let transfers = overview
         .transfers
@@ -210,7 +215,10 @@ pub(super) async fn follow(leader: &Leader, since_ms: u64) -> anyhow::Result<()>
     let started = Started { at_ms: overview.now_ms, transfers, skipped: Vec::new() };
     restore::announce(&started);
     transfers::follow(leader, &started.transfers).await?;
-    let backup::api::Overview { subjects, unrestorable, .. } = read(leader, None).await?;
+    let backup::api::Overview { subjects, unrestorable, backups, .. } = read(leader, None).await?;
+    for warning in late.warnings(&backups) {
+        say(&warning);
+    }
     let lost: Vec<_> = subjects
         .iter()
         .filter(|it| it.host.is_none() && it.name.starts_with('/'))

@@ -6,6 +6,7 @@ mod agent_stop_containers;
 mod host;
 mod init;
 mod init_restore;
+mod init_unused;
 mod join;
 mod journal_backup;
 mod key_export;
