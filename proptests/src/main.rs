@@ -62,7 +62,8 @@ struct Options {
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "hours", "write"])]
     volumes: bool,
     /// Fail a database over under faults, and check its writers. With --bugs, plant the bugs of leases.
-    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "sharing", "shares", "lending", "volumes", "spread", "openb", "hours", "write"])]
+    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "sharing", "shares", "lending"])]
+    #[arg(conflicts_with_all = ["volumes", "spread", "openb", "hours", "write"])]
     failover: bool,
     /// Lose, maintain and add hosts, and check the spread of replicas. Also plants the bugs of placement.
     #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "shares", "volumes", "hours", "write"])]

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use agent_containers::containerizer::hooks;
 use agent_model::volume::Volume;
-use backup::listing::{DELAY_MS, tag};
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
+use backup::tags::{DELAY_MS, tag};
 use protocol::v1::TaskState;
 use task_checks::Hook;
 

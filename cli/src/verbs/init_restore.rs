@@ -33,7 +33,8 @@ pub(super) struct RecoveryFlags {
     #[arg(long = "restore", value_name = "REPOSITORY", conflicts_with_all = ["authority", "certificate_lifetime"])]
     pub(super) repository: Option<String>,
 
-    /// Restore beside the running original: write no backup, send no webhook, order no certificate, start no scheduled job and no service that writes to a host path
+    /// Restore beside the running original: write no backup, send no webhook, order no certificate, start no scheduled job and no
+    /// service that writes to a host path
     #[arg(long, requires = "repository")]
     rehearsal: bool,
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::credentials::Pruning;
 use crate::listing::Listed;
 
 /// The file in a node's directory that makes its master complete the restore of a cluster. It holds a [`Recovery`].
@@ -39,23 +40,6 @@ pub struct Settings {
     /// Whether this cluster becomes the repository's owner, in place of another copy of itself.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub take_over: bool,
-}
-
-/// A way into a repository that may delete. Agents never receive it.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-#[schemars(rename = "BackupPruning")]
-pub struct Pruning {
-    /// The location at which the masters reach the same repository.
-    pub repository: String,
-    /// The credentials, as restic's environment variables.
-    pub environment: BTreeMap<String, String>,
-}
-
-impl std::fmt::Debug for Pruning {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pruning").field("repository", &self.repository).finish_non_exhaustive()
-    }
 }
 
 impl std::fmt::Debug for Settings {

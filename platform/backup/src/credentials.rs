@@ -3,6 +3,25 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A way into a repository that may delete. Agents never receive it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "BackupPruning")]
+pub struct Pruning {
+    /// The location at which the masters reach the same repository.
+    pub repository: String,
+    /// The credentials, as restic's environment variables.
+    pub environment: BTreeMap<String, String>,
+}
+
+impl std::fmt::Debug for Pruning {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pruning").field("repository", &self.repository).finish_non_exhaustive()
+    }
+}
 
 /// The variables of one kind of storage.
 struct Backend {

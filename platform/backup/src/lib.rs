@@ -13,4 +13,5 @@ pub mod orders;
 mod pipe;
 pub mod program;
 pub mod restic;
+pub mod tags;
 pub mod version;

@@ -1,34 +1,13 @@
 //! Lists the snapshots of a repository, with the tags in which they describe themselves. Everything here blocks.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::io::{self, Seek};
 
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
 use crate::program::{Running, Watch};
 use crate::restic::Repository;
-
-/// The id of the cluster that wrote a snapshot.
-pub const CLUSTER: &str = "cluster";
-/// When that cluster became the repository's owner. The highest value identifies the current owner.
-pub const EPOCH: &str = "epoch";
-/// The size of the files, and the disk space that they occupied.
-pub const BYTES: &str = "bytes";
-pub const ALLOCATED_BYTES: &str = "allocated_bytes";
-/// The time from the order of a backup to the instant that it shows.
-pub const DELAY_MS: &str = "delay_ms";
-/// The id of another snapshot, which restic stored although its backup failed.
-pub(crate) const INCOMPLETE: &str = "incomplete";
-
-/// restic splits a tag at commas, and trims it.
-const ESCAPED: &AsciiSet = &CONTROLS.add(b',').add(b' ').add(b'%').add(b'"');
-
-/// Returns the tag with a key and a value.
-pub fn tag(key: &str, value: impl Display) -> String {
-    format!("{key}={}", utf8_percent_encode(&value.to_string(), ESCAPED))
-}
+use crate::tags::{EPOCH, INCOMPLETE, tag};
 
 /// A snapshot, as `restic snapshots` shows it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -13,12 +13,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::Pruning;
-use crate::credentials::{is_credential, with_login};
-use crate::listing::{ALLOCATED_BYTES, BYTES, tag};
+use crate::credentials::{Pruning, is_credential, with_login};
 use crate::measure::measure;
 use crate::pipe::Pipe;
 use crate::program::{self, Running, Watch};
+use crate::tags::{ALLOCATED_BYTES, BYTES, tag};
 use crate::version::{self, BINARY_LINKS, Requirement};
 
 /// The tags of the cluster's snapshots, which are also the names of their only files.
@@ -56,7 +55,7 @@ pub struct Repository {
     pub environment: BTreeMap<String, String>,
     /// Whether not even a lock is written.
     pub is_read_only: bool,
-    /// The [tags](crate::listing::tag) of the snapshots that are stored through it.
+    /// The [tags](crate::tags::tag) of the snapshots that are stored through it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
     /// Without a directory, nothing is cached.

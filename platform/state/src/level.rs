@@ -38,7 +38,8 @@ impl Event {
             Self::Webhooks(crate::webhooks::Event::WebhookSet { subscription, .. })
                 if subscription.requires_level_7() =>
             {
-                let cause = "notifications of outages and conditions, formats and links require feature level 7; finish upgrading the masters";
+                let cause = "notifications of outages and conditions, formats and links require feature level 7; \
+                             finish upgrading the masters";
                 return Err(Rejection::Conflict(cause.into()));
             }
             Self::Logs(crate::logs::Event::LogShippingConfigured {

@@ -103,7 +103,9 @@ def partition(site: Site, host: Host) -> Iterator[None]:
     """Drops all packets between a host and the others. Meanwhile, commands go to the others."""
     others = ", ".join(it.ip for it in site.members if it is not host)
     chains = [("in", "prerouting", "saddr"), ("out", "postrouting", "daddr")]
-    rules = "".join(f"chain cut_{name} {{ type filter hook {hook} priority -400; ip {field} {{ {others} }} drop; }}\n" for name, hook, field in chains)
+    rules = "".join(
+        f"chain cut_{name} {{ type filter hook {hook} priority -400; ip {field} {{ {others} }} drop; }}\n" for name, hook, field in chains
+    )
     host.run("nft", "-f", "-", input=f"table ip partition {{\n{rules}}}\n")
     try:
         with avoiding(site, host):

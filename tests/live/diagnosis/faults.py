@@ -125,7 +125,8 @@ def expired_certificate(application: Application, _: Random, users: Users) -> It
     (directory / "index").touch()
     settings = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\ndefault_md=sha256\ncopy_extensions=copy\n"
     (directory / "ca.cnf").write_text(f"{settings}policy=any\n[any]\ncommonName=supplied\n")
-    request = f"req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out csr -subj /CN={domain} -addext subjectAltName=DNS:{domain}"
+    request = f"req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out csr -subj /CN={domain}"
+    request += f" -addext subjectAltName=DNS:{domain}"
     end = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + CERTIFICATE_SECONDS))
     for command in request, f"ca -batch -notext -config ca.cnf -selfsign -keyfile key -in csr -out chain -enddate {end}":
         subprocess.run(["openssl", *command.split()], cwd=directory, check=True, capture_output=True)

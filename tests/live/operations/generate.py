@@ -32,7 +32,13 @@ def sequence(seed: int) -> list[Step]:
 
 # Together, these have every kind but the expiry, and every victim.
 SAMPLES = [
-    [Step("up", True), Step("scale", choice=1), Step("rollback", True), Step("fail", True), Step("rollback", True, victim="client", moment=0.5)],
+    [
+        Step("up", True),
+        Step("scale", choice=1),
+        Step("rollback", True),
+        Step("fail", True),
+        Step("rollback", True, victim="client", moment=0.5),
+    ],
     [Step("backup"), Step("recreate"), Step("backup"), Step("restore"), Step("undo"), Step("relocate"), Step("file"), Step("down")],
     [Step("backup", victim="master", moment=0.3), Step("drain", victim="agent", moment=0.4), Step("lose")],
 ]

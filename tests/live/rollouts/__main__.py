@@ -38,7 +38,8 @@ def passes(sequence: Sequence) -> bool:
     try:
         project.play(releases)
     except Exception:  # noqa: BLE001 (one sequence must not end the others)
-        print(f"{time.strftime('%T')} {project.directory}", project.shape, *releases, traceback.format_exc(limit=-2), sep="\n  ", flush=True)
+        title = f"{time.strftime('%T')} {project.directory}"
+        print(title, project.shape, *releases, traceback.format_exc(limit=-2), sep="\n  ", flush=True)
         project.start("down", *DOWN).wait()
         return False
     print(f"  {time.strftime('%T')} {project.name} passes: {dict(project.counts)}", flush=True)

@@ -218,7 +218,8 @@ def check_takeover(shop: Shop, drill: Host, repository: Path) -> None:
     assert "taken over" in shop.run("backup", "now", "team/shop", status=1) and set(repository.glob("cluster/snapshots/*")) == journals
     assert "--take-over" in hosts.cli("backup", "enable", repository, check=False).stderr
     assert on(drill, "backup", "now", "team/shop").returncode == 0
-    wait("the drill's journal", lambda: not any(it["progress"] for it in json.loads(on(drill, "backup", "status", "--json").stdout)["subjects"]))
+    status = ("backup", "status", "--json")
+    wait("the drill's journal", lambda: not any(it["progress"] for it in json.loads(on(drill, *status).stdout)["subjects"]))
     hosts.cli("backup", "enable", repository, "--take-over")
     assert restore(shop) == "three"
     save(shop, "four")

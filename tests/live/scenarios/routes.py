@@ -22,7 +22,7 @@ PROTOS = Path(__file__).parents[3] / "protocol/proto/mesolith"
 DENIED = (401, 403, 404)
 SCHEDULER_APIS = ("/api/workloads/", "/v2/", "/scheduler/", "/v1/scheduler/")
 # The samples of a route, by its declared permission. A handler can require more for an object.
-ACCESS = {"public": ("public",), "user": ("user", "admin"), "member": ("member", "viewer", "operator", "own", "admin")}
+ACCESS = {"public": ("public",), "user": ("user", "admin"), "member": ("member", "viewer", "operator", "own", "absent", "admin")}
 # These would end or journal the sessions of the samples' callers, so `sessions` tries them.
 SESSION_ROUTES = ("POST /api/auth/sessions", "POST /api/auth/logout", "DELETE /api/auth/tokens/{token}")
 POD = {"name": "main", "resources": {"cpus": 0.1, "mem": 32}, "image": {"kind": "DOCKER", "id": "plain"}}
@@ -131,6 +131,7 @@ def allowed(site: Site, access: str) -> list[Caller]:
         "public": [],
         "user": [*members, site.guest],
         "member": members,
+        "absent": members,
         "viewer": [site.ann, site.vic],
         "operator": [site.ann],
         "ignored": [site.ann, site.bob],
@@ -157,6 +158,8 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
         status, text = caller.send(method, target, body or None, port, is_endless)
         if access == "public":
             is_right = status < 500
+        elif is_allowed and access == "absent":
+            is_right = status == 404
         elif is_allowed:
             is_right = status < 300 or (status == 409 and method != "GET")
         else:

@@ -92,7 +92,8 @@ def commit(database: Database, client: Host) -> int:
 
 
 def rows(database: Database, client: Host) -> set[int]:
-    return set(map(int, wait("the rows", lambda: database.psql("SELECT 0 UNION SELECT id FROM rows", client), database.site.timeout).split()))
+    output = wait("the rows", lambda: database.psql("SELECT 0 UNION SELECT id FROM rows", client), database.site.timeout)
+    return set(map(int, output.split()))
 
 
 def restart_agent(host: Host) -> None:
@@ -210,7 +211,8 @@ def check_old_backup(database: Database) -> None:
     site, lost = database.site, database.holder()
     site.step("the backups stop")
     site.admin("backup", "disable")
-    wait("the warning", lambda: time.sleep(2) or "max_loss" in (database.conditions() or {}).get("failover-blocked", ""), 2 * MAX_LOSS_SECONDS)
+    timeout = 2 * MAX_LOSS_SECONDS
+    wait("the warning", lambda: time.sleep(2) or "max_loss" in (database.conditions() or {}).get("failover-blocked", ""), timeout)
     row = commit(database, other(database, lost))
     with partition(site, lost):
         wait("the end of the lease", lambda: time.sleep(0.5) or not database.writers(), site.timeout)

@@ -34,7 +34,8 @@ def check_commands(site: Site) -> None:
         assert "echo new-password" in caller.run("why", "zebra/web").stdout
     site.ann.run("compose", "-f", site.directory / "compose.yaml", "run", "-T", "--entrypoint=echo", "web", "one-off", input="")
     assert "one-off" in site.ann.run("why", "zebra/web").stdout
-    views = [site.vic.run("why", "web").stdout, site.admin.run("events").stdout, site.vic.send("GET", "/ui/api/log?order=desc&limit=1000")[1]]
+    views = [site.vic.run("why", "web").stdout, site.admin.run("events").stdout]
+    views.append(site.vic.send("GET", "/ui/api/log?order=desc&limit=1000")[1])
     assert all("echo ***" in view and "new-password" not in view and "one-off" not in view for view in views), views
     assert "/zebra/web  run by ann" in views[0], views[0]
     assert not [file for file in (site.host.work_dir / "master").rglob("*") if file.is_file() and b"new-password" in file.read_bytes()]

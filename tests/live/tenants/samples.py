@@ -7,6 +7,7 @@ Each line is ACCESS METHOD PATH [BODY]. `$name` is a value from the running clus
 | public   | any client; other credentials decide                                          |
 | user     | any principal but a node                                                      |
 | member   | the member of any namespace, with a filtered response                         |
+| absent   | nobody; the object does not exist, which the member of any namespace learns   |
 | viewer   | the members of `zebra`                                                        |
 | operator | its operators                                                                 |
 | ignored  | its operators; for another team, the request succeeds and has no effect       |
@@ -309,11 +310,11 @@ admin    POST   /api/backups/requests {}
 operator POST   /api/backups/requests {"path": "zebra"}
 operator POST   /api/backups/cancellations {"path": "zebra"}
 operator POST   /api/backups/restores {"path": "zebra"}
-member   GET    /api/backups/files?volume=/zebra/data&file=a
+absent   GET    /api/backups/files?volume=/zebra/data&file=a
 admin    POST   /api/backups/drills {}
 member   GET    /api/backups/copies
 operator POST   /api/backups/reinstatements {"path": "zebra"}
-member   DELETE /api/backups/copies/00000000
+absent   DELETE /api/backups/copies/00000000
 admin    POST   /api/backups/moves {"host": "none"}
 member   DELETE /api/backups/transfers/1
 member   GET    /ui/api/network

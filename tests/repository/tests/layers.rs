@@ -34,7 +34,10 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers released record_jobs dispatch change"),
-    ("platform/backup", "credentials program pipe restic orders api"),
+    (
+        "platform/backup",
+        "credentials tags program pipe measure version restic listing append_only kept orders api",
+    ),
     ("scheduler/compose", "limits node yaml redact syntax model load translate"),
     ("platform/channel", "proto reports message convert dialect rpc feed"),
     ("platform/identity", "token session api oidc contexts"),

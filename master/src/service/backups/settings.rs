@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::thread;
 
-use backup::api::{Keys, Pruning, Settings};
+use backup::api::{Keys, Settings};
+use backup::credentials::Pruning;
 use backup::credentials::{is_accepted, is_credential};
 use backup::listing::Listed;
 use backup::restic::{KEYS, Repository, Secrets, check_location};

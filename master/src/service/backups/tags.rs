@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use backup::listing::{ALLOCATED_BYTES, BYTES, CLUSTER, DELAY_MS, EPOCH, Listed, tag};
+use backup::listing::Listed;
+use backup::tags::{ALLOCATED_BYTES, BYTES, CLUSTER, DELAY_MS, EPOCH, tag};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use controllers::backups::{Description, Snapshot};

@@ -50,7 +50,8 @@ impl Broken {
         let Self { from, to, fault, diverted } = self;
         match (fault, diverted) {
             (Fault::Tunnel(_), Some(host)) => format!(
-                "{from} cannot reach {to} through the tunnel, because a policy route on {host} diverts the packets; see `mesolith network show`"
+                "{from} cannot reach {to} through the tunnel, because a policy route on {host} diverts the packets; \
+                 see `mesolith network show`"
             ),
             _ => fault.describe(from, to),
         }

@@ -10,7 +10,6 @@ use statemachine::Time;
 use super::hosts::Hosts;
 use super::outages::{OpenOutage, Outage};
 use crate::namespaces::{prefix_of, prefix_of_job};
-use crate::subjects::is_default;
 
 /// The number of undelivered notifications that a webhook retains. The oldest are dropped and counted.
 pub const PENDING_MAX: usize = 10_000;
@@ -40,6 +39,11 @@ pub struct Webhook {
     pub outages: OrdMap<u64, OpenOutage>,
 }
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_json(format: &Format) -> bool {
+    *format == Format::Json
+}
+
 /// Where a webhook sends notifications, and which.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
@@ -49,7 +53,7 @@ pub struct Subscription {
     /// Names of jobs and ids of services, each of which may end with `*`. Empty for all.
     pub workloads: Vec<Arc<str>>,
     /// Requires feature level 7, unless it is JSON.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_json")]
     pub format: Format,
     /// The URL of the web UI in links, instead of the leader's. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -40,6 +40,7 @@ mod search;
 mod sharing;
 mod shortlist;
 mod subscription;
+mod successor_requests;
 mod successors;
 mod supervise;
 mod survey;
@@ -107,7 +108,7 @@ pub struct Scheduler {
     move_pauses: BTreeMap<Path, moves::Pause>,
     reports: task_slots::Reports,
     preparations: preparation::Preparations,
-    successors: successors::Requests,
+    successors: successor_requests::Requests,
     move_preparations: preparation::MovePreparations,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,

@@ -1,12 +1,12 @@
 //! Has the successor of each lease [prepare](task_preparation) its service, so that a failover needs no registry.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::failover::{Event, Lease, Preparation};
 use statemachine::{AgentId, Session, Time};
 use task_preparation::Verdict;
 
+use super::successor_requests::Request;
 use super::updates::truncated;
 use super::{Scheduler, Step};
 use crate::model::{Path, Service, Workload};
@@ -19,16 +19,6 @@ const REVIEW_MS: u64 = 2000;
 const UNANSWERED_MS: u64 = 10_000;
 const REJECTED_MS: u64 = 60_000;
 const REFRESH_MS: u64 = 600_000;
-
-/// The latest request of each lease, by its name.
-pub(super) type Requests = BTreeMap<Arc<str>, Request>;
-
-#[derive(Debug)]
-pub(super) struct Request {
-    subject: (AgentId, Session, Time),
-    sent_at: Time,
-    verdict: Option<Preparation>,
-}
 
 impl Scheduler {
     /// Notes an agent's verdict, if it responds to the latest request to a successor.

@@ -103,7 +103,8 @@ pub(super) struct Enable {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     keep: Option<Duration>,
 
-    /// Check that the credentials cannot delete, and leave the snapshots of expired backups to another program. Default: the current setting
+    /// Check that the credentials cannot delete, and leave the snapshots of expired backups to another program. Default: the current
+    /// setting
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     append_only: Option<bool>,
 

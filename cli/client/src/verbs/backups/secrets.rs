@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
-use backup::api::Pruning;
+use backup::credentials::Pruning;
 use backup::credentials::is_credential;
 use clap::Args;
 
