@@ -66,7 +66,7 @@ fn a_verification_that_hangs_after_a_success_becomes_overdue() {
 fn a_copied_repository_restores_and_a_deleted_snapshot_leaves_the_catalog() {
     let trace = trace(&[
         (10_000, backups(BackupChange::Copy { location: 1 })),
-        (0, backups(BackupChange::Restore)),
+        (1_000, backups(BackupChange::Restore)),
         (10_000, backups(BackupChange::RemoveSnapshot { pick: 0 })),
         (0, backups(BackupChange::Request)),
     ]);

@@ -66,7 +66,8 @@ fn commands_after_a_failed_update_keep_the_version_that_serves() {
         vec![("POST services/shop/site/web/restart", Value::Null)],
         vec![scale(0), scale(1)],
     ] {
-        let mut client = client();
+        let mut client = shop();
+        client.harness.join_network();
         client.apply(UP, web("command: good"));
         let good = spec(&client).fingerprint;
         client.send(UP, web("command: bad"));

@@ -260,6 +260,28 @@ impl Harness {
             .expect("the command is accepted");
     }
 
+    /// Turns the cluster network on, and gives each agent a subnet.
+    ///
+    /// # Panics
+    ///
+    /// If one of the commands is rejected.
+    pub fn join_network(&mut self) {
+        use platform_state::network::{Command, Settings};
+
+        let join = |(agent, host): (&statemachine::AgentId, u8)| Command::AssignSubnet {
+            agent: *agent,
+            address: [192, 0, 2, host].into(),
+            public_key: None,
+            preferred: None,
+        };
+        let joins: Vec<_> = self.cluster().agents.keys().zip(1..).map(join).collect();
+        for command in
+            [Command::Configure { settings: Settings::default() }].into_iter().chain(joins)
+        {
+            self.request(&services::Command::Platform(command.into())).expect("accepted");
+        }
+    }
+
     /// Creates or replaces a job.
     pub fn define_job(&mut self, name: &str, spec: JobSpec) {
         self.request_jobs(&jobs::Command::Change {

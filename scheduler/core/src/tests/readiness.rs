@@ -75,6 +75,7 @@ pub(super) fn run(harness: &mut Harness, seconds: u64, open: &[u16]) {
 
 fn serving(spec: Spec, open: &[u16]) -> Harness {
     let mut harness = Harness::new(&[AGENT]);
+    harness.join_network();
     let first = harness.deploy("web", spec, Scale::Count(1));
     run(&mut harness, 30, open);
     assert_eq!(end(&harness, first), "succeeded");
