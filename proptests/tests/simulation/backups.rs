@@ -70,7 +70,9 @@ fn a_copied_repository_restores_and_a_deleted_snapshot_leaves_the_catalog() {
         (10_000, backups(BackupChange::RemoveSnapshot { pick: 0 })),
         (0, backups(BackupChange::Request)),
     ]);
-    assert!(trace.matches("CatalogCompared").count() >= 2 && !trace.contains("no such snapshot"));
+    for expected in ["located: [(1, ", "phase: Done(", "missing: [(1, true)]"] {
+        assert!(trace.contains(expected), "no {expected}");
+    }
 }
 
 #[test]
