@@ -202,7 +202,10 @@ def check_move(database: Database) -> None:
     source = database.holder()
     database.site.step(f"{source.name} is drained")
     row = commit(database, source)
+    # The drain would wait for the client that is pinned to the host.
+    database.site.compose("shop", "stop", source.name)
     database.site.drain(source)
+    database.site.compose("shop", "start", source.name)
     database.await_protection()
     assert database.holder() is not source and row in rows(database, other(database, source))
 
