@@ -7,7 +7,7 @@ Each line is ACCESS METHOD PATH [BODY]. `$name` is a value from the running clus
 | public   | any client; other credentials decide                                          |
 | user     | any principal but a node                                                      |
 | member   | the member of any namespace, with a filtered response                         |
-| absent   | nobody; the object does not exist, which the member of any namespace learns   |
+| absent   | no client; the object does not exist, so each member gets the status 404      |
 | viewer   | the members of `zebra`                                                        |
 | operator | its operators                                                                 |
 | ignored  | its operators; for another team, the request succeeds and has no effect       |

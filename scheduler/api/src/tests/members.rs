@@ -68,9 +68,11 @@ fn commands_after_a_failed_update_keep_the_version_that_serves() {
     ] {
         let mut client = shop();
         client.harness.join_network();
-        client.apply(UP, web("command: good"));
+        client.apply(UP, web("command: good, healthcheck: {disable: true}"));
+        client.harness.run(20, |_| ());
+        assert_eq!(client.harness.serving("shop/site/web"), 1);
         let good = spec(&client).fingerprint;
-        client.send(UP, web("command: bad"));
+        client.send(UP, web("command: bad, healthcheck: {disable: true}"));
         client.harness.run(2, |_| ());
         let instances = client.harness.instances("shop/site/web");
         let new = instances.iter().max_by_key(|instance| instance.version).expect("an instance");
