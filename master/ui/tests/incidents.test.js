@@ -84,6 +84,9 @@ test("a deleted service keeps its page", async () => {
 
 test("the page is accessible, and fits a phone", async () => {
   await open("/incidents");
+  await user.see("was deleted by ops");
+  // The layout includes the folded consequences.
+  await user.page.locator(".incidents details").evaluateAll((all) => all.forEach((it) => it.setAttribute("open", "")));
   await user.see("exited with status 7");
   await user.checkLayout("incidents");
   await user.page.setViewportSize(PHONE);
