@@ -134,7 +134,7 @@ test("a phone shows every navigation link in its menu, and every state and detai
     assert((await page.locator("main").boundingBox()).y < 120 || view === "/changes", view);
     await page.getByRole("button", { name: "Menu" }).click();
     const links = await page.getByRole("navigation", { name: "Pages" }).getByRole("link").all();
-    assert.deepEqual(await Promise.all(links.map(fits)), Array(18).fill(true), view);
+    assert.deepEqual(await Promise.all(links.map(fits)), Array(19).fill(true), view);
     for (const heading of await page.getByRole("columnheader", { name: /^(State|Verdict)/ }).all()) assert(await fits(heading), view);
     for (const cell of await page.locator("td:is([data-label=Reason], [data-label=Details]):visible").all()) assert(await fits(cell), view);
   }
