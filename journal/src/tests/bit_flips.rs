@@ -9,6 +9,7 @@ use proptest::prelude::*;
 use super::files::{count, numbers, small};
 use crate::storage::store::{LogStore, TAIL};
 use crate::testing::{Quorum, eventually};
+use crate::types::error::OpenError;
 use crate::types::fault::Fault;
 use crate::types::gate::TermGate;
 use crate::{Reader, RealDisk};
@@ -46,6 +47,10 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
+fn open_log(dir: &Path) -> Result<LogStore, OpenError> {
+    LogStore::open(dir, 0, &RealDisk, (Fault::default(), TermGate::new()), None, None)
+}
+
 /// The metadata is in one page, but unused pages may hold older versions of it.
 #[test]
 fn corrupt_metadata_is_detected_and_no_vote_is_lost() {
@@ -59,18 +64,11 @@ fn corrupt_metadata_is_detected_and_no_vote_is_lost() {
             let mut bytes = whole.clone();
             bytes[at] ^= 1;
             fs::write(&path, bytes).expect("written");
-            let log = || {
-                LogStore::open(
-                    dir.path(),
-                    0,
-                    &RealDisk,
-                    (Fault::default(), TermGate::new()),
-                    None,
-                    None,
-                )
-            };
             let is_verified = Reader::open(dir.path()).is_ok_and(|it| it.verify().is_ok());
-            assert!(prefix != TAIL || is_verified == log().is_ok(), "{name} at {at}");
+            assert!(
+                prefix != TAIL || is_verified == open_log(dir.path()).is_ok(),
+                "{name} at {at}"
+            );
             !is_verified
         };
         assert!(found.map(|(at, _)| at).any(is_found), "{name}");
@@ -98,9 +96,11 @@ proptest! {
         bytes[bit / 8] ^= 1 << (bit % 8);
         fs::write(path, bytes).expect("written");
         let whole = Reader::open(dir.path()).ok().filter(|reader| reader.verify().is_ok());
+        let is_tail_corrupt = whole.is_none() && path.ends_with(TAIL);
         if let Some(reader) = whole {
             let found = numbers(&reader);
             prop_assert_eq!(&found, &(0..found.len() as u64).collect::<Vec<_>>());
         }
+        prop_assert!(!is_tail_corrupt || open_log(dir.path()).is_err());
     }
 }

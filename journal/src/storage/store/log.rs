@@ -88,7 +88,8 @@ impl LogStore {
     ) -> Result<Self, OpenError> {
         // Check a copy first, because opening may modify the file.
         let checked = copy_tail(dir).and_then(|(copy, _)| copy.check());
-        let (tail, tail_state) = Tail::open(dir, disk)?;
+        let open = if checked.is_ok() { Tail::open } else { Tail::open_corrupt };
+        let (tail, tail_state) = open(dir, disk)?;
         let member = Identity::load(dir)?.unwrap_or_else(Identity::unknown);
         check_member(&tail, &tail_state, &member)?;
         check_newest(dir, &tail, &tail_state)?;

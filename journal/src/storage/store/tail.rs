@@ -14,7 +14,7 @@ use redb::{
 };
 
 use super::write_marker::{self, marker_in, read_marker};
-use crate::storage::corruption::{check_pages, guard, open_copy};
+use crate::storage::corruption::{check_pages, discard, guard, open_copy};
 use crate::storage::identity::private;
 use crate::types::chain::Hash;
 use crate::types::entry::Entry;
@@ -61,7 +61,8 @@ pub(crate) struct Tail {
 #[derive(Debug)]
 struct DatabaseGuard {
     database: Option<Database>,
-    is_copy: bool,
+    /// Whether closing writes nothing, as for a copy or a file that failed its check.
+    is_discarded: bool,
 }
 
 impl DatabaseGuard {
@@ -72,10 +73,10 @@ impl DatabaseGuard {
 
 impl Drop for DatabaseGuard {
     fn drop(&mut self) {
-        let database = self.database.take();
-        let is_closed = catch_unwind(AssertUnwindSafe(|| drop(database))).is_ok();
-        // Nothing is lost if a copy fails to close.
-        if !is_closed && !self.is_copy {
+        let Some(database) = self.database.take() else { return };
+        if self.is_discarded {
+            discard(database);
+        } else if catch_unwind(AssertUnwindSafe(|| drop(database))).is_err() {
             tracing::error!("cannot close the journal's tail: the file is corrupt");
         }
     }
@@ -112,6 +113,22 @@ impl Tail {
     /// Opens the tail in `dir`, which must exist: a member that continued without its tail would lose its vote and
     /// acknowledged entries, and with them committed data.
     pub(crate) fn open(dir: &Path, disk: &dyn Disk) -> Result<(Self, TailState), OpenError> {
+        Self::open_file(dir, disk, false)
+    }
+
+    /// Opens a tail that failed its check, to find out what is corrupt. Closing it writes nothing.
+    pub(crate) fn open_corrupt(
+        dir: &Path,
+        disk: &dyn Disk,
+    ) -> Result<(Self, TailState), OpenError> {
+        Self::open_file(dir, disk, true)
+    }
+
+    fn open_file(
+        dir: &Path,
+        disk: &dyn Disk,
+        is_discarded: bool,
+    ) -> Result<(Self, TailState), OpenError> {
         let path = dir.join(TAIL);
         if !path.try_exists().map_err(OpenError::io(&path))? {
             return Err(OpenError::TailLost(dir.to_path_buf()));
@@ -121,7 +138,7 @@ impl Tail {
             let database = disk.open(&path).map_err(OpenError::redb(&path))?;
             Self::opened(
                 &path,
-                DatabaseGuard { database: Some(database), is_copy: false },
+                DatabaseGuard { database: Some(database), is_discarded },
                 last_synced,
             )
         };
@@ -140,7 +157,8 @@ impl Tail {
 
     /// Opens a copy of a tail in memory; `path` is where it was copied from.
     pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<(Self, TailState), OpenError> {
-        let database = DatabaseGuard { database: Some(open_copy(path, bytes)?), is_copy: true };
+        let database =
+            DatabaseGuard { database: Some(open_copy(path, bytes)?), is_discarded: true };
         guard(path, || Self::opened(path, database, marker_in(bytes)))
     }
 
