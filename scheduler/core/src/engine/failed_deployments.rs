@@ -7,8 +7,7 @@ use std::sync::Arc;
 use super::Step;
 use crate::event::Event;
 use crate::model::{
-    Deployment, EndCause, FailedUpdate, Failure, Outcome, Path, Phase, Recovery, Rollout, Service,
-    Uuid,
+    Deployment, EndCause, Failure, Outcome, Path, Phase, Recovery, Rollout, Service, Uuid,
 };
 use crate::services::{
     Hold, condition, monitor, reinstatement, reverse, status, successor, yielded,
@@ -179,13 +178,7 @@ impl Step<'_> {
             } else {
                 format!("{culprit}, which was deployed with it, failed").into()
             };
-            let recovery = monitor::recovery(self.host.view(), it);
-            let failure = Some(Arc::new(FailedUpdate { version: it.current.at, cause, recovery }));
-            events.push(Event::UpdateFailureChanged { service: it.id.clone(), failure });
-            // The delay of the failed version must not hold back replacements that run the stable one.
-            if it.backoff.is_some() && it.stable.is_some() && recovery != Some(Recovery::Keep) {
-                events.push(Event::BackoffChanged { service: it.id.clone(), backoff: None });
-            }
+            events.extend(monitor::mark_failed(self.host.view(), it, cause));
         }
         events
     }

@@ -1,5 +1,6 @@
 //! Decides the next stage of a release from the state alone.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platform_state::backups::{self, Phase};
@@ -11,7 +12,7 @@ use crate::host::View;
 use crate::jobs;
 use crate::model::releases::{Definition, History, Kind, Release, Request, Snapshot, Stage};
 use crate::model::{Instance, JobName, Outcome, Path, Reply, Service, Spec, State, Uuid};
-use crate::services::{self, Change, Command, Rejection};
+use crate::services::{self, Change, Command, Rejection, monitor};
 
 /// What a release waits for before it changes anything.
 #[derive(Clone, Copy, Debug)]
@@ -267,8 +268,11 @@ impl Driver<'_> {
             return Ok(Vec::new());
         }
         let change = Change::of_release(&request);
-        Ok(deployment_of(self.state, self.view, self.seed, change, self.release.author.as_ref())?
-            .events)
+        let Started { mut events, .. } =
+            deployment_of(self.state, self.view, self.seed, change, self.release.author.as_ref())?;
+        let abandoned = self.abandoned_updates(&events);
+        events.extend(abandoned);
+        Ok(events)
     }
 
     /// Starts a deployment, and ends the earlier releases that work on any of its services.
@@ -303,7 +307,50 @@ impl Driver<'_> {
                 Stage::Superseded(self.release.number),
             ));
         }
+        let abandoned = self.abandoned_updates(&events);
+        events.extend(abandoned);
         Ok(Move::to(stage(id), events))
+    }
+
+    /// Fails the unfinished updates that `events` supersede without taking over their services, such as that of a dropped
+    /// service. No deployment would finish or revert them, so two versions would keep serving.
+    fn abandoned_updates(&self, events: &[Event]) -> Vec<Event> {
+        let (mut taken, mut superseded) = (BTreeSet::<&Path>::new(), BTreeSet::<Uuid>::new());
+        for event in events {
+            match event {
+                Event::DeploymentStarted { steps, .. } => {
+                    taken.extend(steps.iter().flatten().map(|action| &action.service));
+                }
+                Event::DeploymentEnded { deployment, outcome: Outcome::Superseded(_) } => {
+                    superseded.insert(*deployment);
+                }
+                _ => {}
+            }
+        }
+        let is_abandoned = |service: &Service| {
+            // A finished update is the stable version, and a step does not serve.
+            let is_unfinished = service.updated_by(&service.current).is_some()
+                || monitor::recovery(self.view, service).is_some();
+            is_unfinished
+                && !service.current.spec.lifecycle.step
+                && !taken.contains(&service.id)
+                && service.rollout.is_some_and(|rollout| superseded.contains(&rollout.deployment))
+        };
+        let mut failures = Vec::new();
+        for deployment in superseded.iter().filter_map(|id| self.state.deployments.get(id)) {
+            for action in deployment.actions() {
+                if let Some(service) = self.state.service(&action.service)
+                    && is_abandoned(service)
+                {
+                    let cause = format!(
+                        "release {} superseded it before it had finished",
+                        self.release.number
+                    );
+                    failures.extend(monitor::mark_failed(self.view, service, cause.into()));
+                }
+            }
+        }
+        failures
     }
 
     fn restore(&self) -> Result<Move, Rejection> {

@@ -7,9 +7,11 @@ use statemachine::{Status, TaskState};
 use super::handover::is_heir;
 use super::replicas::LAUNCH_FAILED;
 use super::survey::is_replaced_in_place;
+use crate::event::Event;
 use crate::host::View;
 use crate::model::{
-    ActionKind, EndCause, Instance, Phase, Recovery, Scale, Service, Spec, State, Version,
+    ActionKind, EndCause, FailedUpdate, Instance, Phase, Recovery, Scale, Service, Spec, State,
+    Version,
 };
 use crate::template::{Milestone, MountSource, Restart, Template};
 
@@ -182,8 +184,19 @@ pub(crate) fn reaches_data(
 
 /// Chooses what a service runs if its update fails now.
 pub(crate) fn recovery(view: View<'_>, service: &Service) -> Option<Recovery> {
-    let stable = service.updated_by(&service.current)?;
+    let stable = service.stable_version()?;
     window_ms(view, &service.current.spec)?;
+    let is_update = service.updated_by(&service.current).is_some();
+    // A return to the stable definition can fail before it has replaced the instances of the update that it superseded.
+    let is_superseded = |instance: &Instance| {
+        instance.version > stable.at
+            && instance.stopping.is_none()
+            && !instance.is_stopped()
+            && service.updated_by(service.version_of(instance)).is_some()
+    };
+    if !is_update && !service.instances.values().any(|instance| is_superseded(instance)) {
+        return None;
+    }
     // A launch that is on its way can still start.
     let may_write = |instance: &Instance| {
         !instance.is_stopped() && takes_over_data(service, service.version_of(instance))
@@ -191,11 +204,23 @@ pub(crate) fn recovery(view: View<'_>, service: &Service) -> Option<Recovery> {
     let may_have_written =
         service.has_newer_data || service.instances.values().any(|instance| may_write(instance));
     if may_have_written && !crate::planted("OldVersionGetsNewData") {
-        return Some(Recovery::Keep);
+        return is_update.then_some(Recovery::Keep);
     }
     let is_usable = stable.scale != Scale::Count(0)
         && stable.spec.needs.is_stateful() == service.current.spec.needs.is_stateful();
     is_usable.then_some(Recovery::Revert)
+}
+
+/// Returns the events that mark the current version of a service as failed, which starts its recovery.
+pub(crate) fn mark_failed(view: View<'_>, service: &Service, cause: Arc<str>) -> Vec<Event> {
+    let recovery = recovery(view, service);
+    let failure = Some(Arc::new(FailedUpdate { version: service.current.at, cause, recovery }));
+    let mut events = vec![Event::UpdateFailureChanged { service: service.id.clone(), failure }];
+    // The delay of the failed version must not hold back replacements that run the stable one.
+    if service.backoff.is_some() && service.stable.is_some() && recovery != Some(Recovery::Keep) {
+        events.push(Event::BackoffChanged { service: service.id.clone(), backoff: None });
+    }
+    events
 }
 
 /// Describes what a service runs after its failed update.

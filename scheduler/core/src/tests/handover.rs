@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use statemachine::{Reason, TaskState};
 
-use super::AGENT;
 use super::readiness::{fail_newest, run, server, stopping_first};
+use super::{AGENT, fingerprints};
 use crate::model::releases::{Kind, Request, Stage};
 use crate::model::{Scale, Spec};
 use crate::services::{Command, Proposal, Rejection, Reply, former_aliases, yielded};
@@ -31,10 +31,19 @@ fn request(
     services: &[(&str, Spec)],
     removed: &[&str],
 ) -> Result<Reply, Rejection> {
+    request_scaled(harness, services, removed, 1)
+}
+
+fn request_scaled(
+    harness: &mut Harness,
+    services: &[(&str, Spec)],
+    removed: &[&str],
+    count: u32,
+) -> Result<Reply, Rejection> {
     let request = Request {
         services: services
             .iter()
-            .map(|(id, spec)| definition(id, spec.clone(), Scale::Count(1)))
+            .map(|(id, spec)| definition(id, spec.clone(), Scale::Count(count)))
             .collect(),
         removed: removed.iter().map(|id| path(id)).collect(),
         ..Request::default()
@@ -138,6 +147,62 @@ fn a_renamed_service_serves_until_its_release_has_succeeded() {
         }
         assert!(harness.instances("a/web").is_empty());
     }
+}
+
+/// Returns a project whose second release has replaced one of the two instances of `web`, and has added `worker`.
+fn half_updated() -> Harness {
+    let (mut harness, mut rolling) = (Harness::new(&[AGENT]), site(2));
+    request_scaled(&mut harness, &[("a/web", site(1))], &[], 2).expect("accepted");
+    run(&mut harness, 12, &[80]);
+    (rolling.update.minimum_healthy_ppm, rolling.update.maximum_surge_ppm) = (1_000_000, 500_000);
+    request_scaled(&mut harness, &[("a/web", rolling), ("a/worker", worker(1))], &[], 2)
+        .expect("accepted");
+    run(&mut harness, 8, &[80]);
+    let versions = fingerprints(&harness, "a/web");
+    assert!(versions.contains(&1) && versions.contains(&2), "{versions:?}");
+    assert_eq!(stage(&harness).name(), "deploying");
+    harness
+}
+
+/// Checks that `web` returns to its first version, and serves throughout.
+fn assert_reverts(harness: &mut Harness) {
+    for _ in 0..30 {
+        run(harness, 1, &[80]);
+        assert_eq!(routed(harness), ["/a/web"]);
+    }
+    assert_eq!((fingerprints(harness, "a/web"), harness.serving("a/web")), (vec![1, 1], 2));
+}
+
+#[test]
+fn a_failed_rename_leaves_no_instance_of_the_update_that_it_superseded() {
+    let mut harness = half_updated();
+    up(&mut harness, &[("a/app", site(3))], &["a/web"]);
+    run(&mut harness, 3, &[80]);
+    harness.restart_scheduler();
+    fail_newest(&mut harness, "a/app", None);
+    assert_reverts(&mut harness);
+    assert_eq!(stage(&harness).name(), "failed");
+}
+
+#[test]
+fn a_release_of_another_service_reverts_the_update_that_it_superseded() {
+    let mut harness = half_updated();
+    up(&mut harness, &[("a/worker", worker(2))], &[]);
+    assert_reverts(&mut harness);
+    assert_eq!((stage(&harness), fingerprints(&harness, "a/worker")), (&Stage::Succeeded, vec![2]));
+}
+
+#[test]
+fn a_failed_return_to_the_stable_definition_reverts_the_update_that_it_superseded() {
+    let (mut harness, mut web, mut once) = (half_updated(), site(1), worker(1));
+    web.lifecycle.waits_for =
+        vec![Prerequisite { service: "once".into(), until: Milestone::Deployed }];
+    once.lifecycle.restart = Restart::Never;
+    request_scaled(&mut harness, &[("a/web", web), ("a/once", once)], &[], 2).expect("accepted");
+    harness.pass_ms(1000);
+    fail_newest(&mut harness, "a/once", None);
+    assert_reverts(&mut harness);
+    assert_eq!(stage(&harness).name(), "failed");
 }
 
 #[test]
