@@ -329,6 +329,35 @@ mod tests {
         assert!(matches!(error, LeaderError::Unreachable(_)), "{error}");
     }
 
+    #[tokio::test]
+    async fn election_timeout_applies_only_while_a_master_is_reachable() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let port = listener.local_addr().expect("a bound socket").port();
+        let follower = tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = vec![0; 4096];
+                let length = stream.read(&mut request).await.expect("a request");
+                assert!(request[..length].starts_with(b"GET "));
+                let reply = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+                stream.write_all(reply).await.expect("an open connection");
+            }
+        });
+        let (leader, timeout) =
+            (Leader::among(&[Address::new("127.0.0.1", port)]), Duration::from_millis(300));
+        let (waiting, started) = (leader.clone().with_election_timeout(timeout), Instant::now());
+        let error = waiting.get("/x").await.expect_err("no master leads");
+        assert!(matches!(error, LeaderError::NoLeader(waited, _) if waited == timeout), "{error}");
+        assert!(started.elapsed() >= timeout);
+
+        follower.abort();
+        assert!(follower.await.is_err_and(|error| error.is_cancelled()));
+        let (waiting, started) =
+            (leader.with_election_timeout(2 * ELECTION_TIMEOUT), Instant::now());
+        let error = waiting.get("/x").await.expect_err("the port is closed");
+        assert!(matches!(error, LeaderError::Unreachable(_)), "{error}");
+        assert!(started.elapsed() < ELECTION_TIMEOUT);
+    }
+
     /// Starts a master that closes the connection on the first request and responds to the second. Its task returns
     /// both.
     async fn flaky_master() -> (Address, tokio::task::JoinHandle<[String; 2]>) {

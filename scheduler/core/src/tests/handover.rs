@@ -240,6 +240,24 @@ fn a_renamed_service_that_stopped_first_returns_unless_its_data_may_have_changed
 }
 
 #[test]
+fn each_attempt_at_a_hanging_release_names_its_own_task() {
+    let mut harness = deployed(site(1));
+    for attempt in 1..=2 {
+        up(&mut harness, &[("a/web", site(2))], &[]);
+        run(&mut harness, 3, &[]);
+        let instances = harness.instances("a/web");
+        let hanging =
+            instances.iter().max_by_key(|instance| instance.version).expect("an instance");
+        harness.pass_ms(125_000);
+        run(&mut harness, 10, &[]);
+        assert_eq!(stage(&harness).name(), "failed", "attempt {attempt}");
+        let failure =
+            harness.state().services[&path("a/web")].last_failure.as_ref().expect("a failure");
+        assert_eq!(failure.task, hanging.tasks[0].id, "attempt {attempt}");
+    }
+}
+
+#[test]
 fn a_route_returns_from_an_added_service_that_fails() {
     let mut harness = deployed(site(1));
     up(&mut harness, &[("a/web", worker(1)), ("a/proxy", site(1))], &[]);
