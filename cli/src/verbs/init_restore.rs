@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufReader, Read};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use backup::api::{Keys, RECOVERY_FILE, Recovery, Settings, Started, Transfer};
@@ -18,7 +18,7 @@ use journal::BackupScope;
 use keyring::Keyring;
 use pki::Authority;
 
-use super::init_unused::LateSnapshots;
+use super::init_unused::{LateSnapshots, has_file, time_until};
 use crate::node::host::Host;
 use crate::node::setup;
 
@@ -139,10 +139,7 @@ impl RecoveryFlags {
     /// Returns the snapshots up to `--at`, in the order in which they are tried.
     fn versions<'a>(&self, snapshots: &'a [Listed]) -> anyhow::Result<Vec<&'a Listed>> {
         let Some(at) = self.at else { return Ok(newest_first(snapshots.iter())) };
-        let is_early = |it: &&Listed| {
-            protocol::time_text::parse(&it.time, SystemTime::now())
-                .is_ok_and(|time| time.since_epoch.as_millis() <= at.into())
-        };
+        let is_early = |it: &&Listed| time_until(it, at).is_some();
         match snapshots.iter().rfind(|it| has_file(it, JOURNAL)) {
             Some(oldest) if !is_early(&oldest) => {
                 bail!(
@@ -153,10 +150,6 @@ impl RecoveryFlags {
             _ => Ok(newest_first(snapshots.iter().filter(is_early))),
         }
     }
-}
-
-fn has_file(snapshot: &Listed, name: &str) -> bool {
-    snapshot.tags.iter().any(|tag| tag == name)
 }
 
 /// Puts the snapshots of the repository's latest owner first. A cluster that has lost it may have stored more.

@@ -9,6 +9,16 @@ use backup::restic::JOURNAL;
 
 use crate::node::host::Host;
 
+pub(super) fn has_file(snapshot: &Listed, name: &str) -> bool {
+    snapshot.tags.iter().any(|tag| tag == name)
+}
+
+/// Returns the time of a snapshot in milliseconds, unless that is after `until_ms`.
+pub(super) fn time_until(snapshot: &Listed, until_ms: u64) -> Option<u128> {
+    let time = protocol::time_text::parse(&snapshot.time, SystemTime::now()).ok()?;
+    Some(time.since_epoch.as_millis()).filter(|ms| *ms <= u128::from(until_ms))
+}
+
 /// The newest snapshot of each volume that was stored after the restored journal.
 #[derive(Debug, Default)]
 pub(super) struct LateSnapshots(Vec<Listed>);
@@ -27,11 +37,8 @@ impl LateSnapshots {
 
     /// Selects them from the listings of both repositories, which have the newest snapshot first.
     fn new(cluster: &[Listed], mut volumes: Vec<Listed>, until_ms: u64) -> Self {
-        let time = |snapshot: &Listed| {
-            let time = protocol::time_text::parse(&snapshot.time, SystemTime::now()).ok()?;
-            Some(time.since_epoch.as_millis()).filter(|ms| *ms <= until_ms.into())
-        };
-        let journals = cluster.iter().filter(|it| it.tags.iter().any(|tag| tag == JOURNAL));
+        let time = |snapshot: &Listed| time_until(snapshot, until_ms);
+        let journals = cluster.iter().filter(|it| has_file(it, JOURNAL));
         let (saved_at, mut seen) = (journals.filter_map(time).max(), BTreeSet::new());
         volumes.retain(|snapshot| {
             time(snapshot) > saved_at

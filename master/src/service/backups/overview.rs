@@ -1,6 +1,7 @@
 //! Describes the backups and transfers that a client may see.
 
 use backup::api::{self, Overview, Subject};
+use controllers::backups::saved_times;
 use controllers::conditions::Overdue;
 use platform_state::backups::{
     CLUSTER, Deletion, Phase, REPOSITORY, Source, State, Transfer, Volume,
@@ -69,6 +70,25 @@ impl Subjects<'_> {
             ..Subject::default()
         }
     }
+
+    /// Describes a volume. Its `latest` backup is not shown as such before it counts as `saved`.
+    fn volume(&self, volume: &Volume, latest: Option<Time>, saved: Option<Time>) -> Subject {
+        let mut subject = self.describe((&volume.key(), volume.describe()), latest);
+        if saved >= latest {
+            return subject;
+        }
+        subject.last_ms = saved.map(|it| it.0);
+        let failed_at = self.state.failures.get(CLUSTER).map(|it| it.at);
+        if failed_at < latest {
+            subject.progress.get_or_insert_with(|| "waiting for the cluster's backup".into());
+        } else if subject.failure.is_none() {
+            // Only administrators may see the cause.
+            let cause = "its data is stored, but the cluster's backup has failed, so `init --restore` would leave it out; \
+                         `mesolith backup status` shows an administrator the cause";
+            (subject.failed_ms, subject.failure) = (failed_at.map(|it| it.0), Some(cause.into()));
+        }
+        subject
+    }
 }
 
 /// Lists the volumes that `is_shown` selects, and then the cluster and the repository if it selects the empty path.
@@ -84,11 +104,13 @@ pub(crate) fn subjects(
         state.latest_times(),
         Vec::new(),
     );
+    let saved = saved_times(state);
     let mut add = |unit: &Unit, part: &Part| {
         let is_excluded = unit.is_excluded(part);
         for volume in part.volumes() {
             let key = volume.key();
-            let subject = all.describe((&key, volume.describe()), latest.get(&*key).copied());
+            let subject =
+                all.volume(&volume, latest.get(&*key).copied(), saved.get(&*key).copied());
             subjects.push(Subject {
                 host: hostname(view.cluster, part.agent),
                 is_excluded,

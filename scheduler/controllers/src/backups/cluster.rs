@@ -8,8 +8,9 @@ use statemachine::Time;
 
 use super::context::{Context, Extension, failure, success};
 use super::orders::{Done, Outcome, Task};
+use super::restorable::awaiting_journal;
 
-/// How long the cluster's backup waits for those of volumes.
+/// How long the cluster's backup waits for those of volumes, unless it [is urgent](is_urgent).
 const DELAY_MAX_MS: u64 = 600_000;
 
 #[derive(Debug, Default)]
@@ -51,8 +52,8 @@ impl ClusterBackup {
             let is_installing = state.running().any(|transfer| {
                 matches!(transfer.phase, Phase::Installing(target) if context.connected(target).is_some())
             });
-            if are_volumes_done && !is_installing || context.round.has_lasted(CLUSTER, DELAY_MAX_MS)
-            {
+            let is_ready = (are_volumes_done || is_urgent(state)) && !is_installing;
+            if is_ready || context.round.has_lasted(CLUSTER, DELAY_MAX_MS) {
                 self.covered = state.catalog.get_max().map(|newest| newest.0);
                 self.attempt = Some(Attempt::new(context));
             }
@@ -83,9 +84,27 @@ impl ClusterBackup {
             context.round.state.platform.nodes.installed_at().filter(|at| *at <= context.now);
         // Other copies of the cluster learn of a claim from the snapshots that follow it.
         let claimed = Some(state.epoch()).filter(|at| (Time(1)..=context.now).contains(at));
+        let awaiting = awaiting_journal(state).into_iter().map(|backup| backup.at);
+        let awaited = awaiting.filter(|at| *at <= context.now).max();
         let requested = state.requests.get("").copied().max(outdated).max(rotated).max(claimed);
-        state.is_due(CLUSTER, (last, requested), context.now)
+        state.is_due(CLUSTER, (last, requested.max(awaited)), context.now)
     }
+}
+
+/// Returns whether a finished backup counts as saved only after the journal's, which then waits for no other volume.
+/// A backup of the whole cluster still saves the journal last, unless a client has also requested that backup by its path.
+fn is_urgent(state: &State) -> bool {
+    let saved_at = state.journal().map(|journal| journal.at);
+    let saves_everything = saved_at.is_none() || state.requests.get("").copied() > saved_at;
+    let is_requested = |backup: &Backup| {
+        state.requests.iter().any(|(path, at)| {
+            !path.is_empty()
+                && *at <= backup.at
+                && Some(*at) > saved_at
+                && backup.volumes().iter().any(|volume| volume.is_under(path))
+        })
+    };
+    awaiting_journal(state).into_iter().any(|backup| !saves_everything || is_requested(backup))
 }
 
 /// Returns the newest backup of volumes that a restore from the journal's backup with this number and time could not use.

@@ -375,6 +375,42 @@ impl Site {
 }
 
 #[test]
+fn a_backup_of_a_new_release_is_saved_only_with_the_journal_which_waits_for_no_other_backup() {
+    let is_journal = |order: &Order| matches!(order, Order::Repository(_, Task::StoreJournal));
+    let saved_at = |site: &Site| super::saved_times(site.state()).into_values().next();
+    let mut site = Site::saved();
+    let first = backups::Backup::clone(site.state().catalog.values().next().expect("a backup"));
+    let record = |site: &mut Site, release: Option<u64>| {
+        site.rig.pass_ms(10);
+        let (at, snapshot) = (site.rig.harness.host.view().now, site.snapshot().id);
+        let details = backups::Details { release, ..first.details.clone() };
+        let backup = Arc::new(backups::Backup { at, snapshot, details, ..first.clone() });
+        site.rig.request(Command::RecordBackup { backup });
+        Some(at)
+    };
+    let known = record(&mut site, None);
+    assert_eq!(saved_at(&site), known);
+    let released = record(&mut site, Some(2));
+    assert_eq!(saved_at(&site), known);
+
+    // The retry of a failed backup starts, and does not end.
+    let failure = backups::Failure { at: site.rig.harness.host.view().now, cause: "denied".into() };
+    let subjects = vec![first.volumes()[0].key().into()];
+    site.rig.request(Command::RecordBackupFailure { subjects, failure });
+    site.rig.pass_ms(10 * MINUTE_MS);
+    let name = site.agent_order().expect("a retry");
+    site.statuses = [(name, AgentStatus::Running("uploading".into()))].into();
+    let is_opening = |order: &Order| matches!(order, Order::Repository(_, Task::Open));
+    site.rig.complete(is_opening, Ok(Done::Opened { owner: Time(0) }));
+    site.settle();
+    assert_eq!(saved_at(&site), known);
+    let done = Done::Journal { keys: site.snapshot(), journal: site.snapshot() };
+    site.rig.complete(is_journal, Ok(done));
+    assert!(site.agent_order().is_some());
+    assert_eq!(saved_at(&site), released);
+}
+
+#[test]
 fn a_drill_runs_daily_and_sooner_after_a_failure() {
     let mut site = Site::saved();
     for (delay_ms, status, fails) in [
