@@ -7,7 +7,7 @@ use platform_state::failover::{Failover, Phase};
 use statemachine::{AgentId, Time};
 use task_lease::EXPIRY_MS;
 
-use super::backup::latest;
+use super::backup::{latest, newer_release};
 use super::protected::{Protected, is_leased, is_requested};
 use super::successor::choose_successor;
 use crate::host::View;
@@ -67,6 +67,20 @@ fn objection(state: &State, unit: &Unit, service: &Service) -> Option<String> {
     })
 }
 
+/// Returns the backup that a unit's services can run on, or why there is none.
+fn usable_backup<'a>(state: &'a State, unit: &Unit) -> Result<&'a Backup, String> {
+    let parts: Vec<&Part> = unit.parts.iter().collect();
+    let backup = latest(state, &parts).ok_or(
+        "no backup has the current state of all its volumes; see `mesolith backup status`",
+    )?;
+    match newer_release(state, unit, backup) {
+        None => Ok(backup),
+        Some(number) => Err(format!(
+            "its latest backup is from before the end of release {number}, which may migrate its data; a backup follows that release"
+        )),
+    }
+}
+
 /// Returns what a unit would fail over with, or why it would wait. `is_candidate` selects the agents that may take the
 /// successor's place.
 pub fn readiness<'a>(
@@ -124,10 +138,7 @@ pub fn readiness<'a>(
     let target = choose(&is_successor).or_else(|_| choose(&is_usable));
     let target = target.map_err(|cause| rejection.unwrap_or(cause))?;
 
-    let parts: Vec<&Part> = own.unit.parts.iter().collect();
-    let backup = latest(state, &parts).ok_or(
-        "no backup has the current state of all its volumes; see `mesolith backup status`",
-    )?;
+    let backup = usable_backup(state, own.unit)?;
     let stops = leases.iter().map(|lease| match lease.phase {
         Phase::Expired { at } => at,
         Phase::Revoked { .. } => view.now,
