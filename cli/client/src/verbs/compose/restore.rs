@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use scheduler_core::template::{MountSource, Template};
+use scheduler_core::template::{GroupVolume, MountSource, Template, VolumeKind};
 use task_tools::Tool;
 use task_tools::archive::{Destination, Source};
 
@@ -15,6 +15,9 @@ use crate::say::say;
 use crate::verbs::backups::extract::download;
 use crate::verbs::backups::restore::RestoreFlags;
 use crate::verbs::task_console::Ends;
+
+const NO_VOLUME: &str =
+    "the path is in no named volume; for an anonymous one, use `mesolith backup extract`";
 
 /// Replace the project's volumes by a backup, on another host if theirs is lost
 #[derive(Debug, Args)]
@@ -79,6 +82,7 @@ impl Restore {
         let code = replicas[0].run_tool(leader, &tool, Some("root"), ends).await?;
         if code == 0 {
             say(&format!("restored {argument}"));
+            say("extended attributes, ACLs and hard links are restored only with the whole volume");
         }
         Ok(code.into())
     }
@@ -88,16 +92,38 @@ fn components(path: &str) -> Vec<&str> {
     path.split('/').filter(|it| !["", "."].contains(it)).collect()
 }
 
+/// Returns the volume whose backups have the files of a mount.
+fn volume_of<'a>(
+    template: &'a Template,
+    source: &'a MountSource,
+) -> anyhow::Result<&'a GroupVolume> {
+    let path = match source {
+        MountSource::Group(volume) => return Ok(&**volume),
+        MountSource::Host(path) if path.starts_with('/') => path,
+        _ => bail!("{NO_VOLUME}"),
+    };
+    let mut mounts = template.containers.iter().flat_map(|it| &it.mounts);
+    let saved = mounts.find_map(|mount| match &mount.source {
+        MountSource::Group(volume)
+            if volume.kind == Some(VolumeKind::HostPath)
+                && volume.origin.as_ref() == Some(path) =>
+        {
+            Some(&**volume)
+        }
+        _ => None,
+    });
+    saved.with_context(|| {
+        format!("{path} is a host path, and its mount lacks `x-mesolith: {{backup: true}}`")
+    })
+}
+
 /// Returns the volume that has a container's path, and the path within it. That of a mount point stands for its content.
 fn locate(template: &Template, path: &[&str]) -> anyhow::Result<(String, String)> {
     let mounts = || template.containers.iter().flat_map(|it| &it.mounts);
     let within = mounts().filter(|it| path.starts_with(&components(&it.path)));
     let mount = within.max_by_key(|it| components(&it.path).len());
-    let Some((mount, MountSource::Group(volume))) = mount.map(|it| (it, &it.source)) else {
-        bail!(
-            "the path is in no named volume; for an anonymous one, use `mesolith backup extract`"
-        );
-    };
+    let mount = mount.context(NO_VOLUME)?;
+    let volume = volume_of(template, &mount.source)?;
     ensure!(!mount.read_only, "the service mounts {} read-only", mount.path);
     let is_below = |other: &[&str]| other.len() > path.len() && other.starts_with(path);
     if let Some(other) = mounts().find(|it| is_below(&components(&it.path))) {
@@ -107,4 +133,39 @@ fn locate(template: &Template, path: &[&str]) -> anyhow::Result<(String, String)
     let rest = &path[components(&mount.path).len()..];
     inner.extend(if rest.is_empty() { &["."][..] } else { rest });
     Ok((format!("{}/{}", volume.group, volume.name), inner.join("/")))
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduler_core::template::{Container, Mount};
+
+    use super::*;
+
+    #[test]
+    fn a_file_of_a_host_path_is_found_if_that_is_saved() {
+        let volume = GroupVolume {
+            group: "/shop".into(),
+            name: "srv-db.host".into(),
+            kind: Some(VolumeKind::HostPath),
+            origin: Some("/srv/db".into()),
+            ..GroupVolume::default()
+        };
+        let mount = |path: &str, source: MountSource| Mount {
+            path: path.into(),
+            source,
+            read_only: false,
+            mode: None,
+        };
+        let mounts = vec![
+            mount("/anchor", MountSource::Group(Box::new(volume))),
+            mount("/data", MountSource::Host("/srv/db".into())),
+            mount("/logs", MountSource::Host("/srv/logs".into())),
+        ];
+        let containers = vec![Container { mounts, ..Container::default() }];
+        let template = Template { containers, ..Template::default() };
+        let (name, inner) = locate(&template, &["data", "a", "b"]).expect("it is saved");
+        assert_eq!((name.as_str(), inner.as_str()), ("/shop/srv-db.host", "a/b"));
+        let error = locate(&template, &["logs", "a"]).expect_err("it is not saved").to_string();
+        assert!(error.contains("/srv/logs is a host path"), "{error}");
+    }
 }
