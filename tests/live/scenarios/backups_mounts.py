@@ -22,7 +22,7 @@ RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
 
 def run(mesolith: str, _: Random) -> None:
     require(nft="nftables", restic="restic", rsync="rsync")
-    # An agent expects the entries of /tmp to disappear.
+    # /tmp can be a tmpfs, whose paths an agent does not record.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as temporary, Hosts(mesolith, 3) as hosts:
         (first, second, spare), srv = hosts, Path(temporary)
         save_all(hosts.registry)

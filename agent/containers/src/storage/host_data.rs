@@ -13,8 +13,6 @@ use ring::digest::{SHA256, digest};
 const RECORDS: &str = "meta/host-paths";
 /// The paths whose files do not outlast a reboot.
 const VOLATILE: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
-/// Hosts delete its old entries.
-const TEMPORARY: &str = "/tmp";
 
 /// The records of one agent.
 #[derive(Clone, Debug, Default)]
@@ -57,7 +55,7 @@ impl HostData {
 
     /// Fails if a service has used a path, and it or its disk is missing.
     pub fn check(&self, path: &Path) -> io::Result<()> {
-        if !self.check_disk(path)? || path.starts_with(TEMPORARY) || path.exists() {
+        if !self.check_disk(path)? || path.exists() {
             return Ok(());
         }
         Err(io::Error::other(format!(
@@ -93,4 +91,25 @@ impl HostData {
 /// Returns the mount that has a path, or would have it.
 fn mount_of<'a>(path: &Path, mounts: &'a [Mount]) -> Option<&'a Mount> {
     mountinfo::mount_at(&path.ancestors().find_map(|it| it.canonicalize().ok())?, mounts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_used_path_below_tmp_must_not_be_missing() {
+        let work_dir = tempfile::tempdir_in("/tmp").expect("a temporary directory");
+        let (data, path) = (HostData::new(work_dir.path()), work_dir.path().join("db"));
+        data.check(&path).expect("no service has used it");
+        // `remember` would record nothing on a tmpfs.
+        let mounts = mountinfo::all().expect("the mounts");
+        let mount_point = &mount_of(&path, &mounts).expect("a mount").mount_point;
+        fs::create_dir_all(&data.0).expect("created");
+        fs::write(data.record_of(&path), mount_point.as_os_str().as_bytes()).expect("written");
+        let error = data.check(&path).expect_err("it is missing").to_string();
+        assert!(error.contains("mkdir -p"), "{error}");
+        fs::create_dir(&path).expect("created");
+        data.check(&path).expect("it exists");
+    }
 }
