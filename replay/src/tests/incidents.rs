@@ -7,7 +7,7 @@ use history::tenancy::Tenancy;
 use history::testing::{Step, written_with};
 use protocol::access::Rights;
 use query::incidents::{Question, Report, incidents};
-use scheduler_core::model::{Failure, Scale, Spec};
+use scheduler_core::model::{Failure, Scale, Spec, Uuid};
 use scheduler_core::testing::{path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
 use statemachine::cluster::FeatureLevel;
@@ -18,7 +18,7 @@ use crate::{Journal, Moment, WhyError, why};
 
 const MINUTE_MS: u64 = 60_000;
 
-fn entry(minute: u64, event: &Event) -> Step {
+fn entry(minute: u64, events: &[Event]) -> Step {
     let mut writer = EntryWriter::default();
     writer.begin(Record {
         cause: "Test".into(),
@@ -26,25 +26,37 @@ fn entry(minute: u64, event: &Event) -> Step {
         origin: None,
         events: Vec::new(),
     });
-    writer.push(event);
+    for event in events {
+        writer.push(event);
+    }
     Step::Entry(writer.finish(Batch::join(Time(minute * MINUTE_MS), &[])))
 }
 
+fn definition(minute: u64, id: &str, priority: i32) -> Event {
+    Event::ServiceDefined {
+        service: path(id),
+        deployment: Uuid::new(minute, Time(1)),
+        spec: Some(Arc::new(Spec { priority, ..spec(1) })),
+        scale: Scale::Count(1),
+        restarted_at: Time(0),
+    }
+}
+
+/// An update whose deployment the state lacks, as if it had been pruned.
 fn update(minute: u64, id: &str, priority: i32) -> Step {
-    let (spec, deployment) = (
-        Some(Arc::new(Spec { priority, ..spec(1) })),
-        scheduler_core::model::Uuid::new(1, Time(1)),
-    );
-    entry(
-        minute,
-        &Event::ServiceDefined {
-            service: path(id),
-            deployment,
-            spec,
-            scale: Scale::Count(1),
-            restarted_at: Time(0),
-        },
-    )
+    entry(minute, &[definition(minute, id, priority)])
+}
+
+/// An update whose deployment is still running.
+fn deploy(minute: u64, id: &str, priority: i32) -> Step {
+    let started = Event::DeploymentStarted {
+        deployment: Uuid::new(minute, Time(1)),
+        version: Time(minute * MINUTE_MS),
+        steps: Vec::new(),
+        rollback_of: None,
+        author: None,
+    };
+    entry(minute, &[started, definition(minute, id, priority)])
 }
 
 /// A crash of the version from the minute `version`.
@@ -65,7 +77,7 @@ fn failed(minute: u64, id: &str, version: u64, message: &str) -> Step {
         cause: None,
         at,
     };
-    entry(minute, &Event::FailureRecorded { service: path(id), failure: Arc::new(failure) })
+    entry(minute, &[Event::FailureRecorded { service: path(id), failure: Arc::new(failure) }])
 }
 
 fn ask(steps: Vec<Step>, name: &str, member: Option<&Rights>) -> Result<Report, WhyError> {
@@ -85,7 +97,7 @@ fn ask(steps: Vec<Step>, name: &str, member: Option<&Rights>) -> Result<Report, 
 #[test]
 fn only_an_update_just_before_new_failures_is_suspected() {
     let suspect = |earlier: Option<Step>, last| {
-        let steps = [Some(update(1, "web", 0)), earlier, Some(update(20, "web", 1)), Some(last)];
+        let steps = [Some(deploy(1, "web", 0)), earlier, Some(deploy(20, "web", 1)), Some(last)];
         let report = ask(steps.into_iter().flatten().collect(), "web", None).expect("a report");
         let incident = report.incidents.last().expect("an incident");
         assert_eq!(
@@ -102,9 +114,16 @@ fn only_an_update_just_before_new_failures_is_suspected() {
 }
 
 #[test]
+fn an_update_with_a_pruned_deployment_is_not_suspected_of_a_later_failure() {
+    let steps = vec![update(1, "web", 0), update(20, "web", 1), crash(21, "web", 20)];
+    let report = ask(steps, "web", None).expect("a report");
+    assert_eq!(report.incidents.last().expect("an incident").principal, None, "{report}");
+}
+
+#[test]
 fn no_update_is_suspected_of_a_reboot() {
     let message = "The host rebooted, or the agent's runtime directory changed";
-    let steps = vec![update(1, "web", 0), update(20, "web", 1), failed(21, "web", 20, message)];
+    let steps = vec![deploy(1, "web", 0), deploy(20, "web", 1), failed(21, "web", 20, message)];
     let report = ask(steps, "web", None).expect("a report");
     let incident = report.incidents.last().expect("an incident");
     assert_eq!((incident.kind.as_str(), incident.cause.as_deref()), ("lost", Some(message)));
