@@ -87,6 +87,20 @@ impl Findings {
         self.verdicts.entry(code.key(object)).or_insert(Verdict::Superseded);
     }
 
+    /// Removes the problems of the services whose latest requests have succeeded, and returns their keys.
+    ///
+    /// The ingress flags such a service for another minute, which would hide a relapse within the same condition.
+    pub(super) fn take_recovering(&mut self) -> BTreeSet<Arc<str>> {
+        let services = self.failing_requests.iter().filter(|(_, requests)| requests.is_recovering);
+        let keys: BTreeSet<Arc<str>> =
+            services.map(|(service, _)| Code::REQUESTS_FAILING.key(service)).collect();
+        for key in &keys {
+            self.verdicts.remove(key);
+            self.causes.remove(key);
+        }
+        keys
+    }
+
     /// Returns whether `now` has reached a deadline. If not, the recorder checks again then.
     pub(super) fn has_passed(&mut self, deadline: Time, now: Time) -> bool {
         if now < deadline {

@@ -1,7 +1,7 @@
 //! Combines the problems that the state shows with those that are reported.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem, Source};
@@ -25,6 +25,8 @@ pub struct Survey<'a> {
     view: View<'a>,
     findings: Findings,
     unplaced: BTreeMap<Arc<str>, Path>,
+    /// The keys of the failing requests that succeed again.
+    recovering: BTreeSet<Arc<str>>,
     explanations: Cell<usize>,
 }
 
@@ -32,6 +34,7 @@ impl<'a> Survey<'a> {
     /// Checks everything. Only the leader has `reports`, and only for the present.
     pub fn new(state: &'a State, view: View<'a>, reports: Option<&Findings>) -> Self {
         let mut findings = reports.cloned().unwrap_or_default();
+        let recovering = findings.take_recovering();
         hosts::check(state, view, &mut findings);
         platform::check(state, view, &mut findings);
         backups::check(state, view, &mut findings);
@@ -52,7 +55,7 @@ impl<'a> Survey<'a> {
                 findings.verdicts.entry(key.clone()).or_insert(Verdict::Unknown);
             }
         }
-        Self { state, view, findings, unplaced, explanations: Cell::new(0) }
+        Self { state, view, findings, unplaced, recovering, explanations: Cell::new(0) }
     }
 
     /// Returns `None` if the problem with this key is known to be absent.
@@ -76,6 +79,11 @@ impl<'a> Survey<'a> {
 
     pub(super) fn is_present(&self, key: &str) -> bool {
         matches!(self.verdict(key), Some(Verdict::Present(_)))
+    }
+
+    /// Returns whether a problem is absent only because the latest requests have succeeded.
+    pub(super) fn is_recovering(&self, key: &str) -> bool {
+        self.recovering.contains(key)
     }
 
     pub(super) fn failing_requests(&self, service: &str) -> FailingRequests {

@@ -45,8 +45,6 @@ pub(super) struct Trace {
     pub(super) origin: Origin,
     /// Set if the problem can outlast its cause. It grows with each further failure.
     pub(super) evidence: Option<u64>,
-    /// Whether only earlier failures keep the problem present.
-    pub(super) is_recovering: bool,
     pub(super) hosts: Vec<Arc<str>>,
     group: Option<Arc<str>>,
 }
@@ -145,8 +143,7 @@ impl<'a> Causes<'a> {
     pub(super) fn trace(&mut self, problem: &Problem) -> Option<Trace> {
         let rule = Rule::of(&problem.code).filter(|_| !self.is_obsolete(problem))?;
         let (origin, hosts) = (Origin::Own, Vec::new());
-        let mut trace =
-            Trace { rule, origin, evidence: None, is_recovering: false, hosts, group: None };
+        let mut trace = Trace { rule, origin, evidence: None, hosts, group: None };
         match &*problem.kind {
             "service" => self.trace_service(&problem.object.parse::<Path>().ok()?, &mut trace)?,
             // The user who has started a run sees its result.
@@ -214,8 +211,7 @@ impl<'a> Causes<'a> {
         trace.hosts = agents.filter_map(|agent| self.host_of(agent)).cloned().collect();
         trace.group = application.as_ref().map(|it| it.as_str().into());
         if trace.rule.code == Code::REQUESTS_FAILING {
-            let requests = self.survey.failing_requests(id.as_str());
-            (trace.evidence, trace.is_recovering) = (Some(requests.errors), requests.is_recovering);
+            trace.evidence = Some(self.survey.failing_requests(id.as_str()).errors);
             if !own.serves {
                 return Some(());
             }

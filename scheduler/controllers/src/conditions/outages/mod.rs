@@ -103,7 +103,7 @@ impl Outages {
                 continue;
             }
             let absent_host = trace.origin.absent_host();
-            watch.is_present = absent_host.is_none() && !trace.is_recovering;
+            watch.is_present = absent_host.is_none();
             let is_of_host = matches!(&*problem.kind, "host" | "master");
             let needed_ms = if is_of_host { HOST_LASTING_SECS } else { LASTING_SECS } * second_ms;
             let has_lasted = match &absent_host {
@@ -124,8 +124,10 @@ impl Outages {
                 absent_host,
             });
         }
-        // A problem can also be missing because a worse one stands for it.
-        earlier.retain(|key, watch| watch.lasted_ms > 0 || survey.verdict(key).is_some());
+        // A problem can also be missing because a worse one stands for it. Recovering requests keep their excuse.
+        earlier.retain(|key, watch| {
+            watch.lasted_ms > 0 || survey.verdict(key).is_some() || survey.is_recovering(key)
+        });
         self.watches.extend(earlier);
         grouping::step(round, (survey, &causes), &suspects, second_ms);
     }

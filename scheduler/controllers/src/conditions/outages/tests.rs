@@ -279,6 +279,20 @@ fn brief_restarts_of_daemons_send_nothing_but_constant_flapping_does() {
 }
 
 #[test]
+fn a_relapse_is_reported_while_the_ingress_still_flags_the_service() {
+    let mut site = Site::new(&["shop/web"]);
+    site.fail_requests("/shop/web", 20, false);
+    site.run(70);
+    site.fail_requests("/shop/web", 20, true);
+    site.run(40);
+    let failing = "Requests to service /shop/web are failing.";
+    assert_eq!(site.sent("ops"), [failing, "resolved"]);
+    site.fail_requests("/shop/web", 30, false);
+    site.run(12);
+    assert_eq!(site.sent("ops"), [failing, "resolved", failing]);
+}
+
+#[test]
 fn late_backups_are_one_warning() {
     let mut site = Site::new(&[]);
     for volume in ["/shop/db/data", "/shop/db/logs"] {
