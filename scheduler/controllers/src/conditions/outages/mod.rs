@@ -12,7 +12,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::conditions::Problem;
+use platform_state::conditions::{Code, Problem};
 use platform_state::webhooks::Member;
 use statemachine::Time;
 
@@ -29,6 +29,8 @@ const HOST_LASTING_SECS: u64 = 15;
 const DECAY_DIVISOR: u64 = 4;
 /// How long the traces of planned work are excused after it. It exceeds the delay of a failed backup's retry.
 const AFTERMATH_SECS: u64 = 900;
+/// Fewer failed requests than this can be abandoned long polls.
+const CONCLUSIVE_ERRORS: u64 = 5;
 /// The interval of rounds while a problem is excused, because some excuses expire.
 const REVIEW_SECS: u64 = 5;
 
@@ -47,6 +49,8 @@ struct Watch {
     is_present: bool,
     /// When it was last excused, with its [evidence](causes::Trace::evidence) at that time.
     excused: Option<(Time, Option<u64>)>,
+    /// The number of failed requests with which it appeared.
+    first_errors: Option<u64>,
 }
 
 /// An unplanned problem that is present.
@@ -110,7 +114,12 @@ impl Outages {
                 Some(host) => lost.contains(host),
                 None => watch.has_lasted(round, needed_ms),
             };
+            let errors = trace.evidence.filter(|_| trace.rule.code == Code::REQUESTS_FAILING);
+            let is_confirmed = errors.is_none_or(|errors| watch.confirm(errors));
             self.watches.insert(key.clone(), watch);
+            if !is_confirmed {
+                continue;
+            }
             let condition = state.platform.conditions.open.get(key);
             let start = condition.map(|it| it.start).or_else(|| appeared(key)).unwrap_or(now);
             suspects.push(Suspect {
@@ -148,6 +157,13 @@ impl Outages {
 }
 
 impl Watch {
+    /// Notes the number of failed requests, and returns whether they are many, or more than at first.
+    fn confirm(&mut self, errors: u64) -> bool {
+        let first = self.first_errors.map_or(errors, |known| known.min(errors));
+        self.first_errors = Some(first);
+        errors >= CONCLUSIVE_ERRORS || errors > first
+    }
+
     /// Returns whether it is present, and has been for a duration. If not, a round follows when that can be so.
     fn has_lasted(self, round: &mut Round<'_>, duration_ms: u64) -> bool {
         self.is_present

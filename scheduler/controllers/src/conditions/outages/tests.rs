@@ -293,6 +293,17 @@ fn a_relapse_is_reported_while_the_ingress_still_flags_the_service() {
 }
 
 #[test]
+fn two_abandoned_requests_are_an_outage_only_if_another_fails() {
+    let mut site = Site::new(&["shop/web"]);
+    site.fail_requests("/shop/web", 2, false);
+    site.run(120);
+    assert_eq!(site.sent("ops"), NOTHING);
+    site.fail_requests("/shop/web", 3, false);
+    site.run(1);
+    assert_eq!(site.sent("ops"), ["Requests to service /shop/web are failing."]);
+}
+
+#[test]
 fn late_backups_are_one_warning() {
     let mut site = Site::new(&[]);
     for volume in ["/shop/db/data", "/shop/db/logs"] {
