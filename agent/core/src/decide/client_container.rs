@@ -11,9 +11,9 @@ use agent_model::launch::{
 };
 use agent_model::{container_id, environment, sandbox_layout};
 use futures::channel::oneshot;
-use protocol::v1::TaskState;
 use protocol::v1::agent::call::LaunchContainer;
 use protocol::v1::agent::response::WaitContainer;
+use protocol::v1::{CommandInfo, TaskState};
 
 use super::discard::Relaunch;
 use super::live::LiveClientContainer;
@@ -142,6 +142,7 @@ impl Transition<'_> {
         };
         let live = LiveClientContainer { launching: Some(reply), ..LiveClientContainer::default() };
         self.live.client_containers.insert(id.to_owned(), live);
+        let launch = if parent.is_some() { without_command_line(launch) } else { launch };
         let launch = Box::new(Wire(launch));
         self.change_client_container(id, ClientContainerChange::Launched { launch, is_session });
         self.effect(effect);
@@ -413,6 +414,13 @@ pub(super) fn add_waiting(waiting: &mut Vec<Reply>, reply: Reply) {
         waiting.retain(|client| !client.is_canceled());
     }
     waiting.push(reply);
+}
+
+/// Reduces a launch's command to its user, for the checkpoint. Arguments and variables can be passwords, and recovery needs neither.
+fn without_command_line(mut launch: LaunchContainer) -> LaunchContainer {
+    let user_only = |full: CommandInfo| CommandInfo { user: full.user, ..CommandInfo::default() };
+    launch.command = launch.command.take().map(user_only);
+    launch
 }
 
 /// Returns whether a container has its own limits in addition to its parent's.

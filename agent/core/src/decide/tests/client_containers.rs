@@ -6,6 +6,7 @@ use agent_model::container_id;
 use agent_model::exit::Exit;
 use agent_model::launch::RecoveredContainer;
 use futures::channel::oneshot;
+use protocol::v1::CommandInfo;
 use protocol::v1::agent::call::LaunchContainer;
 
 use super::world::{World, found, process};
@@ -107,4 +108,19 @@ impl World {
             assert_ne!(response.try_recv(), Ok(None), "every call has a response");
         }
     }
+}
+
+#[test]
+fn the_checkpoint_has_only_the_user_of_a_nested_command() {
+    let mut world = World::new();
+    world
+        .client_call("outer".into(), ContainerCall::Launch { launch: Box::default(), owner: None });
+    world.client_container_started(0);
+    let stored = CommandInfo { user: Some("ann".into()), ..CommandInfo::default() };
+    let (value, arguments) = (Some("login hunter2".into()), vec!["hunter2".into()]);
+    let command = Some(CommandInfo { value, arguments, ..stored.clone() });
+    let launch = Box::new(LaunchContainer { command, ..LaunchContainer::default() });
+    world.client_call("outer.exec".into(), ContainerCall::Launch { launch, owner: None });
+    assert_eq!(world.state.client_containers["outer.exec"].launch.command, Some(stored));
+    assert!(world.log.iter().all(|event| !String::from_utf8_lossy(event).contains("hunter2")));
 }
