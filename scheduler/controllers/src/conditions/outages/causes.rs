@@ -17,6 +17,8 @@ use crate::conditions::survey::Survey;
 
 /// How long an instance may take to start or to stop for planned work.
 const TRANSITION_MS: u64 = 300_000;
+/// How long a drain or maintenance explains a service that is down, or that finds no agent.
+const WITHHELD_MS: u64 = 600_000;
 /// How long a failure explains a missing instance.
 const FAILURE_MS: u64 = 600_000;
 /// The length of a chain of dependencies that is followed.
@@ -320,9 +322,18 @@ impl<'a> Causes<'a> {
             .iter()
             .any(|code| self.survey.verdict(&code.key(service.id.as_str())).is_some());
         let changing = service.instances.values().filter(|it| is_in_transition(it, self.view.now));
-        let is_planned = of_hosts == Origin::Planned
-            || agents.iter().any(is_draining)
-            || lacks_agent && self.has_withheld_host && service.rollout.is_none()
+        let is_overdue = |code: Code| {
+            let open = self.state.platform.conditions.open.get(&code.key(service.id.as_str()));
+            open.is_some_and(|condition| self.view.now.since_ms(condition.start) >= WITHHELD_MS)
+        };
+        let is_on_withheld_host = of_hosts == Origin::Planned || agents.iter().any(is_draining);
+        // The withheld host may have nothing to do with it.
+        let may_need_withheld_host = lacks_agent
+            && self.has_withheld_host
+            && service.rollout.is_none()
+            && !is_overdue(Code::SERVICE_DEGRADED);
+        let is_withheld = is_on_withheld_host || may_need_withheld_host;
+        let is_planned = is_withheld && !is_overdue(Code::SERVICE_DOWN)
             || status.hold == Some(Hold::Data(DataHold::Transfer))
             || service.rollout.is_some() && !has_shortage
             || status.serving + changing.count() >= status.desired;

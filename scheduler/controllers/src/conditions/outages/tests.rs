@@ -304,6 +304,18 @@ fn two_abandoned_requests_are_an_outage_only_if_another_fails() {
 }
 
 #[test]
+fn a_drain_excuses_a_service_that_is_down_for_ten_minutes() {
+    let mut site = Site::new(&["shop/web"]);
+    let (agent, max_grace_ns) = (AgentId(0), Some(1_000_000_000));
+    site.rig.harness.call(DrainAgent { agent, max_grace_ns, mark_gone: false });
+    site.run(560);
+    assert!(site.has_condition("service-down /shop/web"));
+    assert_eq!(site.sent("ops"), NOTHING);
+    site.run(200);
+    assert_eq!(site.sent("ops"), ["Service /shop/web is down."]);
+}
+
+#[test]
 fn late_backups_are_one_warning() {
     let mut site = Site::new(&[]);
     for volume in ["/shop/db/data", "/shop/db/logs"] {
