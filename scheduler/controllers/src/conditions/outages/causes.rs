@@ -47,7 +47,8 @@ pub(super) struct Trace {
     pub(super) origin: Origin,
     /// Set if the problem can outlast its cause. It grows with each further failure.
     pub(super) evidence: Option<u64>,
-    pub(super) hosts: Vec<Arc<str>>,
+    /// The key of the problem of one of its service's hosts that can have caused it.
+    pub(super) host_fault: Option<Arc<str>>,
     group: Option<Arc<str>>,
 }
 
@@ -144,8 +145,8 @@ impl<'a> Causes<'a> {
     /// Traces a problem, unless it is not reported.
     pub(super) fn trace(&mut self, problem: &Problem) -> Option<Trace> {
         let rule = Rule::of(&problem.code).filter(|_| !self.is_obsolete(problem))?;
-        let (origin, hosts) = (Origin::Own, Vec::new());
-        let mut trace = Trace { rule, origin, evidence: None, hosts, group: None };
+        let mut trace =
+            Trace { rule, origin: Origin::Own, evidence: None, host_fault: None, group: None };
         match &*problem.kind {
             "service" => self.trace_service(&problem.object.parse::<Path>().ok()?, &mut trace)?,
             // The user who has started a run sees its result.
@@ -206,11 +207,8 @@ impl<'a> Causes<'a> {
     fn trace_service(&mut self, id: &Path, trace: &mut Trace) -> Option<()> {
         let service = self.state.services.get(id)?;
         let (own, application) = (self.standing(service), id.parent().filter(|it| !it.is_root()));
+        trace.host_fault = self.host_fault(service, &own, trace.rule.code);
         trace.origin = if own.origin == Origin::Own { self.upstream(service) } else { own.origin };
-        // An evicted service has no instance left on the host that has caused that.
-        let failed = service.last_failure.as_ref().filter(|_| own.has_failed).map(|it| it.agent);
-        let agents = service.instances.values().map(|instance| instance.agent).chain(failed);
-        trace.hosts = agents.filter_map(|agent| self.host_of(agent)).cloned().collect();
         trace.group = application.as_ref().map(|it| it.as_str().into());
         if trace.rule.code == Code::REQUESTS_FAILING {
             trace.evidence = Some(self.survey.failing_requests(id.as_str()).errors);
@@ -229,6 +227,36 @@ impl<'a> Causes<'a> {
             trace.evidence = service.last_failure.as_ref().map(|failure| failure.at.0);
         }
         Some(())
+    }
+
+    /// Returns the key of the worst problem of a service's hosts that can have caused its problem with this code.
+    fn host_fault(&self, service: &Service, own: &Standing, code: Code) -> Option<Arc<str>> {
+        // An evicted service has no instance left on the host that has caused that.
+        let failed = service.last_failure.as_ref().filter(|_| own.has_failed).map(|it| it.agent);
+        let agents = service.instances.values().map(|instance| instance.agent).chain(failed);
+        let hosts: Vec<&Arc<str>> = agents.filter_map(|agent| self.host_of(agent)).collect();
+        let find = |fault: Code| {
+            hosts.iter().map(|host| fault.key(host)).find(|key| {
+                self.survey.is_present(key) || self.state.platform.conditions.open.contains_key(key)
+            })
+        };
+        let (spec, is_of_requests) = (&service.current.spec, code == Code::REQUESTS_FAILING);
+        let has_data = spec.needs.is_stateful()
+            || spec.template.has_group_volumes()
+            || service.has_anonymous_data();
+        // A host that accepts no tasks keeps running those that it has, but their writes can fail.
+        let needs_healthy_host = !is_of_requests || !own.serves || own.has_failed || has_data;
+        // Other faults of a proxy keep requests out, so that none fails.
+        let is_proxy_cut_off = is_of_requests && find(Code::NETWORK_FAILING).is_some();
+        let faults = [
+            (Code::AGENT_DISCONNECTED, true),
+            // The former agent of a host that has returned stays unreachable.
+            (Code::AGENT_UNREACHABLE, hosts.iter().any(|host| self.absent.contains(*host))),
+            (Code::AGENT_UNHEALTHY, needs_healthy_host),
+            (Code::LINK_FAILING, true),
+            (Code::PROXY_FAILING, is_proxy_cut_off),
+        ];
+        faults.into_iter().filter(|(_, explains)| *explains).find_map(|(fault, _)| find(fault))
     }
 
     /// Follows the dependencies of a service to the last that is broken.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use platform_state::conditions::Code;
 use platform_state::namespaces::prefix_of_job;
-use platform_state::webhooks::{Command, Member, OpenOutage, Outage, Severity, Webhook};
+use platform_state::webhooks::{Command, Member, OpenOutage, Outage, Webhook};
 use statemachine::Time;
 
 use super::Suspect;
 use super::causes::Causes;
-use super::rules::{ABSENT_HOST, subject};
+use super::rules::ABSENT_HOST;
 use crate::conditions::recorder::Round;
 use crate::conditions::survey::Survey;
 use crate::planted;
@@ -162,11 +162,10 @@ fn follows(member: &Member, other: &Member) -> bool {
     member.root == other.root || member.root == other.subject
 }
 
-/// Returns whether a problem is in the group of another, or on a host that has the other as a critical problem.
+/// Returns whether a problem is in the group of another, or on a host whose problem can have caused it.
 fn is_near(suspect: &Suspect<'_>, other: &Member) -> bool {
     suspect.member.group.is_some() && suspect.member.group == other.group
-        || other.severity == Severity::Critical
-            && suspect.hosts.iter().any(|host| subject("host", host) == other.subject)
+        || suspect.host_fault.as_ref() == Some(&other.key)
 }
 
 fn take<T: Copy>(all: &mut Vec<T>, is_taken: impl Fn(T) -> bool) -> Vec<T> {

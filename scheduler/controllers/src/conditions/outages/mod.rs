@@ -61,8 +61,8 @@ struct Suspect<'a> {
     member: Member,
     /// The absent host that has caused it.
     absent_host: Option<Arc<str>>,
-    /// The hosts of its service's instances, and of a failed one that is not replaced yet.
-    hosts: Vec<Arc<str>>,
+    /// The key of a host's problem that can have caused it.
+    host_fault: Option<Arc<str>>,
     start: Time,
     /// Whether its condition is open.
     is_recorded: bool,
@@ -129,7 +129,7 @@ impl Outages {
                 is_recorded: condition.is_some(),
                 is_due: condition.is_some() && has_lasted,
                 rule: trace.rule,
-                hosts: trace.hosts,
+                host_fault: trace.host_fault,
                 absent_host,
             });
         }

@@ -316,6 +316,20 @@ fn a_drain_excuses_a_service_that_is_down_for_ten_minutes() {
 }
 
 #[test]
+fn a_problem_of_a_host_hides_no_outage_that_it_cannot_have_caused() {
+    for code in [Code::AGENT_UNHEALTHY, Code::PROXY_FAILING] {
+        let mut site = Site::new(&["shop/web"]);
+        site.reports.add(code.of("node-0", "broken"));
+        site.run(4);
+        site.fail_requests("/shop/web", 9, false);
+        site.run(30);
+        let mut sent = site.sent("ops");
+        sent.retain(|summary| summary.contains("/shop/web"));
+        assert_eq!(sent, ["Requests to service /shop/web are failing."], "{}", code.name);
+    }
+}
+
+#[test]
 fn late_backups_are_one_warning() {
     let mut site = Site::new(&[]);
     for volume in ["/shop/db/data", "/shop/db/logs"] {
