@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use platform_state::webhooks::Member;
-use scheduler_core::model::{EndCause, Instance, Path, Service, StopCause, Trigger};
+use scheduler_core::model::{EndCause, Instance, Path, Scale, Service, StopCause, Trigger};
 use scheduler_core::placement::Site;
 use scheduler_core::services::{DataHold, Hold, Status, status};
 use scheduler_core::{State, View};
@@ -27,6 +27,14 @@ const DEPTH_MAX: usize = 16;
 const FRESH_ERRORS: u64 = 5;
 /// A dependency with one of these causes the problems of its dependants.
 const BREAKING: [Code; 3] = [Code::SERVICE_DOWN, Code::SERVICE_CRASHING, Code::REQUESTS_FAILING];
+/// Describes the problems of a dependency, worst first.
+const OF_DEPENDENCY: [(Code, &str); 5] = [
+    (Code::SERVICE_DOWN, "is down"),
+    (Code::SERVICE_CRASHING, "keeps crashing"),
+    (Code::REQUESTS_FAILING, "fails its requests"),
+    (Code::SERVICE_DEGRADED, "lacks instances"),
+    (Code::UPDATE_STALLED, "has a stalled update"),
+];
 /// A full or broken disk raises several of these on its host.
 const OF_STORAGE: [Code; 3] = [Code::AGENT_UNHEALTHY, Code::DISK_LOW, Code::DATA_PATH_FAILING];
 
@@ -49,6 +57,8 @@ pub(super) struct Trace {
     pub(super) evidence: Option<u64>,
     /// The key of the problem of one of its service's hosts that can have caused it.
     pub(super) host_fault: Option<Arc<str>>,
+    /// A service that its failing requests may need, and what is wrong with that.
+    pub(super) dependency: Option<(Path, &'static str)>,
     group: Option<Arc<str>>,
 }
 
@@ -145,8 +155,14 @@ impl<'a> Causes<'a> {
     /// Traces a problem, unless it is not reported.
     pub(super) fn trace(&mut self, problem: &Problem) -> Option<Trace> {
         let rule = Rule::of(&problem.code).filter(|_| !self.is_obsolete(problem))?;
-        let mut trace =
-            Trace { rule, origin: Origin::Own, evidence: None, host_fault: None, group: None };
+        let mut trace = Trace {
+            rule,
+            origin: Origin::Own,
+            evidence: None,
+            host_fault: None,
+            dependency: None,
+            group: None,
+        };
         match &*problem.kind {
             "service" => self.trace_service(&problem.object.parse::<Path>().ok()?, &mut trace)?,
             // The user who has started a run sees its result.
@@ -212,6 +228,7 @@ impl<'a> Causes<'a> {
         trace.group = application.as_ref().map(|it| it.as_str().into());
         if trace.rule.code == Code::REQUESTS_FAILING {
             trace.evidence = Some(self.survey.failing_requests(id.as_str()).errors);
+            trace.dependency = self.faulty_dependency(service);
             if !own.serves {
                 return Some(());
             }
@@ -257,6 +274,24 @@ impl<'a> Causes<'a> {
             (Code::PROXY_FAILING, is_proxy_cut_off),
         ];
         faults.into_iter().filter(|(_, explains)| *explains).find_map(|(fault, _)| find(fault))
+    }
+
+    /// Finds a dependency that is stopped, or else the one with the worst problem, and describes its state.
+    fn faulty_dependency(&self, service: &Service) -> Option<(Path, &'static str)> {
+        let is_stopped = |id: &Path| {
+            self.state.services.get(id).is_some_and(|other| {
+                other.current.spec.lifecycle.stopped
+                    || matches!(other.current.scale, Scale::Count(0))
+            })
+        };
+        if let Some(id) = dependencies(service).find(is_stopped) {
+            return Some((id, "is stopped"));
+        }
+        OF_DEPENDENCY.into_iter().find_map(|(code, text)| {
+            let id =
+                dependencies(service).find(|id| self.survey.is_present(&code.key(id.as_str())))?;
+            Some((id, text))
+        })
     }
 
     /// Follows the dependencies of a service to the last that is broken.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::conditions::Code;
-use platform_state::namespaces::prefix_of_job;
+use platform_state::namespaces::{prefix_of, prefix_of_job};
 use platform_state::webhooks::{Command, Member, OpenOutage, Outage, Webhook};
 use statemachine::Time;
 
@@ -149,7 +149,8 @@ impl Grouper<'_> {
                 it.member.root != it.member.subject && it.member.root != it.member.key;
             (is_consequence, Reverse(it.member.severity), &*it.problem.kind != "host", it.start)
         });
-        Some((describe(&all), all.iter().map(|suspect| suspect.member.clone()).collect()))
+        let outage = describe(&all, prefix_of_job(self.webhook));
+        Some((outage, all.iter().map(|suspect| suspect.member.clone()).collect()))
     }
 
     fn is_together(&self, suspect: &Suspect<'_>, start: Time) -> bool {
@@ -172,8 +173,17 @@ fn take<T: Copy>(all: &mut Vec<T>, is_taken: impl Fn(T) -> bool) -> Vec<T> {
     all.extract_if(.., |it| is_taken(*it)).collect()
 }
 
-/// Describes the problems of a new outage, of which there is at least one. It names no other object than theirs and a host.
-fn describe(all: &[&Suspect<'_>]) -> Outage {
+/// Returns the cause of a problem, with its faulty dependency. The webhook of a `namespace` gets no name from another.
+fn cause(suspect: &Suspect<'_>, namespace: Option<&str>) -> Arc<str> {
+    let own = suspect.problem.truncated().cause;
+    let Some((id, fault)) = &suspect.dependency else { return own };
+    let is_visible = namespace.is_none_or(|name| name == prefix_of(id.as_str()));
+    let name = if is_visible { id.as_str() } else { "a service of another namespace" };
+    format!("{own}; it needs {name}, which {fault}").into()
+}
+
+/// Describes the problems of a new outage, of which there is at least one. It names no object outside `namespace`, except a host.
+fn describe(all: &[&Suspect<'_>], namespace: Option<&str>) -> Outage {
     let Suspect { problem, rule, .. } = all[0];
     let mut outage = match all.iter().find_map(|suspect| suspect.absent_host.as_ref()) {
         Some(host) => {
@@ -192,7 +202,7 @@ fn describe(all: &[&Suspect<'_>]) -> Outage {
             kind: problem.kind.clone(),
             object: problem.object.clone(),
             title: rule.title(&problem.object),
-            cause: problem.truncated().cause,
+            cause: cause(all[0], namespace),
             ..Outage::default()
         },
     };

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use platform_state::webhooks::Member;
+use scheduler_core::model::Path;
 use statemachine::Time;
 
 use self::causes::{Causes, Origin};
@@ -63,6 +64,8 @@ struct Suspect<'a> {
     absent_host: Option<Arc<str>>,
     /// The key of a host's problem that can have caused it.
     host_fault: Option<Arc<str>>,
+    /// A service that it may need, and what is wrong with that.
+    dependency: Option<(Path, &'static str)>,
     start: Time,
     /// Whether its condition is open.
     is_recorded: bool,
@@ -130,6 +133,7 @@ impl Outages {
                 is_due: condition.is_some() && has_lasted,
                 rule: trace.rule,
                 host_fault: trace.host_fault,
+                dependency: trace.dependency,
                 absent_host,
             });
         }

@@ -330,6 +330,23 @@ fn a_problem_of_a_host_hides_no_outage_that_it_cannot_have_caused() {
 }
 
 #[test]
+fn failing_requests_name_a_faulty_dependency_within_the_namespace() {
+    let mut site = Site::new(&["shop/db"]);
+    let dependant = Spec { dependencies: vec![path("shop/db")], ..spec(1) };
+    site.rig.harness.deploy("blog/web", dependant, Scale::Count(1));
+    site.run(5);
+    site.rig.harness.deploy("shop/db", spec(1), Scale::Count(0));
+    site.run(30);
+    site.fail_requests("/blog/web", 9, false);
+    site.run(12);
+    for (webhook, name) in [("ops", "/shop/db"), ("blog.ops", "a service of another namespace")] {
+        let pending = site.rig.harness.state().platform.webhooks.webhooks[webhook].pending.values();
+        let causes: Vec<&str> = pending.filter_map(|it| it.message.as_deref()).collect();
+        assert_eq!(causes, [format!("they fail; it needs {name}, which is stopped")]);
+    }
+}
+
+#[test]
 fn late_backups_are_one_warning() {
     let mut site = Site::new(&[]);
     for volume in ["/shop/db/data", "/shop/db/logs"] {
