@@ -14,7 +14,6 @@ from collections.abc import Iterator
 
 from builtin import http as request
 from builtin import user_of
-from cluster import kill
 from daemons import TIMEOUT, require, wait
 from managed import GATEWAY, Host, Hosts, ip
 
@@ -248,7 +247,8 @@ def run_alertmanager(mesolith: str, _: random.Random) -> None:
                     wait("Alertmanager", lambda: alerts("") is not None)
                     yield
                 finally:
-                    kill(process.pid)
+                    # Only a clean shutdown saves which notifications it has sent.
+                    process.terminate()
 
         def statuses() -> list[str]:
             sent = map(json.loads, server.bodies("/alerts"))
