@@ -2,6 +2,7 @@
 
 mod agents;
 pub(super) mod blobs;
+mod exclusion;
 pub(crate) mod overview;
 pub(crate) mod presence;
 pub(crate) mod recovery;

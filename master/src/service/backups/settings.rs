@@ -15,6 +15,7 @@ use platform_state::backups::{
 };
 use statemachine::cluster::FeatureLevel;
 
+use super::exclusion::LocationLock;
 use super::tags;
 use crate::service::keys;
 use crate::service::master::Master;
@@ -199,14 +200,16 @@ impl Repositories {
         let list = |repository: &Repository, is_new: bool| -> io::Result<Vec<Listed>> {
             if is_new { Ok(Vec::new()) } else { repository.snapshots(&mut || Ok(())) }
         };
+        let _lock = LocationLock::acquire(&self.cluster.url);
         // With a wrong key, this fails before the other is created.
-        let is_new = self.cluster.create()?;
+        self.cluster.create()?;
         thread::scope(|scope| {
             let volumes = thread::Builder::new().spawn_scoped(scope, || {
                 let snapshots = list(&self.volumes, self.volumes.create()?)?;
                 Ok::<_, io::Error>((self.volumes.format()?, snapshots))
             })?;
-            let cluster = list(&self.cluster, is_new)?;
+            // Also for a new one: the key of an interrupted creation can keep it from opening.
+            let cluster = list(&self.cluster, false)?;
             let keys = || {
                 self.cluster.dump(KEYS, None, |it| {
                     Ok(serde_json::from_reader::<_, Keys>(io::BufReader::new(it))?)
