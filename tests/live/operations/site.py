@@ -12,6 +12,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from daemons import wait
+from data_loss.keys import cheapen, passwords
 from managed import Host, Hosts
 from tenants.team import start_team
 
@@ -28,8 +29,19 @@ class Site:
         self.master, *self.agents = hosts.all
         self.repository, self.moves = hosts.directory / "repository-0", 0
         self.key = hosts.cli("backup", "enable", self.repository, timeout=TIMEOUT_SECONDS).strip()
+        self.cheapen_keys()
         # How long each kind of command took when it last ran undisturbed.
         self.durations: dict[str, float] = defaultdict(lambda: FIRST_DURATION_SECONDS)
+
+    def cheapen_keys(self) -> None:
+        """Replaces the key file of each repository once no restic runs, because deriving a key takes most of a run's time."""
+        self.hosts.cli("backup", "now", timeout=TIMEOUT_SECONDS)
+        wait("the checks", lambda: all(it["lastMs"] and not it["progress"] for it in self.get("backups")["subjects"]), TIMEOUT_SECONDS)
+        for name, password in passwords(self.key).items():
+            [old] = (self.repository / name / "keys").iterdir()
+            file = cheapen(old.read_bytes(), password)
+            old.with_name(sha256(file).hexdigest()).write_bytes(file)
+            old.unlink()
 
     def get(self, path: str) -> dict:
         """Reads from the API, and waits for the master. Returns nothing for an object that does not exist."""
@@ -79,7 +91,7 @@ class Site:
     def restic(self, *words: str) -> str:
         """Reads the repository of the volumes without Mesolith."""
         command = ["restic", "--no-cache", "--no-lock", "-r", self.repository / "volumes", *words]
-        password = sha256(f"volumes:{self.key}".encode()).hexdigest()
+        password = passwords(self.key)["volumes"]
         return subprocess.check_output(command, env=os.environ | {"RESTIC_PASSWORD": password}, text=True)
 
     def fetch(self, port: int, path: str) -> str:

@@ -6,6 +6,7 @@
 import contextlib
 import os
 import re
+import secrets
 import signal
 import time
 from collections.abc import Iterator
@@ -20,7 +21,7 @@ from data_loss.site import Site, hosts_with
 from managed import Host
 from soak.machines import power_off, power_on
 
-from .backups_proof import CREDENTIALS, REPOSITORY, start_s3
+from .backups_proof import CREDENTIALS, REPOSITORY, cheapen_keys, start_s3
 
 # Longer than a lease and the wait for its expiry.
 OUTAGE_SECONDS = 30
@@ -46,8 +47,10 @@ def run_partitions(mesolith: str, rng: Random) -> None:
     with hosts_with(mesolith, 3, "postgres") as hosts:
         start_s3(hosts)
         site = Site(hosts, hosts.all, masters=3)
-        database, enable = Database(site), {"env": hosts.administrator() | CREDENTIALS, "check": False}
+        database, key = Database(site), secrets.token_hex(16)
+        enable = {"env": hosts.administrator() | CREDENTIALS | {"MESOLITH_RECOVERY_KEY": key}, "check": False}
         wait("the bucket", lambda: site.admin("backup", "enable", REPOSITORY, **enable).returncode == 0, site.timeout)
+        cheapen_keys(site, key)
         with protected(database):
             for number in range(int(os.environ.get("PARTITIONS", "50"))):
                 site.step(f"partition {number + 1}")
@@ -138,7 +141,7 @@ def checked_failover(database: Database) -> Iterator[tuple[Host, Host]]:
     period = r"from (\S+[ T]\S+?)Z? to (\S+[ T]\S+?)Z? are missing"
     periods = re.findall(f"from {lost.name} to {database.holder().name}; the writes {period}", why := site.member("why", SERVICE))
     assert periods, why
-    start, end = (datetime.fromisoformat(it).replace(tzinfo=UTC).timestamp() for it in max(periods))
+    start, end = max([datetime.fromisoformat(it).replace(tzinfo=UTC).timestamp() for it in ends] for ends in periods)
     found = rows(database, client)
     assert saved in found and saved / 1000 <= start + 1 and end - start <= MAX_LOSS_SECONDS, (saved, start, end)
     assert last in found or start <= acknowledged and last / 1000 <= end + 1, (last, start, end)
