@@ -3,6 +3,7 @@
 //! `cluster` has the journal, the keys and the pushed images, and only masters can open it. `volumes` has a password that is
 //! derived from the recovery key, so that agents do not learn that key.
 
+mod creation;
 pub mod files;
 
 use std::collections::BTreeMap;
@@ -220,15 +221,6 @@ impl Repository {
     /// Fails if this host's restic would ignore one of the credentials.
     fn check_version(&self) -> io::Result<()> {
         Requirement::of(0, self.environment.keys()).map_or(Ok(()), Requirement::check_installed)
-    }
-
-    /// Creates the repository. Returns false if it exists.
-    pub fn create(&self) -> io::Result<bool> {
-        self.check_version()?;
-        match self.run_briefly(&["init"]) {
-            Err(error) if error.to_string().contains("already") => self.open().map(|()| false),
-            result => result.map(|()| true),
-        }
     }
 
     /// Stores some entries of a directory, and returns how many files its `parent` lacks. A file that cannot be read fails it.

@@ -202,14 +202,13 @@ impl Repositories {
         };
         let _lock = LocationLock::acquire(&self.cluster.url);
         // With a wrong key, this fails before the other is created.
-        self.cluster.create()?;
+        let is_new = self.cluster.create()?;
         thread::scope(|scope| {
             let volumes = thread::Builder::new().spawn_scoped(scope, || {
                 let snapshots = list(&self.volumes, self.volumes.create()?)?;
                 Ok::<_, io::Error>((self.volumes.format()?, snapshots))
             })?;
-            // Also for a new one: the key of an interrupted creation can keep it from opening.
-            let cluster = list(&self.cluster, false)?;
+            let cluster = list(&self.cluster, is_new)?;
             let keys = || {
                 self.cluster.dump(KEYS, None, |it| {
                     Ok(serde_json::from_reader::<_, Keys>(io::BufReader::new(it))?)

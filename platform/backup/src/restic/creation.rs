@@ -1,0 +1,92 @@
+//! Creates a repository.
+//!
+//! `restic init` stores a key and then the configuration. If it is interrupted in between, the next one adds a second key with
+//! the same password, which does not decrypt that configuration. Whether the repository opens then depends on the order in
+//! which the storage lists the keys.
+
+use std::io;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::{OPEN_TIMEOUT, Repository, SILENT};
+use crate::program::{self, Running};
+
+/// How long storage that has responded may take for its first writes.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Deserialize)]
+struct Key {
+    id: String,
+    current: bool,
+}
+
+impl Repository {
+    /// Creates the repository. Returns false if it exists.
+    pub fn create(&self) -> io::Result<bool> {
+        self.check_version()?;
+        match self.open() {
+            Ok(()) => return Ok(false),
+            Err(error) if error.to_string().contains(SILENT) => return Err(error),
+            Err(_) => {}
+        }
+        let creation = Running::start("restic", &mut self.command(&["init"]))?;
+        match creation.finish_within(CREATION_TIMEOUT, SILENT) {
+            Err(error) if error.to_string().contains("already") => self.open().map(|()| false),
+            result => result.and_then(|()| self.remove_other_keys()).map(|()| true),
+        }
+    }
+
+    /// Leaves a new repository only the key that opens it.
+    fn remove_other_keys(&self) -> io::Result<()> {
+        let explain = |error: io::Error| {
+            io::Error::other(format!(
+                "{error}. An interrupted attempt may have left a key in the new repository; delete {}, which has no backups yet",
+                self.url
+            ))
+        };
+        for key in self.keys().map_err(explain)?.iter().filter(|key| !key.current) {
+            self.run_briefly(&["key", "remove", &key.id]).map_err(explain)?;
+        }
+        Ok(())
+    }
+
+    fn keys(&self) -> io::Result<Vec<Key>> {
+        let mut output = tempfile::tempfile()?;
+        let mut command = self.command(&["--no-lock", "--json", "key", "list"]);
+        let listing = Running::start("restic", command.stdout(output.try_clone()?))?;
+        listing.finish_within(OPEN_TIMEOUT, SILENT)?;
+        Ok(serde_json::from_str(&program::read(&mut output)?)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::*;
+    use crate::restic::Secrets;
+
+    #[test]
+    fn after_an_interrupted_creation_a_repository_has_one_key_or_is_rejected() {
+        if Command::new("restic").arg("version").output().is_err() {
+            eprintln!("SKIPPED restic is not installed");
+            return;
+        }
+        let location = tempfile::tempdir().expect("a temporary directory");
+        let secrets = Secrets { key: "a password".into(), ..Secrets::default() };
+        let repository = Repository::of_cluster(&location.path().to_string_lossy(), &secrets);
+        assert!(repository.create().expect("created"));
+        fs::remove_file(location.path().join("cluster/config")).expect("removed");
+        match repository.create() {
+            Ok(is_new) => {
+                let keys = fs::read_dir(location.path().join("cluster/keys")).expect("listed");
+                assert_eq!((is_new, keys.count()), (true, 1));
+                assert!(!repository.create().expect("opened"));
+            }
+            // Newer releases of restic refuse to add a key.
+            Err(error) => assert!(repository.open().is_err(), "{error}"),
+        }
+    }
+}
