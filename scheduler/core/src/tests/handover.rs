@@ -115,6 +115,31 @@ fn new_services_are_monitored_together_and_may_complete_or_wait_for_each_other()
 }
 
 #[test]
+fn a_failed_version_that_crashes_again_does_not_fail_the_stop_of_its_project() {
+    let release = |harness: &mut Harness, fingerprint, is_stopped| {
+        let (mut db, mut web) = (private(stopping_first(fingerprint, true)), site(1));
+        web.lifecycle.waits_for =
+            vec![Prerequisite { service: "db".into(), until: Milestone::Deployed }];
+        (db.lifecycle.stopped, web.lifecycle.stopped) = (is_stopped, is_stopped);
+        up(harness, &[("a/db", db), ("a/web", web)], &[]);
+    };
+    let mut harness = Harness::new(&[AGENT]);
+    release(&mut harness, 1, false);
+    run(&mut harness, 20, &[80]);
+    release(&mut harness, 2, false);
+    run(&mut harness, 4, &[80]);
+    fail_newest(&mut harness, "a/db", None);
+    assert_eq!(stage(&harness).name(), "failed");
+    run(&mut harness, 4, &[80]);
+    release(&mut harness, 2, true);
+    let db = &harness.state().services[&path("a/db")];
+    assert!(db.active_rollout().is_some() && db.instances.values().all(|it| it.stopping.is_none()));
+    fail_newest(&mut harness, "a/db", None);
+    run(&mut harness, 10, &[80]);
+    assert_eq!((stage(&harness), harness.serving("a/web")), (&Stage::Succeeded, 0));
+}
+
+#[test]
 fn a_renamed_service_serves_until_its_release_has_succeeded() {
     for hangs in [false, true] {
         let mut harness = deployed(site(1));
