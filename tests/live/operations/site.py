@@ -11,6 +11,7 @@ from collections import defaultdict
 from hashlib import sha256
 from pathlib import Path
 
+from cluster import reap
 from daemons import wait
 from data_loss.keys import cheapen, passwords
 from managed import Host, Hosts
@@ -72,6 +73,8 @@ class Site:
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
         if victim:
             self.wait_connected()
+            # This process adopts the orphans, and restic keeps the lock of a zombie.
+            reap()
         elif step:
             self.durations[step.kind] = time.monotonic() - began
         with open(directory / "commands.log", "a") as log:
