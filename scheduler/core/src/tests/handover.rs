@@ -117,7 +117,7 @@ fn new_services_are_monitored_together_and_may_complete_or_wait_for_each_other()
 #[test]
 fn a_failed_version_that_crashes_again_does_not_fail_the_stop_of_its_project() {
     let release = |harness: &mut Harness, fingerprint, is_stopped| {
-        let (mut db, mut web) = (private(stopping_first(fingerprint, true)), site(1));
+        let (mut db, mut web) = (private(stopping_first(fingerprint, true)), worker(1));
         web.lifecycle.waits_for =
             vec![Prerequisite { service: "db".into(), until: Milestone::Deployed }];
         (db.lifecycle.stopped, web.lifecycle.stopped) = (is_stopped, is_stopped);
