@@ -63,6 +63,7 @@ impl Repository {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::io::Write;
     use std::process::Command;
 
     use super::*;
@@ -71,7 +72,9 @@ mod tests {
     #[test]
     fn after_an_interrupted_creation_a_repository_has_one_key_or_is_rejected() {
         if Command::new("restic").arg("version").output().is_err() {
-            eprintln!("SKIPPED restic is not installed");
+            io::stderr()
+                .write_all(b"\nSKIPPED creation: restic is not installed\n")
+                .expect("written");
             return;
         }
         let location = tempfile::tempdir().expect("a temporary directory");
