@@ -123,7 +123,7 @@ pub struct Evidence {
 
 /// Longer lines of evidence are truncated.
 const LINE_CHARS_MAX: usize = 300;
-/// The number of a cause's consequences that the text lists.
+/// The number of a cause's consequences that the text lists: half of them the first, and half the latest.
 const CONSEQUENCES_MAX: usize = 20;
 
 /// Formats a time in UTC, to the second.
@@ -200,16 +200,19 @@ impl Incident {
                 .enumerate()
                 .try_for_each(|(at, line)| row(if at == 0 { source } else { "" }, line))?;
         }
-        for (at, consequence) in self.consequences.iter().take(CONSEQUENCES_MAX).enumerate() {
+        let (gap, more) =
+            (CONSEQUENCES_MAX / 2, self.consequences.len().saturating_sub(CONSEQUENCES_MAX));
+        let listed = self.consequences.iter().enumerate();
+        for (at, consequence) in listed.filter(|(at, _)| !(gap..gap + more).contains(at)) {
+            if more > 0 && at == gap + more {
+                row("", &format!("and {more} more, which --json lists"))?;
+            }
             row(if at == 0 { "led to" } else { "" }, &consequence.headline(false))?;
             let log = consequence.evidence.iter().find(|evidence| evidence.source == "log");
             let detail = consequence.cause.as_ref().or(log.and_then(|log| log.lines.last()));
             detail.iter().try_for_each(|detail| row("", &format!("  {detail}")))?;
         }
-        match self.consequences.len().saturating_sub(CONSEQUENCES_MAX) {
-            0 => Ok(()),
-            more => row("", &format!("and {more} more, which --json lists")),
-        }
+        Ok(())
     }
 }
 
@@ -245,5 +248,24 @@ impl fmt::Display for Report {
         }
         self.placements.iter().try_for_each(|placement| placement.write(f, false))?;
         self.warnings.iter().try_for_each(|it| writeln!(f, "\nIncomplete: {}", escape(it)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_has_the_first_and_the_latest_consequences() {
+        for count in [1, CONSEQUENCES_MAX, CONSEQUENCES_MAX + 1, 3 * CONSEQUENCES_MAX] {
+            let numbered = |at| Incident { summary: format!("<{at}>"), ..Incident::default() };
+            let consequences = (1..=count).map(numbered).collect();
+            let causes = vec![Incident { consequences, ..Incident::default() }];
+            let text = Report { causes, ..Report::default() }.to_string();
+            assert!(text.contains("<1>") && text.contains(&format!("<{count}>")), "{text}");
+            assert_eq!(text.matches('<').count(), count.min(CONSEQUENCES_MAX), "{text}");
+            let omitted = format!("and {} more", count.saturating_sub(CONSEQUENCES_MAX));
+            assert_eq!(text.contains(&omitted), count > CONSEQUENCES_MAX, "{text}");
+        }
     }
 }
