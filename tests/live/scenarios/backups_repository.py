@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 from random import Random
@@ -62,9 +63,9 @@ def save(shop: Shop, text: str) -> int:
     return overview(shop.hosts)["nowMs"]
 
 
-def restore(shop: Shop) -> str:
+def restore(shop: Shop, *flags: str) -> str:
     shop.sh("echo unsaved >/a/note")
-    shop.compose("restore")
+    shop.compose("restore", *flags)
     return shop.sh("cat /a/note").strip()
 
 
@@ -118,7 +119,7 @@ def check_relocation(shop: Shop, first: Path, key: str) -> Path:
 
 def check_deletion(shop: Shop, repository: Path) -> None:
     hosts = shop.hosts
-    save(shop, "three")
+    saved_at = datetime.fromtimestamp(save(shop, "three") / 1000, UTC).isoformat(timespec="milliseconds")
     *older, newest = listed(hosts).values()
     [file] = repository.glob(f"volumes/snapshots/{newest}*")
     content = file.read_bytes()
@@ -129,7 +130,8 @@ def check_deletion(shop: Shop, repository: Path) -> None:
     assert hosts.cli("backup", "status", check=False).returncode == 1 and restore(shop) == "two"
     file.write_bytes(content)
     hosts.cli("backup", "enable", repository)
-    assert restore(shop) == "three" and not failures(hosts)
+    # The loss has made another backup due, which may be the newest by now.
+    assert restore(shop, f"--at={saved_at}") == "three" and not failures(hosts)
 
 
 def check_released_copy(mesolith: str) -> None:
