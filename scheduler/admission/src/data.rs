@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler_core::model::{JobSpec, Path, Scale, Service, Spec};
+use scheduler_core::model::{JobSpec, Path, Service, Spec};
 use scheduler_core::template::Container;
 use scheduler_core::volumes::{VolumeState, list};
 use scheduler_core::{State, jobs, services};
@@ -70,8 +70,7 @@ pub fn check_writers(state: &State, request: &Request, command: &Command) -> Res
     for Defined { path, spec, earlier, is_one_off } in defined(state, command) {
         let is_copy = |service: &Service| {
             let original = &service.current.spec.template.containers;
-            service.current.scale != Scale::Count(0)
-                && !service.current.spec.lifecycle.stopped
+            !service.current.runs_nothing()
                 && (request.parameters(COPY_OF).any(|id| id == service.id.as_str())
                     || spec
                         .template

@@ -7,7 +7,7 @@ use ingress::password::Password;
 use platform_state::secrets::{context, normalize};
 use protocol::v1::TaskStatus;
 use scheduler_core::ingress::{is_canary, is_taken_over, routes};
-use scheduler_core::model::{Instance, Scale, Service};
+use scheduler_core::model::{Instance, Service};
 use scheduler_core::services::{Address, may_serve, yielded};
 use scheduler_core::template::{Network, Route, RouteProtocol, Sticky};
 
@@ -25,8 +25,7 @@ pub(super) fn describe(
     let mut is_incomplete = routes(service).len() > service.current.spec.template.routes.len();
     let yielded = yielded(&machines.scheduler, service);
     is_incomplete |= !yielded.is_empty();
-    let is_stopped =
-        service.current.spec.lifecycle.stopped || service.current.scale == Scale::Count(0);
+    let is_stopped = service.current.runs_nothing();
     let own = routes(service).into_iter().filter(|route| {
         may_serve(&machines.scheduler, &service.id, &route.host)
             && !is_taken_over(&machines.scheduler, service, route)

@@ -120,7 +120,7 @@ impl Step<'_> {
     /// Fails a rollout without a deadline if a new instance has not answered for too long. Returns when that is due.
     pub(super) fn limit_start(&mut self, service: &Service, rollout: &Rollout) -> Option<Time> {
         let (state, view, target) = (&self.scheduler.state, self.host.view(), service.target()?);
-        if monitor::runs_nothing(target) {
+        if target.runs_nothing() {
             return None;
         }
         let is_monitored = (service.updated_by(target).is_some() || is_heir(state, service))

@@ -7,7 +7,6 @@ use statemachine::{TaskState, Time};
 
 use super::end_cause::EndCause;
 use super::service::{Failure, Service};
-use super::spec::Scale;
 
 /// Crashes that are this far apart are unrelated, and an instance that has run this long has not relapsed.
 const GAP_MS: u64 = 300_000;
@@ -56,9 +55,7 @@ impl Service {
                 && it.relapses >= RELAPSES_MIN
                 && it.last.since_ms(it.first) >= DURATION_MIN_MS
         })?;
-        let is_stopped = self.is_removed
-            || self.current.spec.lifecycle.stopped
-            || self.current.scale == Scale::Count(0);
+        let is_stopped = self.is_removed || self.current.runs_nothing();
         let failure = self.last_failure.as_ref().filter(|_| !is_stopped)?;
         let until = crashes.last.after_ms((2 * crashes.lifetime_ms).max(DURATION_MIN_MS));
         Some((until, format!("its instances keep crashing: {}", failure.message)))

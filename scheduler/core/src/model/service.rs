@@ -247,6 +247,11 @@ impl Version {
     pub fn defined_scale(&self) -> Scale {
         self.defined_count.map_or(self.scale, Scale::Count)
     }
+
+    /// Returns whether it is stopped, or scaled to zero.
+    pub fn runs_nothing(&self) -> bool {
+        self.spec.lifecycle.stopped || self.scale == Scale::Count(0)
+    }
 }
 
 impl Failure {

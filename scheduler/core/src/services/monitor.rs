@@ -61,11 +61,6 @@ pub(super) fn probation_ms(
     window_ms.map_or(0, |window_ms| window_ms.max(version.spec.update.minimum_ready_ms))
 }
 
-/// Returns whether a version runs no instance. Those that wait for their dependants to stop first then cannot fail its rollout.
-pub(crate) fn runs_nothing(version: &Version) -> bool {
-    version.spec.lifecycle.stopped || version.scale == Scale::Count(0)
-}
-
 /// Returns whether the unexpected end of an instance fails the running deployment.
 pub(crate) fn is_fatal(
     state: &State,
@@ -76,7 +71,8 @@ pub(crate) fn is_fatal(
     let Some((rollout, target)) = service.active_rollout().zip(service.target()) else {
         return false;
     };
-    let Some(window_ms) = window_ms(view, &target.spec).filter(|_| !runs_nothing(target)) else {
+    // Instances that wait for their dependants to stop first cannot fail the rollout of a stop.
+    let Some(window_ms) = window_ms(view, &target.spec).filter(|_| !target.runs_nothing()) else {
         return false;
     };
     let is_crash = match end.state {

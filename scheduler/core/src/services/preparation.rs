@@ -47,9 +47,8 @@ pub(crate) fn successor<'a>(
     }
     let created = deployment.actions().filter(|action| action.kind == ActionKind::Start);
     let heir = created.filter_map(|action| state.service(&action.service)).find(|new| {
-        let Version { spec, scale, .. } = &*new.current;
-        *scale != Scale::Count(0)
-            && !spec.lifecycle.stopped
+        let spec = &new.current.spec;
+        !new.current.runs_nothing()
             && !spec.lifecycle.step
             && spec
                 .template

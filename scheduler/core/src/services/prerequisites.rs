@@ -39,9 +39,7 @@ pub(crate) fn awaited(
         }
     };
     // A service that stops goes before its prerequisites.
-    let starts = !service.is_removed
-        && !service.current.spec.lifecycle.stopped
-        && service.current.scale != Scale::Count(0);
+    let starts = !service.is_removed && !service.current.runs_nothing();
     service.prerequisites().filter(|_| starts).find(is_unmet).map(|(id, _)| id)
 }
 

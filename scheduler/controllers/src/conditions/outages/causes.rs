@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use platform_state::webhooks::Member;
-use scheduler_core::model::{EndCause, Instance, Path, Scale, Service, StopCause, Trigger};
+use scheduler_core::model::{EndCause, Instance, Path, Service, StopCause, Trigger};
 use scheduler_core::placement::Site;
 use scheduler_core::services::{DataHold, Hold, Status, status};
 use scheduler_core::{State, View};
@@ -279,10 +279,7 @@ impl<'a> Causes<'a> {
     /// Finds a dependency that is stopped, or else the one with the worst problem, and describes its state.
     fn faulty_dependency(&self, service: &Service) -> Option<(Path, &'static str)> {
         let is_stopped = |id: &Path| {
-            self.state.services.get(id).is_some_and(|other| {
-                other.current.spec.lifecycle.stopped
-                    || matches!(other.current.scale, Scale::Count(0))
-            })
+            self.state.services.get(id).is_some_and(|other| other.current.runs_nothing())
         };
         if let Some(id) = dependencies(service).find(is_stopped) {
             return Some((id, "is stopped"));

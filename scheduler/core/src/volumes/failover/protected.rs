@@ -7,7 +7,7 @@ use bytes::Bytes;
 use platform_state::backups::Transfer;
 use platform_state::failover::Lease;
 
-use crate::model::{Instance, Scale, Service, State, StopCause};
+use crate::model::{Instance, Service, State, StopCause};
 use crate::volumes::units::Unit;
 use crate::volumes::users::{group_records, reservations};
 
@@ -34,9 +34,7 @@ impl<'a> Protected<'a> {
 
     /// Returns the strictest maximum loss, if any of those services is to run.
     pub fn max_loss_ms(&self) -> Option<u64> {
-        let is_wanted = |service: &Service| {
-            service.current.scale != Scale::Count(0) && !service.current.spec.lifecycle.stopped
-        };
+        let is_wanted = |service: &Service| !service.current.runs_nothing();
         let settings =
             self.services().filter_map(|service| service.current.spec.lifecycle.failover);
         settings.map(|own| own.max_loss.ms).min().filter(|_| self.services().any(is_wanted))
