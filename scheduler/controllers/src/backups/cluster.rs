@@ -38,6 +38,11 @@ impl ClusterBackup {
         !self.is_due
     }
 
+    /// Returns the time of the attempt that is storing the journal. Its catalog lacks what is recorded meanwhile.
+    pub(super) fn journal_at(&self) -> Option<Time> {
+        self.attempt.as_ref().filter(|it| it.task == Task::StoreJournal).map(|it| it.at)
+    }
+
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_, '_>,
@@ -46,13 +51,14 @@ impl ClusterBackup {
     ) {
         let state = context.state;
         self.attempt.take_if(|attempt| attempt.repository != context.repository());
-        self.is_due = self.attempt.is_some() || self.needs_attempt(context);
+        let awaiting = if self.attempt.is_none() { awaiting_journal(state) } else { Vec::new() };
+        self.is_due = self.attempt.is_some() || self.needs_attempt(context, &awaiting);
         if self.is_due && self.attempt.is_none() && may_start {
             // Restored masters could not tell whether an installation has completed.
             let is_installing = state.running().any(|transfer| {
                 matches!(transfer.phase, Phase::Installing(target) if context.connected(target).is_some())
             });
-            let is_ready = (are_volumes_done || is_urgent(state)) && !is_installing;
+            let is_ready = (are_volumes_done || is_urgent(state, &awaiting)) && !is_installing;
             if is_ready || context.round.has_lasted(CLUSTER, DELAY_MAX_MS) {
                 self.covered = state.catalog.get_max().map(|newest| newest.0);
                 self.attempt = Some(Attempt::new(context));
@@ -71,7 +77,7 @@ impl ClusterBackup {
         };
     }
 
-    fn needs_attempt(&self, context: &Context<'_, '_>) -> bool {
+    fn needs_attempt(&self, context: &Context<'_, '_>, awaiting: &[&Backup]) -> bool {
         let state = context.state;
         let journal = state.catalog.iter().rev().find(|(_, it)| it.content == Content::Journal);
         let (last, covered) = (journal.map(|it| it.1.at), self.covered.or(journal.map(|it| *it.0)));
@@ -84,8 +90,7 @@ impl ClusterBackup {
             context.round.state.platform.nodes.installed_at().filter(|at| *at <= context.now);
         // Other copies of the cluster learn of a claim from the snapshots that follow it.
         let claimed = Some(state.epoch()).filter(|at| (Time(1)..=context.now).contains(at));
-        let awaiting = awaiting_journal(state).into_iter().map(|backup| backup.at);
-        let awaited = awaiting.filter(|at| *at <= context.now).max();
+        let awaited = awaiting.iter().map(|backup| backup.at).filter(|at| *at <= context.now).max();
         let requested = state.requests.get("").copied().max(outdated).max(rotated).max(claimed);
         state.is_due(CLUSTER, (last, requested.max(awaited)), context.now)
     }
@@ -93,7 +98,7 @@ impl ClusterBackup {
 
 /// Returns whether a finished backup counts as saved only after the journal's, which then waits for no other volume.
 /// A backup of the whole cluster still saves the journal last, unless a client has also requested that backup by its path.
-fn is_urgent(state: &State) -> bool {
+fn is_urgent(state: &State, awaiting: &[&Backup]) -> bool {
     let saved_at = state.journal().map(|journal| journal.at);
     let saves_everything = saved_at.is_none() || state.requests.get("").copied() > saved_at;
     let is_requested = |backup: &Backup| {
@@ -104,7 +109,7 @@ fn is_urgent(state: &State) -> bool {
                 && backup.volumes().iter().any(|volume| volume.is_under(path))
         })
     };
-    awaiting_journal(state).into_iter().any(|backup| !saves_everything || is_requested(backup))
+    awaiting.iter().any(|backup| !saves_everything || is_requested(backup))
 }
 
 /// Returns the newest backup of volumes that a restore from the journal's backup with this number and time could not use.

@@ -65,7 +65,7 @@ impl Controller for Backups {
         let awaits_comparison = self.comparisons.advance(&mut context, is_unlocked);
         transfers::advance(&mut context, &mut self.transfers);
         let may_start = is_unlocked && !awaits_claim && !awaits_comparison;
-        self.volumes.advance(&mut context, may_start);
+        self.volumes.advance(&mut context, may_start, self.cluster.journal_at());
         self.cluster.advance(&mut context, may_start, self.volumes.is_idle());
         discards::advance(&mut context);
         // A drill takes no lock, so no deletion may start during one.

@@ -411,6 +411,45 @@ fn a_backup_of_a_new_release_is_saved_only_with_the_journal_which_waits_for_no_o
 }
 
 #[test]
+fn the_backup_of_an_older_agent_is_saved_only_with_a_journal_that_lists_it() {
+    let is_opening = |order: &Order| matches!(order, Order::Repository(_, Task::Open));
+    let is_journal = |order: &Order| matches!(order, Order::Repository(_, Task::StoreJournal));
+    let saved_at = |site: &Site| super::saved_times(site.state()).into_values().next();
+    for (ends_first, fails_over) in [(true, false), (false, false), (true, true), (false, true)] {
+        let mut site = Site::saved();
+        let before = saved_at(&site);
+        site.rig.pass_ms(10);
+        site.rig.request(Command::RequestBackup { path: "".into() });
+        let name = site.agent_order().expect("an order");
+        site.statuses = [(name.clone(), AgentStatus::Running("uploading".into()))].into();
+        // The journal waits no longer for it.
+        site.rig.pass_ms(10 * MINUTE_MS);
+        site.settle();
+        site.rig.complete(is_opening, Ok(Done::Opened { owner: Time(0) }));
+        site.settle();
+        let snapshot = Snapshot { allocated_bytes: None, ..site.snapshot() };
+        let ended = BTreeMap::from([(name, AgentStatus::Done(Some(snapshot)))]);
+        if ends_first {
+            site.statuses.clone_from(&ended);
+            site.settle();
+        }
+        let done = Done::Journal { keys: site.snapshot(), journal: site.snapshot() };
+        site.rig.complete(is_journal, Ok(done));
+        site.settle();
+        site.statuses = ended;
+        site.settle();
+        let latest = site.state().latest_times().into_values().next();
+        assert!(latest > before);
+        assert_eq!(saved_at(&site), before, "{ends_first}");
+        if fails_over {
+            site.rig.fail_over();
+        }
+        site.work(|_| false);
+        assert_eq!(saved_at(&site), latest, "{ends_first} {fails_over}");
+    }
+}
+
+#[test]
 fn a_drill_runs_daily_and_sooner_after_a_failure() {
     let mut site = Site::saved();
     for (delay_ms, status, fails) in [

@@ -58,7 +58,13 @@ impl Attempts {
         self.running.is_empty() && !self.has_waiting
     }
 
-    pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, may_start: bool) {
+    /// `journal_at` is the time of the journal's backup that is being stored.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_, '_>,
+        may_start: bool,
+        journal_at: Option<Time>,
+    ) {
         let (state, access, now) = (context.state, context.write_access(), context.now);
         self.running.retain(|(agent, _), attempt| {
             // A transfer is about to replace or remove the directories that it copies.
@@ -106,7 +112,7 @@ impl Attempts {
         }
         // The cluster's backup must include those that this round records.
         self.has_waiting |= !self.running.is_empty();
-        self.running.retain(|(agent, _), attempt| attempt.continues(context, *agent));
+        self.running.retain(|(agent, _), attempt| attempt.continues(context, *agent, journal_at));
     }
 
     /// Returns whether a backup of a team can start on an agent.
@@ -187,7 +193,12 @@ fn fail(context: &mut Context<'_, '_>, volumes: &[Volume], at: Time, cause: &str
 
 impl Attempt {
     /// Repeats the order, and records its result. Returns false once it has ended.
-    fn continues(&self, context: &mut Context<'_, '_>, agent: AgentId) -> bool {
+    fn continues(
+        &self,
+        context: &mut Context<'_, '_>,
+        agent: AgentId,
+        journal_at: Option<Time>,
+    ) -> bool {
         match context.assign(agent, self.name.clone(), TIMEOUT_MS, self.order.clone()) {
             Some(AgentStatus::Running(progress)) => {
                 show(context, &self.volumes, &progress);
@@ -198,6 +209,15 @@ impl Attempt {
                 .has_lasted(format!("{} {} silent", agent.0, self.name), SILENCE_MAX_MS) =>
             {
                 show(context, &self.volumes, UNCONFIRMED);
+                return true;
+            }
+            // Without a description, its place before that journal's backup would claim that the journal lists it.
+            Some(AgentStatus::Done(Some(snapshot)))
+                if Some(self.at) <= journal_at
+                    && (snapshot.allocated_bytes.is_none()
+                        || !context.round.view.has_level_7()) =>
+            {
+                show(context, &self.volumes, "waiting for the cluster's backup");
                 return true;
             }
             Some(AgentStatus::Done(Some(snapshot))) => {
