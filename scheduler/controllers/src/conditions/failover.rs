@@ -13,7 +13,8 @@ use super::findings::Findings;
 const NOTICE_MS: u64 = 86_400_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
-    for (number, failover) in &state.platform.failover.failovers {
+    // The end of a long cause is truncated, so the newest comes first.
+    for (number, failover) in state.platform.failover.failovers.iter().rev() {
         let Some(at) = failover.completed_at else { continue };
         if is_undone(state, *number, failover) {
             continue;

@@ -221,6 +221,32 @@ fn a_failed_run_is_a_problem_of_its_job() {
 }
 
 #[test]
+fn the_latest_failover_survives_the_truncation_of_a_cause() {
+    let mut harness = Harness::new(&[]);
+    harness.deploy("db", spec(1), Scale::Count(1));
+    let (mut state, view) = (harness.state().clone(), harness.host.view());
+    for number in 1..=50 {
+        let failover = platform_state::failover::Failover {
+            services: vec!["/db".into()],
+            reservations: Vec::new(),
+            former: statemachine::AgentId(0),
+            former_host: format!("host{number}").into(),
+            target_host: "target".into(),
+            saved_at: view.now,
+            stopped_at: view.now,
+            completed_at: Some(view.now),
+        };
+        state.platform.failover.failovers.insert(number, failover.into());
+    }
+    let mut findings = Findings::default();
+    super::failover::check(&state, view, &mut findings);
+    let verdict = &findings.verdicts[&Code::FAILED_OVER.key("/db")];
+    let super::findings::Verdict::Present(problem) = verdict else { panic!("{verdict:?}") };
+    let cause = problem.truncated().cause;
+    assert!(cause.contains("from host50 ") && !cause.contains("from host1 "), "{cause}");
+}
+
+#[test]
 fn the_manual_lists_every_code() {
     let page = include_str!("../../../../docs/operate/conditions.md");
     for Code { name, kind, .. } in Code::ALL {
