@@ -1,11 +1,11 @@
 //! Lists the snapshots of a repository, with the tags in which they describe themselves. Everything here blocks.
 
 use std::collections::BTreeSet;
-use std::io::{self, Seek};
+use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use crate::program::{Running, Watch};
+use crate::program::Watch;
 use crate::restic::Repository;
 use crate::tags::{EPOCH, INCOMPLETE, tag};
 
@@ -46,10 +46,8 @@ impl Listed {
 impl Repository {
     /// Lists all snapshots, newest first. Those of failed backups lose their tags.
     pub fn snapshots(&self, watch: Watch<'_>) -> io::Result<Vec<Listed>> {
-        let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["snapshots", "--json", "--no-lock"]);
-        Running::start("restic", command.stdout(output.try_clone()?))?.finish(&[], &mut *watch)?;
-        output.rewind()?;
+        let arguments = ["snapshots", "--json", "--no-lock"];
+        let output = self.output(&arguments, |it| it.finish(&[], &mut *watch))?;
         let listed: Option<Vec<Listed>> = serde_json::from_reader(io::BufReader::new(output))?;
         let mut listed = listed.unwrap_or_default();
         // restic 0.14 prints an empty list, and exits with 0, after the storage has failed.
@@ -69,10 +67,8 @@ impl Repository {
 
     /// Lists the ids of all snapshots, without reading them.
     pub fn snapshot_ids(&self, watch: Watch<'_>) -> io::Result<BTreeSet<String>> {
-        let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["list", "snapshots", "--quiet", "--no-lock"]);
-        Running::start("restic", command.stdout(output.try_clone()?))?.finish(&[], watch)?;
-        output.rewind()?;
+        let arguments = ["list", "snapshots", "--quiet", "--no-lock"];
+        let output = self.output(&arguments, |it| it.finish(&[], watch))?;
         Ok(io::read_to_string(output)?.lines().map(str::to_owned).collect())
     }
 

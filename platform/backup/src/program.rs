@@ -95,7 +95,7 @@ impl Running {
             if let Some(status) = self.child.try_wait()? {
                 break status;
             }
-            watch().map_err(|error| self.quote(&error.to_string()))?;
+            watch().map_err(|error| self.quote(error.kind(), &error.to_string()))?;
             std::thread::sleep(pause);
             pause = (pause + pause / 4).min(POLL_MAX);
         };
@@ -104,28 +104,36 @@ impl Running {
         }
         let signal =
             if status.code().is_none() { format!(" with {status}") } else { String::new() };
-        Err(self.quote(&format!("{} failed{signal}", self.name)))
+        Err(self.quote(io::ErrorKind::Other, &format!("{} failed{signal}", self.name)))
     }
 
-    /// Fails with `cause` if the program is blocked for `timeout` in total. Deriving a key can take longer on a busy host.
+    /// Fails with `cause` and [`io::ErrorKind::TimedOut`] if the program is blocked for `timeout` in total. Deriving a key can
+    /// take longer on a busy host.
     pub(crate) fn finish_within(self, timeout: Duration, cause: &str) -> io::Result<()> {
         let (pid, mut polled_at, mut spent) = (self.child.id(), Instant::now(), Duration::ZERO);
         self.finish(&[], &mut || {
             let elapsed = std::mem::replace(&mut polled_at, Instant::now()).elapsed();
             spent += if is_runnable(pid) { elapsed / RUNNABLE_FACTOR } else { elapsed };
-            if spent > timeout { Err(io::Error::other(cause)) } else { Ok(()) }
+            if spent > timeout {
+                Err(io::Error::new(io::ErrorKind::TimedOut, cause))
+            } else {
+                Ok(())
+            }
         })
     }
 
-    fn quote(&mut self, cause: &str) -> io::Error {
+    fn quote(&mut self, kind: io::ErrorKind, cause: &str) -> io::Error {
         let text = read(&mut self.errors).unwrap_or_default();
         let lines: Vec<_> =
             text.lines().map(str::trim).filter(|it| !it.is_empty()).take(LINES_QUOTED).collect();
-        io::Error::other(if lines.is_empty() {
-            cause.to_owned()
-        } else {
-            format!("{cause}: {}", lines.join("; "))
-        })
+        io::Error::new(
+            kind,
+            if lines.is_empty() {
+                cause.to_owned()
+            } else {
+                format!("{cause}: {}", lines.join("; "))
+            },
+        )
     }
 }
 
@@ -161,7 +169,8 @@ mod tests {
             let running = Running::start("bash", Command::new("bash").args(["-c", script]))?;
             running.finish_within(Duration::from_secs(1), "late")
         };
-        assert_eq!(run("sleep 60").expect_err("a timeout").to_string(), "late");
+        let error = run("sleep 60").expect_err("a timeout");
+        assert_eq!((error.kind(), error.to_string()), (io::ErrorKind::TimedOut, "late".to_owned()));
         run("while ((SECONDS < 3)); do :; done").expect("no timeout");
     }
 

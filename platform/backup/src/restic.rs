@@ -7,7 +7,8 @@ mod creation;
 pub mod files;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -184,10 +185,22 @@ impl Repository {
     }
 
     pub(crate) fn run_briefly(&self, arguments: &[&str]) -> io::Result<()> {
-        Running::start("restic", &mut self.command(arguments))?.finish_within(OPEN_TIMEOUT, SILENT)
+        briefly(Running::start("restic", &mut self.command(arguments))?)
     }
 
-    /// Fails unless the repository exists and the password opens it.
+    /// Runs a command that `finish` waits for, and returns a temporary file with its output.
+    pub(crate) fn output(
+        &self,
+        arguments: &[&str],
+        finish: impl FnOnce(Running) -> io::Result<()>,
+    ) -> io::Result<File> {
+        let mut output = tempfile::tempfile()?;
+        finish(Running::start("restic", self.command(arguments).stdout(output.try_clone()?))?)?;
+        output.rewind().map(|()| output)
+    }
+
+    /// Fails unless the repository exists and the password opens it. A wrong one is [`io::ErrorKind::PermissionDenied`], and
+    /// silent storage [`io::ErrorKind::TimedOut`].
     pub fn open(&self) -> io::Result<()> {
         self.format().map(drop)
     }
@@ -199,20 +212,18 @@ impl Repository {
             version: u32,
         }
         self.check_version()?;
-        let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["--no-lock", "cat", "config"]);
-        let running = Running::start("restic", command.stdout(output.try_clone()?))?;
-        running.finish_within(OPEN_TIMEOUT, SILENT).map_err(|error| {
-            let is_wrong = error.to_string().contains("wrong password");
-            if is_wrong {
-                io::Error::new(
-                    io::ErrorKind::PermissionDenied,
-                    "the recovery key does not open this repository",
-                )
-            } else {
-                version::explain(error)
-            }
-        })?;
+        let mut output =
+            self.output(&["--no-lock", "cat", "config"], briefly).map_err(|error| {
+                let is_wrong = error.to_string().contains("wrong password");
+                if is_wrong {
+                    io::Error::new(
+                        io::ErrorKind::PermissionDenied,
+                        "the recovery key does not open this repository",
+                    )
+                } else {
+                    version::explain(error)
+                }
+            })?;
         // Releases before 0.14 print a line of text first.
         let text = program::read(&mut output)?;
         Ok(serde_json::from_str::<Config>(&text[text.find('{').unwrap_or(0)..])?.version)
@@ -405,6 +416,11 @@ impl Repository {
     pub fn remove_stale_locks(&self) -> io::Result<()> {
         self.run_briefly(&["unlock"])
     }
+}
+
+/// Waits for a command that only needs the storage to respond.
+fn briefly(running: Running) -> io::Result<()> {
+    running.finish_within(OPEN_TIMEOUT, SILENT)
 }
 
 pub(crate) fn is_locked(error: &io::Error) -> bool {

@@ -4,12 +4,12 @@
 //! the same password, which does not decrypt that configuration. Whether the repository opens then depends on the order in
 //! which the storage lists the keys.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::{OPEN_TIMEOUT, Repository, SILENT};
+use super::{Repository, SILENT, briefly};
 use crate::program::{self, Running};
 
 /// How long storage that has responded may take for its first writes.
@@ -27,7 +27,11 @@ impl Repository {
         self.check_version()?;
         match self.open() {
             Ok(()) => return Ok(false),
-            Err(error) if error.to_string().contains(SILENT) => return Err(error),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::PermissionDenied) =>
+            {
+                return Err(error);
+            }
             Err(_) => {}
         }
         let creation = Running::start("restic", &mut self.command(&["init"]))?;
@@ -52,10 +56,7 @@ impl Repository {
     }
 
     fn keys(&self) -> io::Result<Vec<Key>> {
-        let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["--no-lock", "--json", "key", "list"]);
-        let listing = Running::start("restic", command.stdout(output.try_clone()?))?;
-        listing.finish_within(OPEN_TIMEOUT, SILENT)?;
+        let mut output = self.output(&["--no-lock", "--json", "key", "list"], briefly)?;
         Ok(serde_json::from_str(&program::read(&mut output)?)?)
     }
 }
@@ -81,6 +82,8 @@ mod tests {
         let secrets = Secrets { key: "a password".into(), ..Secrets::default() };
         let repository = Repository::of_cluster(&location.path().to_string_lossy(), &secrets);
         assert!(repository.create().expect("created"));
+        let wrong = Repository { password: "another".into(), ..repository.clone() };
+        assert_eq!(wrong.create().expect_err("rejected").kind(), ErrorKind::PermissionDenied);
         fs::remove_file(location.path().join("cluster/config")).expect("removed");
         match repository.create() {
             Ok(is_new) => {

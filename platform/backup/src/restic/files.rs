@@ -1,6 +1,6 @@
 //! Reads one file or directory of a snapshot, as an archive with the layout of `docker cp`.
 
-use std::io::{self, BufRead, Read, Seek, Write};
+use std::io::{self, BufRead, Read, Write};
 use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
@@ -72,10 +72,8 @@ fn seconds(text: &str) -> Option<u64> {
 impl Repository {
     /// Looks up an absolute path of a snapshot. It follows no symlink.
     pub fn node(&self, snapshot: &str, path: &str, watch: Watch<'_>) -> io::Result<Option<Node>> {
-        let mut output = tempfile::tempfile()?;
-        let mut command = self.command(&["ls", "--no-lock", "--json", "--", snapshot, path]);
-        Running::start("restic", command.stdout(output.try_clone()?))?.finish(&[], watch)?;
-        output.rewind()?;
+        let arguments = ["ls", "--no-lock", "--json", "--", snapshot, path];
+        let output = self.output(&arguments, |it| it.finish(&[], watch))?;
         // Some versions only warn of a missing snapshot.
         if output.metadata()?.len() == 0 {
             return Err(io::Error::other(format!("the repository lacks snapshot {snapshot}")));
