@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use agent_containers::containerizer::hooks;
 use agent_model::volume::Volume;
 use backup::orders;
+use backup::program::{Watch, concurrently};
 use backup::restic::{Repository, Snapshot};
 use backup::tags::{DELAY_MS, tag};
 use protocol::v1::TaskState;
@@ -50,18 +51,34 @@ pub(super) fn back_up(
     let mut names = wanted.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
     let manifest = host.create(MANIFESTS)?.join(names.iter().min().unwrap_or(&RECORDS));
     names.push(RECORDS);
-    let parent = std::thread::scope(|scope| {
-        // The disk is idle meanwhile. The snapshot flushes again, and reports any error.
-        let flushing = || volumes.iter().try_for_each(|(_, it)| durable_file::sync_filesystem(it));
-        std::thread::Builder::new().spawn_scoped(scope, flushing)?;
-        open(&repository, Manifest::read(&manifest))
-    })?;
-    let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
-    let mut stage = Stage::new((host, work), volumes, target, parent);
-    dump(&stage, dumps)?;
-    stage.record_sparse_files()?;
+    let new_stage = |parent: Manifest| {
+        let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()));
+        target.map(|target| Stage::new((host, work), volumes.clone(), target, parent))
+    };
+    let mut stage = new_stage(Manifest::read(&manifest))?;
+    let (parent, mut lacks_parent) = (stage.parent.snapshot.clone(), false);
+    // restic takes half a second to derive its key. No dump and no pause begins before it has opened the repository.
+    let opened = concurrently(
+        || {
+            let Some(id) = &parent else { return repository.open() };
+            lacks_parent = !repository.has_snapshot(id)?;
+            if lacks_parent { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) }
+        },
+        |watch| copy_ahead(&mut stage, !dumps.is_empty(), watch),
+    );
+    let copied_since = if lacks_parent {
+        stage = new_stage(Manifest::default())?;
+        None
+    } else {
+        opened?
+    };
     record_host_paths(&stage.target, wanted)?;
-    let taken = take(&mut stage, &repository, &manifest)?;
+    let taken = if let Some(since) = copied_since {
+        stage.take(since, false)?
+    } else {
+        dump(&stage, dumps)?;
+        take(&mut stage, &repository, &manifest)?
+    };
     let delay_ms = taken.at.duration_since(began).as_millis() as u64;
     repository.tags.push(tag(DELAY_MS, delay_ms));
     work.say(format!("storing {}MB", changes::bytes(&stage.target)? >> 20));
@@ -73,12 +90,21 @@ pub(super) fn back_up(
     Ok(Snapshot { delay_ms, ..stored })
 }
 
-/// Opens the repository, and returns the manifest unless its snapshot is missing.
-fn open(repository: &Repository, manifest: Manifest) -> io::Result<Manifest> {
-    match &manifest.snapshot {
-        Some(id) => Ok(if repository.has_snapshot(id)? { manifest } else { Manifest::default() }),
-        None => repository.open().map(|()| manifest),
+/// Does what needs neither the repository nor a pause. Returns the time from which changes count, if only the pause is left.
+fn copy_ahead(stage: &mut Stage<'_>, has_dumps: bool, watch: Watch<'_>) -> io::Result<Option<i64>> {
+    // The next flush is then short, and so is the period whose changes the pause must copy.
+    stage.begin()?;
+    if has_dumps || stage.has_reflinks()? {
+        return Ok(None);
     }
+    stage.record_sparse_files()?;
+    let since = stage.begin()?;
+    let need = stage.create_placeholders(since)?;
+    if stage.host.check_space(need.bytes).is_err() {
+        return Ok(None);
+    }
+    stage.copy_live(since, need.bytes, &mut || stage.work.check().and_then(|()| watch()))?;
+    Ok(Some(since))
 }
 
 fn dump(stage: &Stage<'_>, dumps: &[(String, String)]) -> io::Result<()> {
@@ -118,6 +144,7 @@ fn record_host_paths(target: &Path, wanted: &[orders::Volume]) -> io::Result<()>
 
 /// Fills the stage. If the files that its parent lacks do not fit, it first stores a base as the new parent.
 fn take(stage: &mut Stage<'_>, repository: &Repository, manifest: &Path) -> io::Result<Taken> {
+    stage.record_sparse_files()?;
     let (mut since, has_reflinks) = (stage.begin()?, stage.has_reflinks()?);
     if !has_reflinks {
         let mut need = stage.create_placeholders(since)?;
@@ -128,7 +155,7 @@ fn take(stage: &mut Stage<'_>, repository: &Repository, manifest: &Path) -> io::
             (since, stage.parent) = (stage.begin()?, base);
             need = stage.create_placeholders(since)?;
         }
-        stage.copy_live(since, need.bytes)?;
+        stage.copy_live(since, need.bytes, &mut || stage.work.check())?;
     }
     stage.take(since, has_reflinks)
 }

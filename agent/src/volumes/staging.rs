@@ -148,11 +148,11 @@ impl<'a> Stage<'a> {
     }
 
     /// Copies the other files while the tasks run, and fails if a pause would be too short for those that change meanwhile.
-    pub(super) fn copy_live(&self, since: i64, bytes: u64) -> io::Result<()> {
+    pub(super) fn copy_live(&self, since: i64, bytes: u64, watch: Watch<'_>) -> io::Result<()> {
         self.host.check_space(bytes)?;
         self.work.say(format!("copying {}MB", bytes >> 20));
         let (began, pass) = (Instant::now(), Pass { is_sparse: self.is_sparse, ..Pass::FIRST });
-        let mut watch = || self.work.check().and_then(|()| self.host.check_space(0));
+        let mut watch = || watch().and_then(|()| self.host.check_space(0));
         for (volume, directory) in &self.volumes {
             rsync::copy(directory, &self.target.join(&volume.id), pass, &mut watch)?;
         }

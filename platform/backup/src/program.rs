@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 const POLL_MAX: Duration = Duration::from_millis(20);
@@ -144,6 +145,23 @@ impl Drop for Running {
     }
 }
 
+/// Runs `check` and `work` at the same time. The watch of `work` fails once the check has failed, whose error takes precedence.
+pub fn concurrently<T>(
+    check: impl FnOnce() -> io::Result<()> + Send,
+    work: impl FnOnce(Watch<'_>) -> io::Result<T>,
+) -> io::Result<T> {
+    let failure = OnceLock::<io::Error>::new();
+    let result = std::thread::scope(|scope| {
+        std::thread::Builder::new().spawn_scoped(scope, || {
+            if let Err(error) = check() {
+                failure.get_or_init(|| error);
+            }
+        })?;
+        work(&mut || failure.get().map_or(Ok(()), |error| Err(error.kind().into())))
+    });
+    failure.into_inner().map_or(result, Err)
+}
+
 /// Returns whether any thread of a process runs, or waits for a CPU.
 fn is_runnable(pid: u32) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
@@ -172,6 +190,21 @@ mod tests {
         let error = run("sleep 60").expect_err("a timeout");
         assert_eq!((error.kind(), error.to_string()), (io::ErrorKind::TimedOut, "late".to_owned()));
         run("while ((SECONDS < 3)); do :; done").expect("no timeout");
+    }
+
+    #[test]
+    fn a_failed_check_ends_concurrent_work_and_overrides_its_success() {
+        let denied = || Err(io::Error::other("denied"));
+        let endless = concurrently(denied, |watch| {
+            Running::start("sleep", Command::new("sleep").arg("1000"))?.finish(&[], watch)
+        });
+        assert_eq!(endless.expect_err("ended").to_string(), "denied");
+
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let late = move || receiver.recv().map_err(io::Error::other).and_then(|()| denied());
+        let finished = concurrently(late, |_| sender.send(()).map_err(io::Error::other));
+        assert_eq!(finished.expect_err("overridden").to_string(), "denied");
+        assert_eq!(concurrently(|| Ok(()), |watch| watch().map(|()| 7)).expect("passed"), 7);
     }
 
     #[test]

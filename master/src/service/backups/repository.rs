@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use backup::api::Keys;
 use backup::listing::Listed;
-use backup::program::Watch;
+use backup::program::{Watch, concurrently};
 use backup::restic::{self, JOURNAL, KEYS, Repository};
 use controllers::backups::{Done, Snapshot, Task};
 use journal::BackupScope;
@@ -68,7 +68,10 @@ pub(super) fn perform(
 
 /// Lists the snapshots, and fails quickly unless the storage responds.
 pub(super) fn list(repository: &Repository, watch: Watch<'_>) -> io::Result<Vec<Listed>> {
-    repository.open().and_then(|()| repository.snapshots(watch))
+    concurrently(
+        || repository.open(),
+        |opening| repository.snapshots(&mut || opening().and_then(|()| watch())),
+    )
 }
 
 /// Reads the keys after the journal and stores them before it, so that the latest keys open every journal.

@@ -12,7 +12,7 @@ pub(super) mod unkept;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use backup::api::{self, Overview, Selection, Settings, Subject, Unprotected};
@@ -26,6 +26,8 @@ use crate::table;
 use crate::times::parse_duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A backup is polled at a fiftieth of its duration so far, between this interval and [`POLL_INTERVAL`].
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(40);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
@@ -307,7 +309,7 @@ async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
     }
     let selection = Selection { path, ..Selection::default() };
     let since = Some(leader.call(routes::REQUEST_BACKUP.with(&selection)).await?.at_ms);
-    let mut shown = BTreeMap::new();
+    let (began, mut shown) = (Instant::now(), BTreeMap::new());
     loop {
         let Overview { mut subjects, is_enabled, .. } =
             read(leader, selection.path.as_deref()).await?;
@@ -345,6 +347,6 @@ async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
                 causes => bail!("{}", causes.join("; ")),
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep((began.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL)).await;
     }
 }
