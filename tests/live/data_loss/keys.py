@@ -4,6 +4,10 @@ import base64
 import hashlib
 import json
 import subprocess
+from collections.abc import Callable
+from typing import Any
+
+from daemons import wait
 
 
 def aes(cipher: str, key: bytes, data: bytes, *flags: str) -> bytes:
@@ -27,3 +31,14 @@ def passwords(recovery_key: str) -> dict[str, str]:
     """Returns the password of each repository."""
     key = recovery_key.strip()
     return {"cluster": key, "volumes": hashlib.sha256(f"volumes:{key}".encode()).hexdigest()}
+
+
+def cheapen_keys(recovery_key: str, status: Callable[[], dict], directory_of: Callable[[str], Any], timeout: float) -> None:
+    """Replaces the key file of each repository, once no restic runs. `directory_of` returns a repository's keys as a `Path` or its like."""
+    wait("the verification", lambda: all(it["lastMs"] and not it["progress"] for it in status()["subjects"]), timeout)
+    for name, password in passwords(recovery_key).items():
+        directory = directory_of(name)
+        [old] = directory.iterdir()
+        file = cheapen(old.read_bytes(), password)
+        (directory / hashlib.sha256(file).hexdigest()).write_bytes(file)
+        old.unlink()

@@ -8,12 +8,11 @@ import signal
 import subprocess
 import time
 from collections import defaultdict
-from hashlib import sha256
 from pathlib import Path
 
 from cluster import reap
 from daemons import wait
-from data_loss.keys import cheapen, passwords
+from data_loss.keys import cheapen_keys, passwords
 from managed import Host, Hosts
 from tenants.team import start_team
 
@@ -30,19 +29,10 @@ class Site:
         self.master, *self.agents = hosts.all
         self.repository, self.moves = hosts.directory / "repository-0", 0
         self.key = hosts.cli("backup", "enable", self.repository, timeout=TIMEOUT_SECONDS).strip()
-        self.cheapen_keys()
+        hosts.cli("backup", "now", timeout=TIMEOUT_SECONDS)
+        cheapen_keys(self.key, lambda: self.get("backups"), lambda name: self.repository / name / "keys", TIMEOUT_SECONDS)
         # How long each kind of command took when it last ran undisturbed.
         self.durations: dict[str, float] = defaultdict(lambda: FIRST_DURATION_SECONDS)
-
-    def cheapen_keys(self) -> None:
-        """Replaces the key file of each repository once no restic runs, because deriving a key takes most of a run's time."""
-        self.hosts.cli("backup", "now", timeout=TIMEOUT_SECONDS)
-        wait("the checks", lambda: all(it["lastMs"] and not it["progress"] for it in self.get("backups")["subjects"]), TIMEOUT_SECONDS)
-        for name, password in passwords(self.key).items():
-            [old] = (self.repository / name / "keys").iterdir()
-            file = cheapen(old.read_bytes(), password)
-            old.with_name(sha256(file).hexdigest()).write_bytes(file)
-            old.unlink()
 
     def get(self, path: str) -> dict:
         """Reads from the API, and waits for the master. Returns nothing for an object that does not exist."""

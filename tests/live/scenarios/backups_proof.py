@@ -4,19 +4,19 @@
 """
 
 import contextlib
-import hashlib
 import http.client
 import json
 import os
 import shutil
 import signal
 import subprocess
+from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
 from cluster import descendants, is_running, kill, unmount_secrets
 from daemons import require, wait
-from data_loss.keys import cheapen, passwords
+from data_loss.keys import cheapen_keys
 from data_loss.ledger import Ledger
 from data_loss.site import WEB, Site, hosts_with
 from managed import GATEWAY, Hosts, ip
@@ -42,24 +42,37 @@ def start_s3(hosts: Hosts) -> subprocess.Popen:
         return subprocess.Popen(["weed", "server", *flags], cwd=directory, stdout=log, stderr=log, env=hosts.environment)
 
 
-def cheapen_keys(site: Site, key: str) -> None:
-    """Replaces the key file of each repository, through SeaweedFS's filer, once no restic runs."""
+@dataclass
+class FilerPath:
+    """A file or directory of SeaweedFS's filer, with some methods of `Path`."""
 
-    def request(method: str, path: str, body: bytes | None = None) -> bytes:
+    path: str
+
+    def request(self, method: str, body: bytes | None = None) -> bytes:
         with contextlib.closing(http.client.HTTPConnection(GATEWAY, 8888)) as connection:
-            connection.request(method, path, body, {"Accept": "application/json"})
+            connection.request(method, self.path, body, {"Accept": "application/json"})
             response = connection.getresponse()
-            assert response.status < 300, (method, path, response.status)
+            assert response.status < 300, (method, self.path, response.status)
             return response.read()
 
-    site.admin("backup", "now")
-    wait("the verification", lambda: all(it["lastMs"] and not it["progress"] for it in site.status()["subjects"]), site.timeout)
-    for name, password in passwords(key).items():
-        directory = f"/buckets/backups/{name}/keys/"
-        [entry] = json.loads(request("GET", directory))["Entries"]
-        file = cheapen(request("GET", entry["FullPath"]), password)
-        request("PUT", directory + hashlib.sha256(file).hexdigest(), file)
-        request("DELETE", entry["FullPath"])
+    def __truediv__(self, name: str) -> "FilerPath":
+        return FilerPath(f"{self.path.rstrip('/')}/{name}")
+
+    def iterdir(self) -> list["FilerPath"]:
+        return [FilerPath(it["FullPath"]) for it in json.loads(self.request("GET"))["Entries"]]
+
+    def read_bytes(self) -> bytes:
+        return self.request("GET")
+
+    def write_bytes(self, content: bytes) -> None:
+        self.request("PUT", content)
+
+    def unlink(self) -> None:
+        self.request("DELETE")
+
+
+def keys_in_s3(repository: str) -> FilerPath:
+    return FilerPath(f"/buckets/backups/{repository}/keys/")
 
 
 def run(mesolith: str, _: Random) -> None:
@@ -74,7 +87,8 @@ def run(mesolith: str, _: Random) -> None:
         site.up("shop", SERVICES, VOLUMES, secrets={"password": {"file": "password"}})
         ledger = site.ledger(*VOLUMES)
         key = site.admin("backup", "enable", REPOSITORY, env=hosts.administrator() | CREDENTIALS)
-        cheapen_keys(site, key)
+        site.admin("backup", "now")
+        cheapen_keys(key, site.status, keys_in_s3, site.timeout)
         check_snapshots(site, ledger, int(os.environ.get("SNAPSHOTS", "100")))
         with ledger.load():
             check_outage(site, s3)

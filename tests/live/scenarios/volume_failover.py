@@ -17,11 +17,12 @@ from random import Random
 from cluster import descendants, kill
 from daemons import require, wait
 from data_loss.failover import DB, SERVICE, Database, avoiding, partition
+from data_loss.keys import cheapen_keys
 from data_loss.site import Site, hosts_with
 from managed import Host
 from soak.machines import power_off, power_on
 
-from .backups_proof import CREDENTIALS, REPOSITORY, cheapen_keys, start_s3
+from .backups_proof import CREDENTIALS, REPOSITORY, keys_in_s3, start_s3
 
 # Longer than a lease and the wait for its expiry.
 OUTAGE_SECONDS = 30
@@ -50,7 +51,8 @@ def run_partitions(mesolith: str, rng: Random) -> None:
         database, key = Database(site), secrets.token_hex(16)
         enable = {"env": hosts.administrator() | CREDENTIALS | {"MESOLITH_RECOVERY_KEY": key}, "check": False}
         wait("the bucket", lambda: site.admin("backup", "enable", REPOSITORY, **enable).returncode == 0, site.timeout)
-        cheapen_keys(site, key)
+        site.admin("backup", "now")
+        cheapen_keys(key, site.status, keys_in_s3, site.timeout)
         with protected(database):
             for number in range(int(os.environ.get("PARTITIONS", "50"))):
                 site.step(f"partition {number + 1}")
