@@ -1,6 +1,6 @@
-"""Measures the lines a second that one container can log, beside Docker's json-file, and a query of a large log.
+"""Measures the lines a second that one container can log, beside Docker's json-file, a query of a large log, and a search beside GNU grep.
 
-Both run the same image in turn, and time their own writes. Needs root, Debian's `docker.io` and `busybox-static`.
+Mesolith and Docker run the same image in turn, and time their own writes. Needs root, Debian's `docker.io` and `busybox-static`.
 """
 
 import argparse
@@ -24,6 +24,9 @@ LINE_BYTES = 100
 # The large log stands for a day.
 RECENT_SHARE = 5 / (24 * 60)
 WRITE_TIMEOUT = 600
+PATTERN = "ERROR|FATAL"
+# One line in so many matches the pattern.
+MATCH_PERIOD = 10_000
 
 
 def writer(count: int, write_bytes: int) -> str:
@@ -95,16 +98,47 @@ def query(hosts: Hosts, megabytes: int) -> None:
     print(f"the last {recent:,} lines of {stored} MB by time: {statistics.median(times):.0f} ms ({min(times):.0f} to {max(times):.0f})")
 
 
+def search(hosts: Hosts, megabytes: int) -> None:
+    """Compares `logs --grep` with GNU grep on the stored files, in turn. Both write to a pipe, and are timed with their start."""
+    name, count = f"searched-{megabytes}", (megabytes << 20) // LINE_BYTES
+    line = r"2027-01-01T12:00:%02d.%03dZ %s GET /api/Events/%09d Firefox/128.0 status=200 took=%03dms Route=FEED\n"
+    level = f'i % {MATCH_PERIOD} ? "INFO " : i % {2 * MATCH_PERIOD} ? "ERROR" : "FATAL"'
+    program = f'BEGIN {{ for (i = 0; i < {count}; i++) printf "{line}", i % 60, i % 1000, ({level}), i, i % 997 }}'
+    serve(hosts, name, f"awk '{program}'; echo end", pause=1)
+    files = sorted(hosts.all[0].work_dir.rglob(f"~{name}.output/*"))
+    searches = {
+        "mesolith": lambda: hosts.cli("logs", name, "--grep", PATTERN),
+        "grep": lambda: subprocess.check_output(["grep", "-ahE", PATTERN, *files], env=os.environ | {"LC_ALL": "C"}).decode(),
+    }
+    times = {program: [] for program in searches}
+    for _ in range(11):
+        for program, run in searches.items():
+            began = time.monotonic()
+            output = run()
+            times[program].append((time.monotonic() - began) * 1000)
+            assert output.count("\n") == len(range(0, count, MATCH_PERIOD)), (program, output)
+    ours, theirs = map(statistics.median, times.values())
+    spreads = ", ".join(f"{program} {statistics.median(it):.0f} ms ({min(it):.0f} to {max(it):.0f})" for program, it in times.items())
+    stored = sum(it.stat().st_size for it in files) >> 20
+    print(f"`{PATTERN}` in {stored} MB: {spreads}; {ours / theirs:.1f} times GNU grep's", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("mesolith", type=os.path.abspath)
     parser.add_argument("--lines", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--megabytes", type=int, default=1024)
+    parser.add_argument("--search-megabytes", type=int, nargs="+", default=[21, 210], help="the sizes of the searched logs")
+    parser.add_argument("--only-search", action="store_true", help="only compare with GNU grep, which needs no Docker")
     arguments = parser.parse_args()
     with Hosts(arguments.mesolith, 1) as hosts:
         save_all(hosts.registry)
         hosts.all[0].init("--agent-flag=--workload-log-size=100GB")
+        for megabytes in arguments.search_megabytes:
+            search(hosts, megabytes)
+        if arguments.only_search:
+            return
         query(hosts, arguments.megabytes)
         docker = start_docker(hosts)
         for write_bytes in LINE_BYTES, 4096:

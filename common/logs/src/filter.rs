@@ -2,15 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use memchr::memmem::Finder;
-use regex_lite::{Regex, RegexBuilder};
-
 use crate::api::{Entry, Query, Stream};
+use crate::pattern::Pattern;
 
 const WORKLOADS_MAX: usize = 1000;
-const PATTERN_BYTES_MAX: usize = 256;
-/// Limits the time that a pattern takes for each byte.
-const COMPILED_BYTES_MAX: usize = 16 << 10;
 
 impl Query {
     /// Returns why the query is invalid, if it is.
@@ -20,7 +15,11 @@ impl Query {
         } else if self.since.zip(self.until).is_some_and(|(since, until)| since > until) {
             return Err("'since' is later than 'until'".into());
         }
-        Pattern::new(self.grep.as_deref()).map(drop)
+        self.pattern().map(drop)
+    }
+
+    pub(crate) fn pattern(&self) -> Result<Option<Pattern>, String> {
+        self.grep.as_deref().map(Pattern::new).transpose()
     }
 
     pub fn has_workload(&self, workload: &str) -> bool {
@@ -51,67 +50,6 @@ impl Query {
             && self.run.is_none_or(|run| number(1) == Some(run))
             && self.index.is_none_or(|index| number(0) == Some(index.into()))
     }
-}
-
-/// The compiled form of [`Query::grep`].
-pub(crate) enum Pattern {
-    Any,
-    /// Far faster than an expression.
-    Literal(Box<Finder<'static>>),
-    /// A literal in lower case that ignores the case of ASCII letters, as the web UI's search does.
-    Folded(Box<Finder<'static>>),
-    Expression(Regex),
-}
-
-impl Pattern {
-    pub(crate) fn new(pattern: Option<&str>) -> Result<Self, String> {
-        let Some(pattern) = pattern else { return Ok(Self::Any) };
-        if pattern.len() > PATTERN_BYTES_MAX {
-            return Err(format!("a pattern has at most {PATTERN_BYTES_MAX} bytes"));
-        }
-        let finder = |text: String| Box::new(Finder::new(&text).into_owned());
-        if let Some(text) = literal(pattern) {
-            return Ok(Self::Literal(finder(text)));
-        }
-        if let Some(text) = pattern.strip_prefix("(?i)").and_then(literal) {
-            return Ok(Self::Folded(finder(text.to_ascii_lowercase())));
-        }
-        let compiled = RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build();
-        compiled.map(Self::Expression).map_err(|error| format!("invalid pattern: {error}"))
-    }
-
-    /// Returns the matching lines as text.
-    pub(crate) fn select(&self, lines: &[u8]) -> String {
-        let keep = |matches: &dyn Fn(&str) -> bool| -> String {
-            let text = String::from_utf8_lossy(lines);
-            let all = text.split_inclusive('\n');
-            all.filter(|line| matches(line.trim_end_matches(['\r', '\n']))).collect()
-        };
-        match self {
-            Self::Any => String::from_utf8_lossy(lines).into_owned(),
-            Self::Literal(finder) if finder.find(lines).is_none() => String::new(),
-            Self::Literal(finder) => keep(&|line| finder.find(line.as_bytes()).is_some()),
-            Self::Folded(finder) => {
-                let matches = |bytes: &[u8]| finder.find(&bytes.to_ascii_lowercase()).is_some();
-                if matches(lines) { keep(&|line| matches(line.as_bytes())) } else { String::new() }
-            }
-            Self::Expression(regex) => keep(&|line| regex.is_match(line)),
-        }
-    }
-}
-
-/// Returns the one text that a pattern matches, unless it has an operator.
-fn literal(pattern: &str) -> Option<String> {
-    let is_operator = |it: &char| r"\.+*?()|[]{}^$".contains(*it);
-    let (mut text, mut rest) = (String::new(), pattern.chars());
-    while let Some(next) = rest.next() {
-        text.push(match next {
-            '\\' => rest.next().filter(is_operator)?,
-            _ if is_operator(&next) => return None,
-            _ => next,
-        });
-    }
-    Some(text)
 }
 
 /// Counts the lines of [`Query::tail`], from the newest entry backwards.

@@ -8,6 +8,7 @@ mod block;
 pub mod filter;
 pub mod layout;
 pub mod merge;
+mod pattern;
 pub mod read;
 pub mod retention;
 pub mod sandbox;

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{Entry, Query};
 use crate::block::{Block, blocks, microseconds, time_of};
-use crate::filter::{Pattern, Tail};
+use crate::filter::Tail;
 use crate::layout::{DELETION_MARK, Log, kind_of, namespace_of, segment, segments};
+use crate::pattern::Pattern;
 
 /// The agents' path for a [`Request`].
 pub const PATH: &str = "/logs";
@@ -78,7 +79,7 @@ impl Request {
 
     /// Reads an excerpt of each selected log below `root`.
     pub fn read(&self, root: &Path) -> io::Result<Vec<Excerpt>> {
-        let pattern = &Pattern::new(self.query.grep.as_deref()).map_err(io::Error::other)?;
+        let pattern = self.query.pattern().map_err(io::Error::other)?;
         let mut logs = Vec::new();
         for log in Log::list(root, &self.framework)? {
             if self.query.streams().iter().any(|stream| kind_of(*stream) == log.kind)
@@ -98,7 +99,7 @@ impl Request {
             let left = logs.len() - excerpts.len();
             let mut scan = Scan {
                 request: self,
-                pattern,
+                pattern: pattern.as_ref(),
                 log,
                 since: *since,
                 deadline: Instant::now()
@@ -121,7 +122,7 @@ impl Request {
 /// The reading of one log.
 struct Scan<'a> {
     request: &'a Request,
-    pattern: &'a Pattern,
+    pattern: Option<&'a Pattern>,
     log: &'a Log,
     since: u64,
     deadline: Instant,
@@ -220,8 +221,11 @@ impl Scan<'_> {
         let is_selected = (self.since..=query.until.unwrap_or(u64::MAX)).contains(&time)
             && query.streams().contains(&stream)
             && query.has_task(task, time >= self.request.began);
-        let text =
-            is_selected.then(|| self.pattern.select(text)).filter(|text| !text.is_empty())?;
+        let select = || match self.pattern {
+            Some(pattern) => pattern.select(text),
+            None => String::from_utf8_lossy(text).into_owned(),
+        };
+        let text = is_selected.then(select).filter(|text| !text.is_empty())?;
         let (task, workload) = (task.to_owned(), self.log.workload.clone());
         Some(Entry { time, stream, task, workload, host: String::new(), text })
     }
