@@ -115,6 +115,11 @@ def one_image(site: Site) -> None:
     site.ann.run("task", "kill", first["taskId"], "--grace-period", "0secs")
     site.ann.run("job", "wait", "zebra.model", status=1)
     assert site.ann.run("job", "logs", "zebra.model", "--index", "1").stdout.endswith("-1\n")
+    job_flags = [*flags[:-1], "--", "test $MESOLITH_JOB_INDEX.$MESOLITH_JOB_RUN != 1.1"]
+    site.ann.run("job", "run", "zebra.mixed", *job_flags, status=1)
+    push("3")
+    for words in (["repeat"], ["fetch", "-o", site.directory / "mixed"]):
+        assert "come from different images" in site.ann.run("job", *words, "zebra.mixed").stderr
 
 
 def identity(site: Site) -> None:

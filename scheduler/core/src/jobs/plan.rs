@@ -111,8 +111,9 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
 fn pin_image(state: &State, job: &Job, run: &Run) -> Option<Event> {
     let spec = job.spec_of(run);
     let is_new = run.started_at.is_none() && run.awaits_image.is_none() && run.input.is_some();
+    // A repeat of one index also records its image, which may differ from that of the other indexes.
     let name =
-        spec.tagged_image().filter(|_| is_new && (run.size() > 1 || spec.retry.retries > 0))?;
+        spec.tagged_image().filter(|_| is_new && (run.count > 1 || spec.retry.retries > 0))?;
     let pushed = Reference::of_image(name).and_then(|tag| state.platform.images.resolve(tag));
     let images =
         Images(pushed.iter().map(|(id, _)| (name.into(), id.to_string().into())).collect());

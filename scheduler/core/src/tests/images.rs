@@ -126,6 +126,25 @@ fn a_run_launches_one_task_until_its_tag_is_resolved() {
     }
 }
 
+#[test]
+fn a_repeat_of_one_index_records_its_image() {
+    let (mut harness, mut job) = (Harness::new(&[AGENT; 2]), crate::testing::job_spec());
+    (job.task, job.count, job.parallelism) = (Arc::new(with_image(1, false)), 2, 2);
+    job.retry.retries = 0;
+    harness.start_job("a", job);
+    start(&mut harness, "sha256:old");
+    harness.pass_ms(1000);
+    for (task, end) in harness.job_tasks("a").iter().zip([TaskState::Finished, TaskState::Failed]) {
+        harness.report(task, end, None);
+    }
+    harness.pass_ms(1000);
+    harness.request_jobs(&super::runs::repeat("a", 1));
+    harness.pass_ms(1000);
+    start(&mut harness, "sha256:new");
+    let run = harness.state().jobs["a"].run(2).expect("a repeat");
+    assert_eq!((run.size(), run.images.digest(NAME).map(|it| &**it)), (1, Some("sha256:new")));
+}
+
 /// Restores a backup that lacks the launches of one instance per digest. Each reports its revision, as an offset from
 /// the actual one. Returns whether each instance serves.
 fn adopt(harness: &mut Harness, fingerprint: u64, images: &[(u64, &str)]) -> Vec<bool> {

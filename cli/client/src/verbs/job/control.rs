@@ -9,7 +9,7 @@ use routes::types::{JobChanges, RunState, StartRun, StartedRun};
 use scheduler_core::template::Command;
 
 use super::apply::print;
-use super::target::{find, read_run, run_id};
+use super::target::{find, read_repeated, read_run, run_id, warn_of_mixed_images};
 use super::wait::follow;
 use crate::client::Leader;
 use crate::say::say;
@@ -128,7 +128,12 @@ impl Repeat {
         }
         let request = routes::REPEAT_RUN.at(&run_id(name, number)).query("latest", &self.latest);
         let started = leader.call(request).await?;
-        attend(leader, name, started, self.detach).await
+        let repeat = started.run;
+        let code = attend(leader, name, started, self.detach).await?;
+        if let Ok(runs) = read_repeated(leader, name, repeat).await {
+            warn_of_mixed_images(&runs);
+        }
+        Ok(code)
     }
 }
 

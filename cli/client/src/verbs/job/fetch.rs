@@ -9,7 +9,7 @@ use clap::Args;
 use futures::StreamExt;
 use routes::types::{Attempt, RunDetail, RunState};
 
-use super::target::{attempts, find, read_run, select};
+use super::target::{attempts, find, read_repeated, select, warn_of_mixed_images};
 use crate::client::{AgentTarget, Download, Leader};
 use crate::exit;
 use crate::say::{chain, say};
@@ -47,7 +47,8 @@ pub(super) struct Fetch {
 impl Fetch {
     pub(super) async fn run(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let number = select(&find(leader, &self.name).await?, self.run)?;
-        let runs = &self.read_repeated(leader, number).await?;
+        let runs = &read_repeated(leader, &self.name, number).await?;
+        warn_of_mixed_images(runs);
         // Each index has its last attempt, and the position of that attempt's run.
         let mut last = BTreeMap::<u32, (Attempt, usize)>::new();
         for position in (0..runs.len()).rev() {
@@ -75,21 +76,6 @@ impl Fetch {
             self.directory(number).display()
         ));
         Ok(if indexes == expected { ExitCode::SUCCESS } else { exit::FAILED.into() })
-    }
-
-    /// Reads a run, and then the retained runs that it repeats, latest first.
-    async fn read_repeated(&self, leader: &Leader, number: u64) -> anyhow::Result<Vec<RunDetail>> {
-        let mut runs = vec![read_run(leader, &self.name, number).await?];
-        while let Some(earlier) = runs[runs.len() - 1].run.repeats {
-            match read_run(leader, &self.name, earlier).await {
-                Ok(detail) => runs.push(detail),
-                Err(error) => {
-                    say(&format!("cannot read the repeated run {earlier}: {}", chain(&error)));
-                    break;
-                }
-            }
-        }
-        Ok(runs)
     }
 
     /// Returns the number of indexes that must have results. The ranks that were killed after their leader have none.

@@ -6,6 +6,7 @@ use routes::types::{Attempt, Job, Run, RunDetail};
 use crate::client::Leader;
 pub(super) use crate::resolve::workload::job as find;
 pub(crate) use crate::resolve::workload::job_if_any as find_if_any;
+use crate::say::{chain, say};
 
 /// Returns the id of a run in a path.
 pub(super) fn run_id(name: &str, number: u64) -> String {
@@ -62,4 +63,38 @@ pub(super) async fn attempts(
 /// Returns the tasks of a run that the master retains.
 pub(super) fn tasks(run: &Run) -> &[Attempt] {
     run.tasks.as_deref().unwrap_or_default()
+}
+
+/// Reads a run, and then the retained runs that it repeats, latest first.
+pub(super) async fn read_repeated(
+    leader: &Leader,
+    name: &str,
+    number: u64,
+) -> anyhow::Result<Vec<RunDetail>> {
+    let mut runs = vec![read_run(leader, name, number).await?];
+    while let Some(earlier) = runs[runs.len() - 1].run.repeats {
+        match read_run(leader, name, earlier).await {
+            Ok(detail) => runs.push(detail),
+            Err(error) => {
+                say(&format!("cannot read the repeated run {earlier}: {}", chain(&error)));
+                break;
+            }
+        }
+    }
+    Ok(runs)
+}
+
+/// Warns if the runs of [`read_repeated`] have produced their results with different images.
+pub(super) fn warn_of_mixed_images(runs: &[RunDetail]) {
+    let all = runs.iter().rev().map(|detail| &detail.run);
+    let mut images: Vec<_> = all
+        .filter(|run| run.succeeded > 0 || run.ended_at.is_none())
+        .filter_map(|run| Some((run.number, run.image_digest.as_deref()?)))
+        .collect();
+    images.dedup_by_key(|(_, digest)| *digest);
+    if images.len() > 1 {
+        let used: Vec<_> =
+            images.iter().map(|(number, digest)| format!("{digest} in run {number}")).collect();
+        say(&format!("warning: the results come from different images: {}", used.join(", ")));
+    }
 }
