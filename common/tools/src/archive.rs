@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 use tar::{Builder, Entry, EntryType, Header};
 
+use crate::attributes::Attributes;
 use crate::tar_entries;
 
 const UNSUPPORTED: &str = "only files, directories and links can be copied";
@@ -30,7 +31,8 @@ pub struct Destination {
     pub path: String,
     /// The [`Source::name`].
     pub name: Option<String>,
-    /// Whether files keep their owners if that is permitted, and with those their setuid and setgid bits.
+    /// Whether files keep their owners if that is permitted, and with those their setuid and setgid bits and their
+    /// [`Attributes`].
     pub keeps_owners: bool,
 }
 
@@ -121,6 +123,7 @@ impl Destination {
                 return self.replace(entry, (&top, &path)).map_err(failed("write", &path));
             }
             if make_directory(&path)? {
+                self.attributes(entry)?.set(&path).map_err(failed("write", &path))?;
                 directories.push((path, entry.header().clone()));
             }
             Ok(())
@@ -194,10 +197,17 @@ impl Destination {
                 if io::copy(entry, &mut file)? != entry.size() {
                     return Err(io::Error::other(TRUNCATED));
                 }
-                self.set_metadata(&file, entry.header())
+                let (others, capabilities) = self.attributes(entry)?.split();
+                others.set(path)?;
+                self.set_metadata(&file, entry.header())?;
+                capabilities.set(path)
             }
             _ => Err(io::Error::other(UNSUPPORTED)),
         }
+    }
+
+    fn attributes<R: Read>(&self, entry: &mut Entry<'_, R>) -> io::Result<Attributes> {
+        if self.keeps_owners { Attributes::of(entry) } else { Ok(Attributes::default()) }
     }
 
     fn owner(&self, header: &Header) -> io::Result<(Option<u32>, Option<u32>)> {

@@ -5,7 +5,9 @@
 #![forbid(unsafe_code)]
 
 pub mod archive;
+pub mod attributes;
 mod builtin;
+pub mod pax;
 pub mod processes;
 pub mod tar_entries;
 #[cfg(test)]

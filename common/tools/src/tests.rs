@@ -77,3 +77,36 @@ fn entries_stay_inside_the_destination() {
         assert!(work.path().join("top/link").is_symlink() && !work.path().join("file").exists());
     }
 }
+
+#[test]
+fn only_permitted_attributes_are_restored_and_only_with_the_owners() {
+    let (mut attributes, mut archive) =
+        (super::attributes::Attributes::default(), tar::Builder::new(Vec::new()));
+    attributes.add(b"user.note", b"two\nlines\0".to_vec());
+    attributes.add(b"trusted.overlay.opaque", b"y".to_vec());
+    for (name, kind) in [("a", tar::EntryType::Directory), ("a/file", tar::EntryType::Regular)] {
+        let mut header = tar::Header::new_gnu();
+        header.set_metadata(&fs::metadata(".").expect("a directory"));
+        header.set_entry_type(kind);
+        header.set_size(0);
+        attributes.append(&mut archive).expect("archived");
+        archive.append_data(&mut header, name, io::empty()).expect("archived");
+    }
+    let archive = archive.into_inner().expect("archived");
+    for keeps_owners in [true, false] {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let flags = rustix::fs::XattrFlags::empty();
+        let is_supported = rustix::fs::setxattr(work.path(), "user.probe", b"", flags).is_ok();
+        let (path, name) = (work.path().display().to_string(), Some("a".into()));
+        Destination { path, name, keeps_owners }.extract(&mut &archive[..]).expect("extracted");
+        for path in ["a", "a/file"].map(|it| work.path().join(it)) {
+            let read = |name: &str| {
+                let mut value = [0_u8; 64];
+                let length = rustix::fs::getxattr(&path, name, &mut value[..]).ok()?;
+                Some(value[..length].to_vec())
+            };
+            let expected = (keeps_owners && is_supported).then(|| b"two\nlines\0".to_vec());
+            assert_eq!((read("user.note"), read("trusted.overlay.opaque")), (expected, None));
+        }
+    }
+}

@@ -13,6 +13,8 @@ pub const RECOVERY_FILE: &str = "recovery.json";
 
 /// The header of an extracted file's response with the time of its backup.
 pub const BACKUP_TIME_HEADER: &str = "mesolith-backup-time";
+/// The header of such a response that lacks the requested extended attributes of its top entry.
+pub const LACKS_ATTRIBUTES_HEADER: &str = "mesolith-lacks-attributes";
 
 /// The names of the subjects that are not volumes.
 pub const CLUSTER: &str = "(cluster)";

@@ -3,6 +3,7 @@
 //! `cluster` has the journal, the keys and the pushed images, and only masters can open it. `volumes` has a password that is
 //! derived from the recovery key, so that agents do not learn that key.
 
+mod attributes;
 mod creation;
 pub mod files;
 

@@ -4,9 +4,6 @@
 #[path = "../../../agent/containers/src/images/config.rs"]
 mod config;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../agent/containers/src/images/pax.rs"]
-mod pax;
-#[allow(dead_code, unreachable_pub)]
 #[path = "../../../agent/containers/src/images/schema1.rs"]
 mod schema1;
 
@@ -14,6 +11,7 @@ use std::io;
 
 use images::pack::Local;
 use tar::{EntryType, Header};
+use task_tools::pax;
 
 use self::config::Runtime;
 use crate::seeds::{self, Seeds};

@@ -1,7 +1,10 @@
 """A member restores one file, a copy of a project and replaced data, and a drill finds a corrupt backup."""
 
 import json
+import os
 import re
+import struct
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -14,6 +17,19 @@ PORT = 18080
 FILES = """cd /a; mkdir -p docs/empty; echo one >docs/one; ln -s one docs/link; chown 7:8 docs/one; chmod 640 docs/one
 touch -d '2001-02-03 04:05:06' docs/one; echo old >note"""
 DESCRIBE = "cd /a/docs; stat -c '%N %u %g %a %F' *; stat -c %Y one; cat one"
+BIND_SERVICE = struct.pack("<5I", 2 << 24, 1 << 10, 0, 0, 0)
+ATTRIBUTES = {"docs/one": {"user.note": b"two\nlines\0", "user.empty": b"", "security.capability": BIND_SERVICE},
+              "docs": {"user.top": b"1"}, "docs/empty": {"user.inner": b"2"}}
+
+
+def volume_of(shop: Shop) -> Path:
+    [note] = shop.hosts.directory.glob("host*/agent/volumes/roles/*/*/note")
+    return note.parent
+
+
+def attributes(shop: Shop) -> dict[str, dict[str, bytes]]:
+    paths = {name: volume_of(shop) / name for name in ATTRIBUTES}
+    return {name: {key: os.getxattr(path, key) for key in os.listxattr(path) if "selinux" not in key} for name, path in paths.items()}
 
 
 def up(shop: Shop, **keys: Any) -> None:
@@ -44,6 +60,10 @@ def run(mesolith: str, _: Random) -> None:
         sh(shop, FILES)
         up(shop, environment={"NEEDS": "data"})
         files = sh(shop, DESCRIBE)
+        for name, values in ATTRIBUTES.items():
+            for key, value in values.items():
+                os.setxattr(volume_of(shop) / name, key, value)
+        os.setxattr(volume_of(shop) / "docs/one", "trusted.reserved", b"1")
         hosts.cli("backup", "enable", hosts.directory / "repository")
         shop.run("backup", "now", "team/shop")
         for check in (lambda shop: check_files(shop, files), check_copy, check_undo, check_access, check_recreated, check_drill):
@@ -55,9 +75,10 @@ def check_files(shop: Shop, files: str) -> None:
     assert shop.compose("restore", "--path=db:/a/docs/one", status=1) and sh(shop, "test ! -e /a/docs") == ""
     shop.compose("restore", "--path=db:/a/docs")
     assert sh(shop, DESCRIBE + "; cat /a/note") == files + "new\n"
+    assert attributes(shop) == ATTRIBUTES, attributes(shop)
     sh(shop, "echo changed >/a/docs/one; chown 0 /a/docs/one")
     shop.compose("restore", "--path=db:/a/docs/one")
-    assert sh(shop, DESCRIBE) == files
+    assert sh(shop, DESCRIBE) == files and attributes(shop) == ATTRIBUTES, attributes(shop)
     shop.run("backup", "extract", "/team/shop/data", "note", "old-note")
     shop.run("backup", "extract", "/team/shop/data", "/", "all")
     assert [(shop.directory / it).read_text() for it in ("old-note", "all/docs/link")] == ["old\n", "one\n"]

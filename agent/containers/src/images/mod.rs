@@ -16,7 +16,6 @@ mod inspect;
 pub(crate) mod layer;
 pub mod load;
 mod local;
-mod pax;
 mod prune;
 mod pull;
 pub mod pushed;

@@ -1,48 +1,21 @@
-//! Restores file capabilities and `user.*` extended attributes of image files. Others are dropped: overlayfs reserves
-//! `trusted.*`.
+//! Copies the extended attributes that the files of an image keep.
 
 use std::ffi::OsStr;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use rustix::buffer::spare_capacity;
-use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lsetxattr};
+use rustix::fs::{lgetxattr, llistxattr};
 use rustix::io::Errno;
-
-use super::pax::{ENCODED_XATTR, XATTR};
+use task_tools::attributes::{Attributes, is_kept};
 
 /// Longest value, and longest list of names (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
 const BYTES_MAX: usize = 64 << 10;
 
-fn is_kept(name: &[u8]) -> bool {
-    name == b"security.capability" || name.starts_with(b"user.")
-}
-
-/// Sets the attributes of a tar entry on a file. Call it last, because `chown` clears capabilities.
-pub(super) fn set<R: Read>(entry: &mut tar::Entry<'_, R>, path: &Path) -> io::Result<()> {
-    for record in entry.pax_extensions()?.into_iter().flatten() {
-        let record = record?;
-        let named =
-            |prefix: &[u8]| record.key_bytes().strip_prefix(prefix).filter(|name| is_kept(name));
-        if let Some(name) = named(XATTR) {
-            set_one(path, name, record.value_bytes())?;
-        } else if let Some(name) = named(ENCODED_XATTR) {
-            set_one(
-                path,
-                name,
-                &BASE64_STANDARD.decode(record.value_bytes()).map_err(io::Error::other)?,
-            )?;
-        }
-    }
-    Ok(())
-}
-
 /// Copies the attributes of one file to another.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let mut names = Vec::with_capacity(BYTES_MAX);
+    let (mut names, mut attributes) = (Vec::with_capacity(BYTES_MAX), Attributes::default());
     match llistxattr(from, spare_capacity(&mut names)) {
         Err(Errno::NOTSUP) => return Ok(()),
         listed => listed?,
@@ -50,21 +23,15 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     for name in names.split(|byte| *byte == 0).filter(|name| is_kept(name)) {
         let mut value = Vec::with_capacity(BYTES_MAX);
         lgetxattr(from, OsStr::from_bytes(name), spare_capacity(&mut value))?;
-        set_one(to, name, &value)?;
+        attributes.add(name, value);
     }
-    Ok(())
-}
-
-fn set_one(path: &Path, name: &[u8], value: &[u8]) -> io::Result<()> {
-    match lsetxattr(path, OsStr::from_bytes(name), value, XattrFlags::empty()) {
-        // Some filesystems have no attributes, only root may set capabilities, and symlinks support neither kind.
-        Err(Errno::NOTSUP | Errno::PERM) => Ok(()),
-        done => Ok(done?),
-    }
+    attributes.set(to)
 }
 
 #[cfg(test)]
 mod tests {
+    use rustix::fs::{XattrFlags, lsetxattr};
+
     use super::*;
 
     #[test]
@@ -85,7 +52,7 @@ mod tests {
         let mut archive = tar::Archive::new(&packed[..]);
         let mut entry = archive.entries().expect("entries").next().expect("one").expect("read");
         entry.unpack(&unpacked).expect("extracted");
-        set(&mut entry, &unpacked).expect("set");
+        Attributes::of(&mut entry).and_then(|it| it.set(&unpacked)).expect("set");
         std::fs::write(&copied, "").expect("written");
         copy(&unpacked, &copied).expect("copied");
         if lsetxattr(work.path(), "user.note", b"x", XattrFlags::empty()) == Err(Errno::NOTSUP) {

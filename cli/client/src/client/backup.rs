@@ -28,11 +28,12 @@ impl Leader {
         Ok(BodyReader { body: response.into_body(), chunk: Bytes::new() })
     }
 
-    /// Like [`Self::backup`], for files of a volume's backup. Also returns the time of that backup.
+    /// Like [`Self::backup`], for files of a volume's backup. Also returns the time of that backup, and whether
+    /// requested attributes are missing.
     pub(crate) async fn backup_files(
         &self,
         request: &routes::Request,
-    ) -> anyhow::Result<(impl Read + use<>, u64)> {
+    ) -> anyhow::Result<(impl Read + use<>, u64, bool)> {
         let headers = [("accept", routes::types::PROBLEM_JSON)];
         let (address, response) =
             self.request((http::Method::GET, &request.target()), &headers, &[]).await?;
@@ -41,7 +42,13 @@ impl Leader {
             super::typed::accepted(&address, response).await?;
             anyhow::bail!("{address} has not named the backup; send the request to the leader");
         };
-        Ok((BodyReader { body: response.into_body(), chunk: Bytes::new() }, at_ms))
+        let lacks_attributes =
+            response.headers().contains_key(backup::api::LACKS_ATTRIBUTES_HEADER);
+        Ok((
+            BodyReader { body: response.into_body(), chunk: Bytes::new() },
+            at_ms,
+            lacks_attributes,
+        ))
     }
 }
 

@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backup::api::{BACKUP_TIME_HEADER, Selection};
-use http::Response;
+use backup::api::{BACKUP_TIME_HEADER, LACKS_ATTRIBUTES_HEADER, Selection};
+use http::{HeaderValue, Response};
 use platform_state::audit::Access;
 use platform_state::backups::{Policy, Source};
 use scheduler_api::Context;
@@ -67,16 +67,21 @@ fn split(file: &str) -> Result<(String, String), ApiError> {
     Ok((parts.iter().flat_map(|it| ["/", it]).collect(), name.to_owned()))
 }
 
-pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    call.term()?;
-    let file = call.query("file").unwrap_or_default();
-    let (inner, name) = split(&file)?;
+fn selection(call: &Call<'_>) -> Result<Selection, ApiError> {
     let at_ms = call.query("at").map(|it| it.parse::<u64>()).transpose();
     let at_ms = at_ms.map_err(|_| ApiError::BadRequest("'at' must be in milliseconds".into()))?;
     let volume =
         call.query("volume").ok_or_else(|| ApiError::BadRequest("'volume' is required".into()))?;
-    let (detail, snapshot) = (format!("backup of {volume}: {file}"), call.query("snapshot"));
-    let selection = Selection { volume: Some(volume), at_ms, snapshot, ..Selection::default() };
+    let snapshot = call.query("snapshot");
+    Ok(Selection { volume: Some(volume), at_ms, snapshot, ..Selection::default() })
+}
+
+pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    call.term()?;
+    let file = call.query("file").unwrap_or_default();
+    let (inner, name) = split(&file)?;
+    let selection = selection(call)?;
+    let detail = format!("backup of {}: {file}", selection.volume.as_deref().unwrap_or_default());
     let saved = call.read(move |_: &Master, context| choose(context, &selection)).await??;
     let busy =
         |_| ApiError::Conflict("other files are being read from backups; retry later".into());
@@ -91,13 +96,18 @@ pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     let repository = settings::volumes(call.master, &saved.policy).map_err(ApiError::Conflict)?;
     let (own, snapshot, path) =
         (repository.clone(), saved.snapshot.clone(), format!("/{}{inner}", saved.id));
+    let has_attributes = call.query("attributes").is_some_and(|it| it != "false");
+    let needs_top = has_attributes && !name.is_empty();
     let lookup = tokio::task::spawn_blocking(move || {
         let began = Instant::now();
-        (own.node(&snapshot, &path, &mut || within(began, LOOKUP_TIMEOUT)), permit)
+        let mut watch = || within(began, LOOKUP_TIMEOUT);
+        let node = own.node(&snapshot, &path, &mut watch);
+        let is_wanted = needs_top && matches!(node, Ok(Some(_)));
+        (node, is_wanted.then(|| own.attributes(&snapshot, &path, &mut watch)), permit)
     });
     let unreadable =
         |error: io::Error| ApiError::BadGateway(format!("cannot read the backup: {error}"));
-    let (node, permit) = lookup.await.map_err(|error| unreadable(error.into()))?;
+    let (node, top, permit) = lookup.await.map_err(|error| unreadable(error.into()))?;
     let node = node.map_err(unreadable)?;
     let node = node.ok_or_else(|| ApiError::Unknown(format!("the backup has no {file}")))?;
     if !node.is_directory() && (!node.is_file() || name.is_empty()) {
@@ -105,15 +115,28 @@ pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
             "{file} is neither a regular file nor a directory; name the directory that has it"
         )));
     }
-    let at = saved.at;
+    // The content is worth more than its attributes.
+    let top = top.transpose().inspect_err(|error| {
+        tracing::warn!(%error, "cannot read the extended attributes of a file in a backup");
+    });
+    let (at, lacks_attributes) = (saved.at, top.is_err());
+    let attributes = has_attributes.then(|| top.ok().flatten().unwrap_or_default());
     let mut response = archive::respond("a file of a backup", move |output| {
         let (_permit, written_at) = (permit, std::cell::Cell::new(Instant::now()));
         let mut output = Timed { output, written_at: &written_at };
         let mut watch = || within(written_at.get(), STALL_TIMEOUT);
-        repository.archive((&saved.snapshot, &node), &name, &mut output, &mut watch)?;
+        repository.archive(
+            (&saved.snapshot, &node),
+            (&name, attributes.as_ref()),
+            &mut output,
+            &mut watch,
+        )?;
         output.flush()
     });
     response.headers_mut().insert(BACKUP_TIME_HEADER, at.0.into());
+    if lacks_attributes {
+        response.headers_mut().insert(LACKS_ATTRIBUTES_HEADER, HeaderValue::from_static("true"));
+    }
     Ok(response)
 }
 

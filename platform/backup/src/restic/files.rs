@@ -7,6 +7,8 @@ use std::time::UNIX_EPOCH;
 
 use serde::Deserialize;
 use tar::{Archive, Builder, EntryType, Header};
+use task_tools::attributes::Attributes;
+use task_tools::pax::PaxFilter;
 
 use super::Repository;
 use crate::pipe::Pipe;
@@ -88,11 +90,12 @@ impl Repository {
     }
 
     /// Writes a file or directory as an archive whose top entry is `name`. The empty name stands for a directory's content.
-    /// The archive has its end marker only if restic has read all of it.
+    /// The archive has its end marker only if restic has read all of it. With the `attributes` of the top entry, the other entries
+    /// have theirs too.
     pub fn archive(
         &self,
         (snapshot, node): (&str, &Node),
-        name: &str,
+        (name, attributes): (&str, Option<&Attributes>),
         output: &mut dyn Write,
         watch: Watch<'_>,
     ) -> io::Result<()> {
@@ -102,6 +105,9 @@ impl Repository {
         drop(command);
         // Dropping it would add the end marker after a failure too.
         let mut archive = ManuallyDrop::new(Builder::new(output));
+        if let Some(attributes) = attributes.filter(|_| !name.is_empty()) {
+            attributes.append(&mut *archive)?;
+        }
         if node.is_file() {
             let mut content = (&mut input).take(node.size);
             archive.append_data(&mut node.header(), name, &mut content)?;
@@ -114,7 +120,7 @@ impl Repository {
                 archive.append_data(&mut node.header(), name, io::empty())?;
             }
             let names = (Path::new(node.path.trim_start_matches('/')), Path::new(name));
-            rename(&mut input, names, &mut archive)?;
+            rename(&mut input, names, attributes.is_some(), &mut archive)?;
         }
         io::copy(&mut input, &mut io::sink())?;
         running.finish(&[], watch)?;
@@ -126,15 +132,19 @@ impl Repository {
 fn rename(
     input: impl Read,
     (from, to): (&Path, &Path),
+    has_attributes: bool,
     output: &mut Builder<&mut dyn Write>,
 ) -> io::Result<()> {
-    for entry in Archive::new(input).entries()? {
+    for entry in Archive::new(PaxFilter::new(input)).entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
         let inner = path.strip_prefix("/").unwrap_or(&path).strip_prefix(from);
         let inner = inner.map_err(|_| io::Error::other("restic has returned another directory"))?;
         if inner.as_os_str().is_empty() {
             continue;
+        }
+        if has_attributes {
+            Attributes::of(&mut entry)?.append(output)?;
         }
         let (original, name, mut header) = (entry.header(), to.join(inner), Header::new_gnu());
         header.set_entry_type(original.entry_type());

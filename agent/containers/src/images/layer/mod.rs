@@ -24,12 +24,12 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, linkat, unlinkat};
 use ring::digest::{Context, SHA256};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+use task_tools::attributes::Attributes;
+use task_tools::pax::PaxFilter;
 use task_tools::tar_entries;
 use tokio_util::sync::CancellationToken;
 
 use super::implied;
-use super::pax::PaxFilter;
-use super::xattrs;
 use crate::download::digest_text;
 
 /// Prefix of a whiteout, which hides the file with the rest of the name in lower layers.
@@ -217,7 +217,7 @@ fn unpack_one<R: Read>(
         entry.unpack(&destination)?;
     }
     set_modified(&destination, modified(entry.header()), 0)?;
-    xattrs::set(entry, &destination)?;
+    Attributes::of(entry)?.set(&destination)?;
     if is_directory && existing.is_some() {
         implied::unmark(&destination);
     }

@@ -39,7 +39,7 @@ impl Extract {
     pub(super) async fn run(&self, leader: &Leader) -> anyhow::Result<()> {
         ensure!(!self.destination.is_empty(), "the destination is empty");
         let volume = full_name(self.volume.clone());
-        let mut archive = download(leader, (&volume, &self.source), &self.choice).await?;
+        let mut archive = download(leader, (&volume, &self.source), &self.choice, false).await?;
         if self.destination == "-" {
             return Ok(io::copy(&mut archive, &mut io::stdout()).map(drop)?);
         }
@@ -54,16 +54,25 @@ pub(in crate::verbs) async fn download(
     leader: &Leader,
     (volume, path): (&str, &str),
     choice: &Choice,
+    has_attributes: bool,
 ) -> anyhow::Result<File> {
-    let mut route = routes::BACKUP_FILES.query("volume", &volume).query("file", &path);
+    let mut route = routes::BACKUP_FILES
+        .query("volume", &volume)
+        .query("file", &path)
+        .query("attributes", &has_attributes);
     if let Some(at) = choice.at {
         route = route.query("at", &at);
     }
     if let Some(snapshot) = &choice.snapshot {
         route = route.query("snapshot", snapshot);
     }
-    let (mut reader, backup_ms) = leader.backup_files(&route.request).await?;
+    let (mut reader, backup_ms, lacks_attributes) = leader.backup_files(&route.request).await?;
     say(&format!("{volume}: the backup is from {}", time_ms(backup_ms)));
+    if lacks_attributes {
+        say(&format!(
+            "warning: {path} is restored without its own extended attributes; the leader's log has the cause"
+        ));
+    }
     let copied = tokio::task::spawn_blocking(move || {
         let mut file = tempfile::tempfile()?;
         io::copy(&mut reader, &mut file)?;

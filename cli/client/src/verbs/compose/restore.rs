@@ -77,12 +77,12 @@ impl Restore {
         // With the dot, a missing directory is an error, and not the name of the file.
         let directory = format!("/{}/.", parts[..kept].join("/"));
         let tool = Tool::Extract(Destination { path: directory, name, keeps_owners: true });
-        let input = download(leader, (&volume, &inner), &self.flags.choice).await?;
+        let input = download(leader, (&volume, &inner), &self.flags.choice, true).await?;
         let ends = Ends { input, ..Ends::standard()? };
         let code = replicas[0].run_tool(leader, &tool, Some("root"), ends).await?;
         if code == 0 {
             say(&format!("restored {argument}"));
-            say("extended attributes, ACLs and hard links are restored only with the whole volume");
+            say("ACLs and hard links are restored only with the whole volume");
         }
         Ok(code.into())
     }

@@ -8,15 +8,16 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tar::{EntryType, Header};
 
-pub(super) const XATTR: &[u8] = b"SCHILY.xattr.";
-pub(super) const ENCODED_XATTR: &[u8] = b"MESOLITH.xattr.";
+pub(crate) const XATTR: &[u8] = b"SCHILY.xattr.";
+pub(crate) const ENCODED_XATTR: &[u8] = b"MESOLITH.xattr.";
 const BLOCK: usize = 512;
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 /// The offset of the continuation flag in a GNU sparse extension block.
 const SPARSE_CONTINUES: usize = 504;
 
 /// A tar stream with rewritten PAX headers.
-pub(super) struct PaxFilter<R> {
+#[derive(Debug)]
+pub struct PaxFilter<R> {
     /// The input, limited to the rest of the current entry.
     input: io::Take<R>,
     headers: Cursor<Vec<u8>>,
@@ -27,7 +28,7 @@ pub(super) struct PaxFilter<R> {
 }
 
 impl<R: Read> PaxFilter<R> {
-    pub(super) fn new(input: R) -> Self {
+    pub fn new(input: R) -> Self {
         Self { input: input.take(0), headers: Cursor::default(), size: None, padding: 0 }
     }
 
