@@ -8,7 +8,6 @@ use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_model::exit::Exit;
@@ -21,10 +20,11 @@ use nix::unistd::{Gid, geteuid, getgroups, setgroups, setsid};
 use crate::channel::{self, Report};
 use crate::container::process_tree;
 use crate::container::program::join_new_keyring;
+use crate::fork_server::{self, Role};
 use crate::inherited::{self, Inherited};
 use crate::runtime_directory::RuntimeDirectory;
 use crate::supervisor::Supervisor;
-use crate::{exec_in_container, fork_server, memory_directory};
+use crate::{exec_in_container, memory_directory};
 
 /// How many containers one shim runs. Each leaks a little memory that its first process allocated before `exec`.
 const CONTAINERS_MAX: u32 = 32;
@@ -44,11 +44,11 @@ pub fn shim_main(arguments: &[OsString]) -> i32 {
     // It was executed through `/proc/self/fd`, and would be named after the descriptor.
     let _ = set_name(c"mesolith");
     if let [directory, command @ ..] = arguments {
-        let directory = RuntimeDirectory(PathBuf::from(directory));
-        return exec_in_container::run(&directory, command).unwrap_or(SHIM_FAILED);
+        return exec_in_container::run_once(directory, command).unwrap_or(SHIM_FAILED);
     }
     match fork_server::serve() {
-        Ok(Some(directory)) => shim(directory),
+        Ok(Some(Role::Shim(directory))) => shim(directory),
+        Ok(Some(Role::Runner)) => exec_in_container::serve().map_or(SHIM_FAILED, |()| 0),
         Ok(None) => 0,
         Err(_) => SHIM_FAILED,
     }

@@ -1,7 +1,8 @@
 //! Forks shims from one preloaded process, which saves the time and memory of an exec per container.
 //!
 //! The agent starts the server with a socket as standard input. Each message holds a runtime directory and the shim's
-//! standard input and output. The server exits with the agent; shims do not.
+//! standard input and output. The server exits with the agent; shims do not. It also forks the
+//! [runners](crate::exec_in_container) of checks and hooks.
 
 use std::ffi::OsStr;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -10,7 +11,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use agent_sys::kernel;
 use rustix::net::{
@@ -26,10 +27,19 @@ use crate::executable::Executable;
 use crate::huge_pages;
 use crate::runtime_directory::RuntimeDirectory;
 
+/// Stands for the directory in the request for a runner. No path has this byte.
+const RUNNER: &str = "\0";
+
+/// What a fork of the server is to be.
+pub(crate) enum Role {
+    Shim(RuntimeDirectory),
+    Runner,
+}
+
 /// The agent's handle to its fork server.
 #[derive(Debug)]
 pub struct ForkServer {
-    executable: Arc<Executable>,
+    executable: Executable,
     process: Mutex<Process>,
 }
 
@@ -41,7 +51,7 @@ struct Process {
 
 impl ForkServer {
     /// Starts the server as `<executable> shim`.
-    pub fn start(executable: Arc<Executable>) -> io::Result<Self> {
+    pub fn start(executable: Executable) -> io::Result<Self> {
         let process = Mutex::new(Process::start(&executable)?);
         Ok(Self { executable, process })
     }
@@ -55,6 +65,11 @@ impl ForkServer {
             process.request(directory, stdin, stdout)?;
         }
         Ok(())
+    }
+
+    /// Forks a runner, which reads its request from `socket`, so that the server never holds a container's variables.
+    pub fn fork_runner(&self, socket: &OwnedFd, output: &OwnedFd) -> io::Result<()> {
+        self.fork(Path::new(RUNNER), socket, output)
     }
 }
 
@@ -93,9 +108,8 @@ impl Drop for Process {
     }
 }
 
-/// Forks a shim for each request. Returns the container's runtime directory in each shim, and `None` in the server once
-/// the agent has exited.
-pub(crate) fn serve() -> io::Result<Option<RuntimeDirectory>> {
+/// Forks for each request. Returns its role in each fork, and `None` in the server once the agent has exited.
+pub(crate) fn serve() -> io::Result<Option<Role>> {
     // Keeps no mount busy, and is not mistaken for a container's shim.
     std::env::set_current_dir("/")?;
     huge_pages::restore();
@@ -107,7 +121,12 @@ pub(crate) fn serve() -> io::Result<Option<RuntimeDirectory>> {
             let [stdin, stdout] = files;
             dup2_stdin(stdin)?;
             dup2_stdout(stdout)?;
-            return Ok(Some(RuntimeDirectory(directory)));
+            let is_runner = directory.as_os_str() == RUNNER;
+            return Ok(Some(if is_runner {
+                Role::Runner
+            } else {
+                Role::Shim(RuntimeDirectory(directory))
+            }));
         }
     }
     Ok(None)

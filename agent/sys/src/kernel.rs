@@ -55,13 +55,23 @@ pub fn spawn_single_threaded(mut work: impl FnMut(Spawned)) -> io::Result<Pid> {
     unsafe { clone(work, stack.bytes(), flags, Some(libc::SIGCHLD)) }.map_err(Into::into)
 }
 
-/// A token held by the process that [`spawn_single_threaded`] started.
+/// Forks a single-threaded process. The child runs `work`, and then exits with 127.
+pub fn fork_to_run(work: impl FnOnce(Spawned)) -> io::Result<Pid> {
+    if let Some(pid) = fork_single_threaded()? {
+        return Ok(pid);
+    }
+    work(Spawned(()));
+    // SAFETY: it takes an integer, and does not return.
+    unsafe { libc::_exit(127) }
+}
+
+/// A token held by the process that [`spawn_single_threaded`] or [`fork_to_run`] started.
 #[derive(Debug)]
 pub struct Spawned(());
 
 impl Spawned {
     /// Forks a child of this process's parent. Returns `None` in the child and its PID here.
-    pub fn fork_sibling(self) -> io::Result<Option<Pid>> {
+    pub fn fork_sibling(&self) -> io::Result<Option<Pid>> {
         let Self(()) = self;
         fork(libc::CLONE_PARENT)
     }

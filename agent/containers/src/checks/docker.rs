@@ -7,6 +7,7 @@ use agent_model::image_check::ImageCheck;
 use task_checks::Probe;
 use tokio::time::sleep;
 
+use super::runner::Runner;
 use super::{INTERVAL_MIN, START_INTERVAL_DIVISOR, START_INTERVAL_MIN, probe};
 use crate::container::CheckContext;
 
@@ -90,6 +91,7 @@ pub(super) async fn run<T: Future<Output = bool>>(
         let allowed = schedule.interval.saturating_mul(schedule.retries);
         schedule.start_period = schedule.start_period.saturating_add(allowed);
     }
+    let mut runner = Runner::default();
     loop {
         if is_early {
             let grown = started.elapsed() / START_INTERVAL_DIVISOR;
@@ -102,7 +104,7 @@ pub(super) async fn run<T: Future<Output = bool>>(
             return;
         }
         let began_at = started.elapsed();
-        let (result, details) = probe::attempt(&check, context).await;
+        let (result, details) = probe::attempt(&check, context, &mut runner).await;
         if schedule.record(began_at, result.is_healthy())
             && !report(check.kind, result, details).await
         {

@@ -7,6 +7,7 @@ mod masking;
 mod output;
 mod pauses;
 mod probe;
+mod runner;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 pub use self::connect::connect;
 pub use self::pauses::excuse_until;
 pub(crate) use self::probe::run_hook;
+use self::runner::Runner;
 use crate::container::CheckContext;
 
 /// Lower bound on the interval between attempts.
@@ -49,8 +51,9 @@ pub async fn run<T: Future<Output = bool>>(
     }
     let (interval, mut start_interval) = (check.interval.max(INTERVAL_MIN), check.start_interval);
     let (began, mut reported_at) = (Instant::now(), Instant::now());
+    let mut runner = Runner::default();
     loop {
-        let (result, details) = probe::attempt(&check, &context).await;
+        let (result, details) = probe::attempt(&check, &context, &mut runner).await;
         start_interval = start_interval.filter(|_| !result.is_healthy());
         if start_interval.is_none() || reported_at.elapsed() >= interval {
             if !report(check.kind, result, details).await {

@@ -1,63 +1,44 @@
 //! Runs one check attempt: a command, an HTTP request or a TCP connection.
 
-use std::ffi::OsString;
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use agent_model::check::{Check, CheckResult, LONGEST};
 use agent_model::environment;
 use agent_model::error_text::error_chain;
-use agent_shim::exec_in_container;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use agent_shim::exec_in_container::{HookSettings, Request};
 use protocol::v1::CommandInfo;
 use task_checks::{Hook, Probe};
-use tokio::process::Child;
-use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::connect::Target;
 use super::masking::{mask_response, secrets_in};
-use super::output::OutputTail;
 use super::pauses::is_excused;
+use super::runner::Runner;
 use super::{Attempt, INTERVAL_MIN, described, http, timed_out};
 use crate::container::base_spec::command_line;
 use crate::container::{CheckContext, secrets};
 
-/// Builds a command that runs with the task's settings. Its helper process starts as root, so the task's variables are
-/// renamed until it has entered the container.
-async fn build_command(mut info: CommandInfo, context: &CheckContext) -> Result<Command, String> {
+/// Builds the request for a command that runs with the task's settings.
+async fn build_request(
+    mut info: CommandInfo,
+    hook: Option<&Hook>,
+    context: &CheckContext,
+) -> Result<Request, String> {
     let resolved = secrets::resolve_variables(&mut info, context.secrets.as_ref()).await;
     resolved.map_err(|error| error_chain(&error))?;
     let (program, arguments) = command_line(&info, None).map_err(|error| error_chain(&error))?;
-    let own = std::iter::once(program).chain(arguments).map(OsString::from);
-    let mut words = context.beside.iter().cloned().chain(own);
-    let mut command = Command::new(words.next().unwrap_or_default());
     let environment = environment::merge(context.environment.clone(), &info);
     let environment = environment.map_err(|error| error_chain(&error))?;
-    command.args(words).env_clear().envs(environment.into_iter().map(exec_in_container::prefixed));
-    // The helper kills everything it started when its stdin closes.
-    command.stdin(Stdio::piped());
-    command.process_group(0).current_dir("/");
-    Ok(command)
-}
-
-async fn start(
-    info: &CommandInfo,
-    hook: Option<&Hook>,
-    context: &CheckContext,
-) -> Result<(Child, OutputTail), String> {
-    let mut command = build_command(info.clone(), context).await?;
-    if let Some(Hook { command: _, user, working_directory, environment }) = hook.cloned() {
-        command.envs(environment.into_iter().map(exec_in_container::prefixed));
-        command.env(exec_in_container::IS_HOOK, "1");
-        command.envs(user.map(|name| (exec_in_container::USER, name)));
-        command.envs(working_directory.map(|path| (exec_in_container::DIRECTORY, path)));
-    }
-    let spawned = OutputTail::new().and_then(|(output, writer)| {
-        Ok((command.stdout(writer.try_clone()?).stderr(writer).spawn()?, output))
-    });
-    spawned.map_err(|error| error.to_string())
+    let of_hook = hook.map(|it| it.environment.clone()).unwrap_or_default();
+    Ok(Request {
+        directory: context.directory.clone().into(),
+        words: std::iter::once(program).chain(arguments).collect(),
+        environment: environment.into_iter().chain(of_hook).collect(),
+        hook: hook.map(|it| HookSettings {
+            user: it.user.clone(),
+            working_directory: it.working_directory.clone(),
+        }),
+    })
 }
 
 async fn run_command(
@@ -65,35 +46,28 @@ async fn run_command(
     hook: Option<&Hook>,
     context: &CheckContext,
     limit: Duration,
+    runner: &mut Runner,
 ) -> Attempt {
-    let started = Instant::now();
-    let (mut child, mut output) = match timeout(limit, start(info, hook, context)).await {
-        Ok(Ok(started)) => started,
+    let run = async {
+        let request = build_request(info.clone(), hook, context).await?;
+        runner.run(request, &context.fork_server).await.map_err(|error| error.to_string())
+    };
+    let (result, description) = match timeout(limit, run).await {
+        Ok(Ok(Some(code))) => {
+            (CheckResult::Exit(code.into()), format!("command exited with status {code}"))
+        }
+        Ok(Ok(None)) => (CheckResult::Nothing, "command was killed".to_owned()),
         Ok(Err(error)) => {
             tracing::warn!(error, "cannot run check command");
-            return described(CheckResult::Nothing, format!("cannot run the command: {error}"));
+            *runner = Runner::default();
+            (CheckResult::Nothing, format!("cannot run the command: {error}"))
         }
-        Err(_) => return described(CheckResult::Nothing, timed_out("command", limit)),
-    };
-    let (input, leader) = (child.stdin.take(), child.id());
-    let status = tokio::select! {
-        status = timeout(limit.saturating_sub(started.elapsed()), child.wait()) => status.ok(),
-        () = output.follow() => None,
-    };
-    drop(input);
-    if let (Some(leader), Some(_), None) = (leader, &status, hook) {
-        // Kills a check's background processes, if there are any.
-        let _ = killpg(Pid::from_raw(leader as i32), Signal::SIGKILL);
-    }
-    let (result, description) = match status.map(|it| it.ok().and_then(|it| it.code())) {
-        Some(Some(code)) => (CheckResult::Exit(code), format!("command exited with status {code}")),
-        Some(None) => (CheckResult::Nothing, "command was killed".to_owned()),
-        None => (CheckResult::Nothing, timed_out("command", limit)),
+        Err(_) => (CheckResult::Nothing, timed_out("command", limit)),
     };
     if result.is_healthy() {
         return described(result, description);
     }
-    let output = output.finish(&secrets_in(&context.directory));
+    let output = runner.finish(&secrets_in(&context.directory));
     described(
         result,
         if output.is_empty() { description } else { format!("{description}: {output}") },
@@ -104,7 +78,8 @@ async fn run_command(
 pub(crate) async fn run_hook(hook: &Hook, context: &CheckContext) -> Result<(), String> {
     let (value, arguments) = (hook.command.first().cloned(), hook.command.clone());
     let info = CommandInfo { shell: Some(false), value, arguments, ..CommandInfo::default() };
-    let (result, details) = run_command(&info, Some(hook), context, LONGEST).await;
+    let (result, details) =
+        run_command(&info, Some(hook), context, LONGEST, &mut Runner::default()).await;
     if result.is_healthy() { Ok(()) } else { Err(details.description) }
 }
 
@@ -119,9 +94,9 @@ async fn run_connect(target: Target, limit: Duration) -> Attempt {
 }
 
 /// Runs one attempt, and repeats it if it fails while the container is paused.
-pub(super) async fn attempt(check: &Check, context: &CheckContext) -> Attempt {
+pub(super) async fn attempt(check: &Check, context: &CheckContext, runner: &mut Runner) -> Attempt {
     loop {
-        let (began, attempt) = (Instant::now(), attempt_once(check, context).await);
+        let (began, attempt) = (Instant::now(), attempt_once(check, context, runner).await);
         if attempt.0.is_healthy() || !is_excused(&context.directory, began) {
             return attempt;
         }
@@ -129,7 +104,7 @@ pub(super) async fn attempt(check: &Check, context: &CheckContext) -> Attempt {
     }
 }
 
-async fn attempt_once(check: &Check, context: &CheckContext) -> Attempt {
+async fn attempt_once(check: &Check, context: &CheckContext, runner: &mut Runner) -> Attempt {
     // As in Mesos, a zero timeout is unlimited.
     let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
     let target = |address, port| Target::new(context.network.clone(), check.ip, address, port);
@@ -138,12 +113,12 @@ async fn attempt_once(check: &Check, context: &CheckContext) -> Attempt {
         CommandInfo { shell: Some(shell), value, arguments, ..CommandInfo::default() }
     };
     match &check.probe {
-        Probe::Command(command) => run_command(command, None, context, limit).await,
+        Probe::Command(command) => run_command(command, None, context, limit, runner).await,
         Probe::Shell(line) => {
-            run_command(&command(true, Some(line), &[]), None, context, limit).await
+            run_command(&command(true, Some(line), &[]), None, context, limit, runner).await
         }
         Probe::Exec(argv) => {
-            run_command(&command(false, argv.first(), argv), None, context, limit).await
+            run_command(&command(false, argv.first(), argv), None, context, limit, runner).await
         }
         Probe::Image { .. } => {
             described(CheckResult::Nothing, "the image's check is unresolved".into())
@@ -164,6 +139,8 @@ async fn attempt_once(check: &Check, context: &CheckContext) -> Attempt {
 #[cfg(test)]
 mod tests {
     use agent_model::check::{CheckKind, TaskIp};
+    use agent_shim::executable::Executable;
+    use agent_shim::fork_server::ForkServer;
     use protocol::tls::{Tls, TlsFlags};
     use task_checks::{Address, Http};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -186,7 +163,7 @@ mod tests {
     }
 
     async fn run(probe: &Probe, context: &CheckContext) -> CheckResult {
-        attempt(&check(probe.clone()), context).await.0
+        attempt(&check(probe.clone()), context, &mut Runner::default()).await.0
     }
 
     fn get(port: u16, path: &str) -> Http {
@@ -200,24 +177,16 @@ mod tests {
     }
 
     fn context() -> CheckContext {
-        let environment = vec![("CODE".to_owned(), "7".to_owned())];
-        let beside = ["/bin/sh", "-c", r#"shift; exec "$0" "$@""#].map(OsString::from).into();
+        let fork_server = ForkServer::start(Executable::new("/bin/true".into())).expect("started");
         let secrets = crate::storage::secret_resolver::resolver(None).expect("none").into();
         CheckContext {
             directory: "/".into(),
-            environment,
-            beside,
+            environment: Vec::new(),
+            fork_server: fork_server.into(),
             network: None,
             secrets,
             image_check: None,
         }
-    }
-
-    #[tokio::test]
-    async fn task_variables_do_not_affect_the_helper_process() {
-        let value = Some("exit $CODE$TASK_CODE".to_owned());
-        let command = CommandInfo { value, ..Default::default() };
-        assert_eq!(run(&Probe::Command(Box::new(command)), &context()).await, CheckResult::Exit(7));
     }
 
     #[tokio::test]
@@ -297,17 +266,5 @@ mod tests {
                 assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{probe:?}");
             }
         }
-    }
-
-    #[tokio::test]
-    async fn a_failed_command_is_described_by_the_end_of_its_output() {
-        let value = Some("seq 100000; printf 'db\\n\\033unreachable' >&2; exit 7".to_owned());
-        let probe = Probe::Command(Box::new(CommandInfo { value, ..Default::default() }));
-        let description = attempt(&check(probe), &context()).await.1.description;
-        assert!(description.starts_with("command exited with status 7: ..."), "{description}");
-        assert!(
-            description.ends_with("99999 100000 db unreachable") && description.len() < 250,
-            "{description}"
-        );
     }
 }

@@ -8,7 +8,6 @@ pub mod secrets;
 pub mod user;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use agent_model::keys::TaskKey;
 use agent_model::launch::{ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process};
 use agent_shim::container::image_root::SANDBOX;
 use agent_shim::container::spec::Spec;
+use agent_shim::fork_server::ForkServer;
 use agent_sys::impersonate::Credentials;
 use protocol::v1;
 use task_launch::{LaunchMessage, legacy};
@@ -263,8 +263,8 @@ pub struct CheckContext {
     /// Its runtime directory, which is removed after it has terminated.
     pub directory: PathBuf,
     pub environment: Vec<(String, String)>,
-    /// Command prefix that executes a program in the container.
-    pub beside: Vec<OsString>,
+    /// Forks the runners of its commands.
+    pub fork_server: Arc<ForkServer>,
     /// Path of its network namespace; `None` is the host network.
     pub network: Option<PathBuf>,
     pub secrets: Arc<dyn SecretResolver>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_model::launch::Process;
 use agent_shim::container::spec::Spec;
 use agent_shim::executable::Executable;
+use agent_shim::fork_server::ForkServer;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::process::ProcessExt;
 use futures::FutureExt;
@@ -71,26 +72,21 @@ pub async fn kill(containerizer: Arc<dyn Containerizer>, container: Container, g
 
 /// Runs a hook in the container with this runtime directory. Dropping the future kills it.
 pub async fn run_in(directory: &Path, hook: &Hook) -> std::io::Result<()> {
-    let (context, _executable) =
+    let context =
         standalone_context(directory, &RuntimeDirectory(directory.to_owned()).read_spec()?)?;
     run_hook(hook, &context).await.map_err(std::io::Error::other)
 }
 
-/// The context is valid while the executable is not dropped.
-fn standalone_context(
-    directory: &Path,
-    spec: &Spec,
-) -> std::io::Result<(CheckContext, Executable)> {
-    let executable = Executable::new(std::env::current_exe()?);
-    let context = CheckContext {
+/// Returns a context with a fork server of its own.
+fn standalone_context(directory: &Path, spec: &Spec) -> std::io::Result<CheckContext> {
+    Ok(CheckContext {
         directory: directory.to_owned(),
         environment: spec.environment.clone(),
-        beside: vec![executable.path().into(), "shim".into(), directory.into()],
+        fork_server: Arc::new(ForkServer::start(Executable::new(std::env::current_exe()?))?),
         network: spec.network.clone(),
         secrets: resolver(None)?.into(),
         image_check: None,
-    };
-    Ok((context, executable))
+    })
 }
 
 /// Runs the pre-stop hooks of a container without its agent, for at most its grace period and `limit`. Blocks.
@@ -99,13 +95,12 @@ pub fn run_at_shutdown(directory: &Path, limit: Duration) {
     if spec.pre_stop.is_empty() {
         return;
     }
-    let context = standalone_context(directory, &spec).and_then(|(context, executable)| {
-        Ok((context, executable, Builder::new_current_thread().enable_all().build()?))
-    });
+    let context = standalone_context(directory, &spec)
+        .and_then(|context| Ok((context, Builder::new_current_thread().enable_all().build()?)));
     let id = directory.file_name().unwrap_or_default().to_string_lossy();
     let limit = limit.min(Duration::from_millis(spec.grace_ms));
     match context {
-        Ok((context, _executable, runtime)) => {
+        Ok((context, runtime)) => {
             runtime.block_on(run_pre_stop(&id, Some(context), &spec.pre_stop, limit));
         }
         Err(error) => tracing::warn!(container_id = &*id, %error, "cannot run pre-stop hooks"),

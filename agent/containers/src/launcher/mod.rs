@@ -6,13 +6,14 @@ pub mod recover;
 mod recycler;
 pub mod shim;
 
-use std::ffi::OsString;
 use std::fmt;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 use agent_model::exit::Exit;
 use agent_model::launch::Process;
 use agent_shim::container::spec::{ShimCommand, Spec};
+use agent_shim::fork_server::ForkServer;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -39,8 +40,8 @@ pub trait Launcher: fmt::Debug + Send + Sync {
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit>;
     /// Sends a command to the shim, which executes it even if the agent dies.
     fn order(&self, container_id: &str, order: ShimCommand);
-    /// Returns the command prefix that executes a program in the container.
-    fn beside(&self, container_id: &str) -> Vec<OsString>;
+    /// Returns the server that forks the runners of checks and hooks.
+    fn fork_server(&self) -> Arc<ForkServer>;
     /// Returns the container's PIDs.
     fn processes(&self, container_id: &str) -> Vec<i32>;
     /// Removes the runtime directory of a terminated container.

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use agent_model::launch::Process;
+use agent_shim::exec_in_container;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::process::ProcessExt;
 use nix::sys::signal::{Signal, kill};
@@ -125,7 +126,7 @@ fn shims() -> impl Iterator<Item = Shim> {
         let pid = entry.file_name().to_str()?.parse().ok()?;
         let command_line = fs::read(entry.path().join("cmdline")).ok()?;
         let is_shim = command_line.strip_suffix(b"\0shim\0").is_some_and(|it| !it.contains(&0));
-        if !is_shim || !is_own(&entry.path()) {
+        if !is_shim || !is_own(&entry.path()) || is_runner(&entry.path()) {
             return None;
         }
         let directory = fs::read_link(entry.path().join("cwd")).ok()?;
@@ -145,6 +146,12 @@ fn is_own(process: &Path) -> bool {
     let users = status.lines().find_map(|line| line.strip_prefix("Uid:"));
     let own = geteuid().as_raw().to_string();
     users.is_some_and(|users| users.split_ascii_whitespace().all(|user| user == own))
+}
+
+/// Returns whether a process belongs to a check or a hook, whose working directory is inside its container.
+fn is_runner(process: &Path) -> bool {
+    let name = fs::read(process.join("comm")).unwrap_or_default();
+    name.trim_ascii_end() == exec_in_container::NAME.to_bytes()
 }
 
 impl Shim {

@@ -1,6 +1,5 @@
 //! The launcher that runs one shim per container and communicates through its runtime directory.
 
-use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
@@ -47,7 +46,6 @@ const SHORTAGE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Starts each container under its own shim.
 #[derive(Debug)]
 pub struct ShimLauncher {
-    executable: Arc<Executable>,
     fork_server: Arc<ForkServer>,
     runtime_dir: PathBuf,
     /// The agent's address.
@@ -60,11 +58,10 @@ pub struct ShimLauncher {
 impl ShimLauncher {
     /// Starts the fork server. `executable` is this program, run as `<executable> shim`.
     pub fn new(executable: PathBuf, runtime_dir: PathBuf, agent: String) -> io::Result<Self> {
-        let executable = Arc::new(Executable::new(executable));
-        let fork_server = Arc::new(ForkServer::start(executable.clone())?);
+        let fork_server = Arc::new(ForkServer::start(Executable::new(executable))?);
         let launches = Arc::new(Semaphore::new(LAUNCHES));
         let (pool, recycler) = Default::default();
-        Ok(Self { executable, fork_server, runtime_dir, agent, launches, pool, recycler })
+        Ok(Self { fork_server, runtime_dir, agent, launches, pool, recycler })
     }
 
     /// Keeps the runtime directories of terminated containers in `store` for later ones. It is emptied first.
@@ -198,9 +195,8 @@ impl Launcher for ShimLauncher {
         }
     }
 
-    fn beside(&self, container_id: &str) -> Vec<OsString> {
-        let directory = self.directory(container_id).0;
-        vec![self.executable.path().into(), "shim".into(), directory.into()]
+    fn fork_server(&self) -> Arc<ForkServer> {
+        Arc::clone(&self.fork_server)
     }
 
     fn processes(&self, container_id: &str) -> Vec<i32> {

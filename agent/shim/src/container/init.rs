@@ -6,6 +6,7 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 use nix::sched::{CloneFlags, unshare};
+use nix::sys::eventfd::EventFd;
 use nix::sys::prctl::{set_dumpable, set_pdeathsig};
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, chdir, setsid};
@@ -13,7 +14,7 @@ use rustix::process::WaitOptions;
 
 use super::invocation::Invocation;
 use super::namespaces;
-use super::process_tree::wait_any;
+use super::process_tree::{reap, shell_status, wait_any};
 use super::program::{
     become_program, close_all_but, context, enter_cgroups, report_and_exit, spawn,
 };
@@ -78,12 +79,14 @@ fn wait(program: Pid) -> Option<i32> {
     exits.find_map(|(pid, status)| (pid == program).then_some(status))
 }
 
-/// Writes the program's raw wait status to `status`, and exits once no child is left.
-#[expect(clippy::exit, reason = "a forked child must not return into the shim's own work")]
-pub(super) fn reap_until_empty(program: Pid, status: &OwnedFd) -> ! {
-    if let Some(exited) = wait(program) {
-        let _ = nix::unistd::write(status, &exited.to_le_bytes());
+/// Returns the program's exit status in the shell's convention, once no child is left. Signals `leftovers` if others
+/// outlive the program.
+pub(super) fn reap_until_empty(program: Pid, leftovers: &EventFd) -> Option<u8> {
+    let status = wait(program);
+    if !reap(None).is_empty_tree {
+        // If this fails, they are killed at the timeout.
+        let _ = leftovers.write(1);
+        while wait_any(WaitOptions::empty()).is_ok() {}
     }
-    while wait_any(WaitOptions::empty()).is_ok() {}
-    std::process::exit(0)
+    status.map(shell_status)
 }

@@ -1,4 +1,4 @@
-//! Starts a program in an existing PID namespace: a session, a check or a nested container.
+//! Starts a program in an existing PID namespace: a session or a nested container.
 //!
 //! Processes in that namespace can trace or stop the new one. A helper outside it therefore does the privileged setup,
 //! drops privileges and descriptors, and only then forks. The child waits until it is in the container's cgroups, so
@@ -7,8 +7,8 @@
 use std::convert::Infallible;
 use std::fs::File;
 use std::io::{Read, Write};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
-use std::time::Instant;
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::time::{Duration, Instant};
 
 use agent_model::launch::Process;
 use agent_sys::kernel::{Spawned, spawn_single_threaded};
@@ -16,18 +16,15 @@ use agent_sys::rlimit::Limit;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns};
-use nix::sys::prctl::set_child_subreaper;
 use nix::sys::prctl::{set_dumpable, set_pdeathsig};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, pipe2, read, setsid};
 
-use super::init;
 use super::namespaces;
-use super::program::spawn;
 use super::program::{
-    FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, context, drop_privileges,
+    FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, context, drop_privileges_until,
     enter_cgroups, enter_directory, put_into_cgroups, report_and_exit, reset_signals,
     set_oom_score,
 };
@@ -75,40 +72,10 @@ pub(crate) fn start_sharing_pids(
     })
 }
 
-/// Starts a check in a container, with this process's standard streams.
-pub(crate) fn start_check(spec: &Spec, container: Process) -> Result<Pid, String> {
-    start(spec, &[], || namespaces::join(spec, container), || exec_with_death_signal(spec))
-}
-
-/// Starts a check below a reaper, for a container whose PID 1 may not reap orphans. Returns the reaper, which writes the
-/// check's raw wait status to `status`, and exits after the check's last descendant.
-#[expect(unsafe_code, reason = "closes the descriptors inherited from the helper")]
-pub(crate) fn start_reaped_check(
-    spec: &Spec,
-    container: Process,
-    status: &OwnedFd,
-) -> Result<Pid, String> {
-    let become_reaper = || {
-        set_pdeathsig(Signal::SIGKILL)
-            .map_err(context("cannot set the reaper's parent-death signal"))?;
-        set_child_subreaper(true).map_err(context("cannot become a subreaper"))?;
-        let check = spawn(|| exec_with_death_signal(spec))?;
-        // SAFETY: the process uses only `status` from here on, and exits without dropping any owner. Closing the failure
-        // pipe reports that the check has started.
-        let _ = unsafe { close_all_but(&[status.as_raw_fd()]) };
-        init::reap_until_empty(check, status)
-    };
-    start(spec, &[status.as_raw_fd()], || namespaces::join(spec, container), become_reaper)
-}
-
 /// Executes the program as a session leader.
 fn exec_as_session_leader(spec: &Spec, ends: &ChildStreams) -> Result<Infallible, String> {
     setsid().map_err(context("cannot create a session"))?;
     ends.set_controlling_terminal()?;
-    exec_with_death_signal(spec)
-}
-
-fn exec_with_death_signal(spec: &Spec) -> Result<Infallible, String> {
     set_pdeathsig(Signal::SIGKILL)
         .map_err(context("cannot set the program's parent-death signal"))?;
     session::run(spec)
@@ -123,26 +90,13 @@ fn start(
     enter: impl Fn() -> Result<(), String>,
     become_program: impl Fn() -> Result<Infallible, String>,
 ) -> Result<Pid, String> {
-    // The helper counts towards the user's `RLIMIT_NPROC` when it forks, so lowering that limit is deferred. Raising it
-    // needs privileges.
-    let current_max = getrlimit(Resource::RLIMIT_NPROC).map_err(context("cannot read rlimits"))?.1;
-    let is_deferred =
-        |limit: &Limit| limit.resource == libc::RLIMIT_NPROC && limit.hard <= current_max;
-    let (later, now) = spec.limits.iter().copied().partition(is_deferred);
-    let (helper_spec, later): (Spec, Vec<Limit>) = (Spec { limits: now, ..spec.clone() }, later);
+    let (helper_spec, later) = defer_process_limit(spec)?;
     let pipe = || pipe2(OFlag::O_CLOEXEC).map_err(context("cannot create a pipe"));
     let ((gate_reader, gate_writer), (failures, writer)) = (pipe()?, pipe()?);
     let kept = [kept, &[gate_reader.as_raw_fd(), writer.as_raw_fd()]].concat();
     let run_helper = |process: Spawned| {
-        set_oom_score(spec)?;
-        reset_signals()?;
         // SAFETY: the helper has its own descriptor table, drops no owner, and uses only the descriptors in `kept`.
-        unsafe { close_all_but(&kept) }?;
-        enter()?;
-        enter_directory(spec)?;
-        drop_privileges(&helper_spec)?;
-        // Processes with the same credentials must not trace the helper, which has no seccomp filter yet.
-        set_dumpable(false).map_err(context("cannot make the helper process non-dumpable"))?;
+        unsafe { prepare_helper(&helper_spec, &kept, &enter, Some(START_TIMEOUT)) }?;
         if let Some(pid) = process.fork_sibling().map_err(context("cannot start a process"))? {
             return Ok(pid);
         }
@@ -170,6 +124,41 @@ fn start(
         reap(pid)?;
     }
     started.map(|()| pid)
+}
+
+/// Returns the spec for a helper, and the limits that its fork applies instead.
+///
+/// The helper counts towards the user's `RLIMIT_NPROC` when it forks, so lowering that limit is deferred. Raising it needs
+/// privileges.
+pub(super) fn defer_process_limit(spec: &Spec) -> Result<(Spec, Vec<Limit>), String> {
+    let current_max = getrlimit(Resource::RLIMIT_NPROC).map_err(context("cannot read rlimits"))?.1;
+    let is_deferred =
+        |limit: &Limit| limit.resource == libc::RLIMIT_NPROC && limit.hard <= current_max;
+    let (later, now): (Vec<_>, Vec<_>) = spec.limits.iter().copied().partition(is_deferred);
+    Ok((Spec { limits: now, ..spec.clone() }, later))
+}
+
+/// Makes this process a helper: closes all descriptors but `kept`, runs `enter`, and drops privileges with this `timeout`.
+///
+/// # Safety
+///
+/// As for [`close_all_but`].
+#[expect(unsafe_code, reason = "closes the descriptors inherited from the shim")]
+pub(super) unsafe fn prepare_helper(
+    spec: &Spec,
+    kept: &[RawFd],
+    enter: impl Fn() -> Result<(), String>,
+    timeout: Option<Duration>,
+) -> Result<(), String> {
+    set_oom_score(spec)?;
+    reset_signals()?;
+    // SAFETY: the caller has the same obligations.
+    unsafe { close_all_but(kept) }?;
+    enter()?;
+    enter_directory(spec)?;
+    drop_privileges_until(spec, timeout)?;
+    // Processes with the same credentials must not trace the helper, which has no seccomp filter yet.
+    set_dumpable(false).map_err(context("cannot make the helper process non-dumpable"))
 }
 
 /// Waits until the program has been executed or has reported a failure.

@@ -17,4 +17,5 @@ mod seal;
 pub mod seccomp;
 mod session;
 pub mod spec;
+pub(crate) mod starter;
 pub(crate) mod streams;

@@ -63,6 +63,14 @@ pub(crate) fn join(spec: &Spec, container: Process) -> Result<(), String> {
         .map_err(context("cannot enter the container"))
 }
 
+/// Returns the inode of each namespace of the container with this init process.
+pub(crate) fn identify(first: Process) -> Vec<Option<u64>> {
+    let kinds = KINDS.into_iter().map(|(_, kind)| kind).chain(["mnt"]);
+    kinds
+        .map(|kind| Some(fs::metadata(format!("/proc/{}/ns/{kind}", first.pid)).ok()?.ino()))
+        .collect()
+}
+
 /// Opens the mount namespace of the container with this init process.
 pub fn mounts_of(first: Process) -> io::Result<OwnedFd> {
     let mounts = namespace_of(first, "mnt")?;

@@ -72,6 +72,16 @@ pub(crate) fn wait_any(options: WaitOptions) -> rustix::io::Result<Option<(Pid, 
     Ok(reaped.map(|(pid, status)| (Pid::from_raw(pid.as_raw_nonzero().get()), status.as_raw())))
 }
 
+/// Converts a raw wait status to the shell's convention, which adds 128 to the number of a signal.
+pub(crate) fn shell_status(status: i32) -> u8 {
+    let code = if libc::WIFEXITED(status) {
+        libc::WEXITSTATUS(status)
+    } else {
+        128 + libc::WTERMSIG(status)
+    };
+    code as u8
+}
+
 /// Reaps all exited children, and returns the status of `main`.
 #[expect(unsafe_code, reason = "neither nix nor rustix has wait4(2)")]
 pub(crate) fn reap(main: Option<Pid>) -> Reaped {

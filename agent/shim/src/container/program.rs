@@ -220,6 +220,11 @@ pub(crate) unsafe fn close_all_but(kept: &[RawFd]) -> Result<(), String> {
 
 /// Applies the rlimits, user, capabilities and `no_new_privs`.
 pub(crate) fn drop_privileges(spec: &Spec) -> Result<(), String> {
+    drop_privileges_until(spec, Some(START_TIMEOUT))
+}
+
+/// Drops privileges. With a `timeout`, a process that switches its user is killed unless it calls `exec` in time.
+pub(super) fn drop_privileges_until(spec: &Spec, timeout: Option<Duration>) -> Result<(), String> {
     for limit in &spec.limits {
         apply(*limit)?;
     }
@@ -231,7 +236,7 @@ pub(crate) fn drop_privileges(spec: &Spec) -> Result<(), String> {
     }
     if let Some(user) = &spec.user {
         // From here on, the user's other processes can stop this one, while the shim waits for it.
-        set_exec_deadline(START_TIMEOUT).map_err(context("cannot set a timer"))?;
+        timeout.map_or(Ok(()), set_exec_deadline).map_err(context("cannot set a timer"))?;
         switch_to(user).map_err(context("cannot switch to the task's user"))?;
     }
     if let Some(capabilities) = &spec.capabilities {

@@ -104,12 +104,11 @@ impl Containerizer for MesosContainerizer {
     fn context(&self, container: &Container) -> Option<CheckContext> {
         // The spec has the program's environment, including secrets and the image's variables.
         let spec = self.parts.launcher.directory(&container.id).read_spec().ok()?;
-        let beside = self.parts.launcher.beside(&container.id);
         let (environment, network) = (spec.environment, spec.network);
         Some(CheckContext {
             directory: self.parts.launcher.directory(&container.id).0,
             environment,
-            beside,
+            fork_server: self.parts.launcher.fork_server(),
             network,
             secrets: Arc::clone(&self.parts.secrets),
             image_check: spec.image_check,
