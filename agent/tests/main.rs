@@ -5,6 +5,7 @@
 mod access;
 mod bridge;
 mod check_plans;
+mod check_runners;
 mod checks;
 mod cluster_dns;
 mod command_tasks;

@@ -98,25 +98,37 @@ def add_service(deploy: Deploy, file: Path, replicas: int) -> tuple[float, int]:
     return progressed - began, count
 
 
+def idle_cpu(seconds: int) -> dict[str, float]:
+    """Returns the percentage of a CPU by command."""
+    time.sleep(SETTLE_SECONDS)
+    before = total(cpu_seconds)
+    time.sleep(seconds)
+    return {name: 100 * used / seconds for name, used in (total(cpu_seconds) - before).items()}
+
+
 def measure(side: Callable[[Hosts], Deploy], hosts: Hosts, arguments: argparse.Namespace) -> dict[str, float]:
     save_all(hosts.registry)
     deploy, file = side(hosts), hosts.directory / "compose.yaml"
     file.write_text("version: '3.8'\nservices:\n")
     assert add_service(deploy, file, IDLE_CONTAINERS)[1] == IDLE_CONTAINERS
-    time.sleep(SETTLE_SECONDS)
-    before = total(cpu_seconds)
-    time.sleep(arguments.seconds)
-    cpu = {name: 100 * used / arguments.seconds for name, used in (total(cpu_seconds) - before).items()}
+    few = idle_cpu(arguments.seconds)
     seconds, count = add_service(deploy, file, arguments.containers)
     assert count == IDLE_CONTAINERS + arguments.containers, count
-    time.sleep(SETTLE_SECONDS)
+    cpu = idle_cpu(arguments.seconds)
     memory = total(pss_megabytes)
     for name, megabytes in memory.most_common():
         print(f"{name:40} {megabytes:7.1f} MB {cpu.get(name, 0):7.3f} % of a CPU", flush=True)
     if side is mesolith and arguments.capacity > count:
         print(f"{add_service(deploy, file, arguments.capacity - count)[1]} of {arguments.capacity} containers run")
-    return {f"idle CPU with {IDLE_CONTAINERS} containers, %": sum(cpu.values()), f"start {arguments.containers} more, s": seconds,
-            "memory with all, MB": memory.total()}
+    return {f"idle CPU with {IDLE_CONTAINERS} containers, %": sum(few.values()), f"start {arguments.containers} more, s": seconds,
+            f"idle CPU with {count} containers, %": sum(cpu.values()), "memory with all, MB": memory.total()}
+
+
+def enter_private_namespaces() -> None:
+    """Executes this script again, as the first process of new namespaces."""
+    if os.getpid() != 1:
+        private = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "sh", "-c", 'mount -t tmpfs tmpfs /run && exec "$@"', "sh"]
+        os.execvp("unshare", [*private, sys.executable, *sys.argv])
 
 
 def main() -> None:
@@ -124,12 +136,10 @@ def main() -> None:
     parser.add_argument("mesolith", type=os.path.abspath)
     parser.add_argument("--containers", type=int, default=100, help="how many are started at once")
     parser.add_argument("--capacity", type=int, default=250, help="how many Mesolith runs in the end")
-    parser.add_argument("--seconds", type=int, default=30, help="how long idle CPU is measured")
+    parser.add_argument("--seconds", type=int, default=60, help="how long idle CPU is measured")
     parser.add_argument("--no-swarm", action="store_true")
     arguments, results = parser.parse_args(), []
-    if os.getpid() != 1:
-        private = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "sh", "-c", 'mount -t tmpfs tmpfs /run && exec "$@"', "sh"]
-        os.execvp("unshare", [*private, sys.executable, *sys.argv])
+    enter_private_namespaces()
     for side in [mesolith] if arguments.no_swarm else [mesolith, swarm]:
         with Hosts(arguments.mesolith, 1) as hosts:
             results.append(measure(side, hosts, arguments))
