@@ -70,6 +70,7 @@ pub(super) struct Plane {
     overlap: Option<String>,
     /// Describes the policy route that takes packets away from the tunnel.
     diversion: Option<String>,
+    route_changes: routing::Changes,
     retried_at: Instant,
 }
 
@@ -99,6 +100,7 @@ impl Plane {
             is_serving_names: false,
             overlap: None,
             diversion: None,
+            route_changes: routing::Changes::default(),
             retried_at: Instant::now(),
         }
     }
@@ -124,11 +126,14 @@ impl Plane {
         self.is_stale |= self.kernel.needs_repair();
         if self.retried_at.elapsed() >= RETRY_INTERVAL {
             self.retried_at = Instant::now();
-            let diversion = self.status.tunnel.and_then(|tunnel| self.find_diversion(tunnel.range));
-            self.is_stale |= std::mem::replace(&mut self.diversion, diversion) != self.diversion;
-            self.is_stale |= self.ports.retry()
-                || self.status.error.is_some()
-                || overlap(settings, &self.directory) != self.overlap;
+            self.is_stale |= self.ports.retry() || self.status.error.is_some();
+            if self.route_changes.take() {
+                let diversion =
+                    self.status.tunnel.and_then(|tunnel| self.find_diversion(tunnel.range));
+                self.is_stale |=
+                    std::mem::replace(&mut self.diversion, diversion) != self.diversion;
+                self.is_stale |= overlap(settings, &self.directory) != self.overlap;
+            }
         }
     }
 
@@ -152,6 +157,8 @@ impl Plane {
         if std::mem::take(&mut self.is_stale) {
             self.status.error = self.configure(&containers()).err();
             self.status.tunnel = Tunnel::load(&self.path).map(|it| it.settings);
+            // Other addresses may have to be checked now.
+            self.route_changes = routing::Changes::default();
         }
         if self.status.error.is_none()
             && let (Some(settings), Some(own), Some(_)) =

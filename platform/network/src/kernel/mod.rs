@@ -6,6 +6,7 @@ mod firewalls;
 pub mod forwarding;
 pub mod guard;
 pub mod links;
+pub mod listeners;
 pub mod netlink;
 pub(crate) mod nft;
 mod older_hosts;

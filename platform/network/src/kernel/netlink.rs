@@ -52,6 +52,10 @@ impl Netlink {
                     NetlinkPayload::Error(error) if error.code.is_some() => {
                         return Err(error.to_io());
                     }
+                    // A dump reports its failure at its end.
+                    NetlinkPayload::Done(done) if done.code < 0 => {
+                        return Err(io::Error::from_raw_os_error(done.code.saturating_neg()));
+                    }
                     _ => return Ok(()),
                 }
                 rest = rest.get(response.header.length as usize..).unwrap_or_default();

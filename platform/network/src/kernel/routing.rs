@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::fd::{AsRawFd, OwnedFd};
 
 use host_record::{ENTRIES_MAX, Route};
 use ipnet::Ipv4Net;
@@ -11,6 +12,10 @@ use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
+use nix::libc::{RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV4_RULE, RTNLGRP_LINK};
+use nix::sys::socket::{NetlinkAddr, bind};
+use rustix::io::Errno;
+use rustix::net::{SocketFlags, SocketType, socket_with};
 
 use super::links::Links;
 
@@ -51,6 +56,36 @@ pub(crate) fn diversion(address: Ipv4Addr) -> Option<Route> {
     let (to, index, table) = found?;
     Some(Route { to, interface: name(index), table })
         .filter(|it| table.is_some() && !it.interface.starts_with(OWN_PREFIX))
+}
+
+/// Detects changes of the routes in the network namespace in which it is first used.
+#[derive(Debug, Default)]
+pub(crate) struct Changes(Option<OwnedFd>);
+
+impl Changes {
+    /// Returns whether a route or a policy rule may have changed since the last call.
+    pub(crate) fn take(&mut self) -> bool {
+        if self
+            .0
+            .as_ref()
+            .is_some_and(|it| rustix::io::read(it, &mut [0_u8; 1]) == Err(Errno::AGAIN))
+        {
+            return false;
+        }
+        // A new subscription has no backlog.
+        self.0 = subscribe().ok();
+        true
+    }
+}
+
+fn subscribe() -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = socket_with(rustix::net::AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
+    // The kernel does not report the routes that it removes with an interface or an address.
+    let groups = [RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV4_RULE];
+    let mask = groups.into_iter().fold(0_u32, |mask, group| mask | (1 << (group - 1)));
+    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, mask))?;
+    Ok(socket)
 }
 
 fn request() -> RouteMessage {

@@ -22,6 +22,24 @@ use crate::testing::{texts, workload};
 
 const REFUSED: Result<String, ErrorKind> = Err(ErrorKind::ConnectionRefused);
 
+#[test]
+fn each_change_of_the_routes_is_noticed_once() {
+    if !nix::unistd::geteuid().is_root() {
+        let _ = writeln!(io::stderr(), "SKIPPED: a network namespace needs root");
+        return;
+    }
+    let (namespace, mut changes) = (Namespace::new(), routing::Changes::default());
+    for command in [
+        "true",
+        "ip route add 192.0.2.0/24 dev lo",
+        "ip rule add to 192.0.2.0/24 lookup 7",
+        "ip link set lo down",
+    ] {
+        namespace.sh(command);
+        assert_eq!(namespace.run(|| [changes.take(), changes.take()]), [true, false], "{command}");
+    }
+}
+
 fn check_balancing(is_encrypted: bool) {
     let Some(mut cluster) = Cluster::new(is_encrypted) else { return };
     let web = cluster.define(workload("/web", None));
