@@ -38,16 +38,6 @@ impl Cgroups {
         names.iter().filter_map(|name| stat.get(name)).chain(swap).sum()
     }
 
-    /// Returns the CPU time of a container.
-    pub fn cpu_ms(&self, container_id: &str) -> Option<u64> {
-        let directory = self.directory(Subsystem::Cpuacct, container_id);
-        Some(if self.is_unified {
-            Numbers::read(&directory, "cpu.stat")?.get("usage_usec")? / 1000
-        } else {
-            files::number(&directory, "cpuacct.usage")? / 1_000_000
-        })
-    }
-
     /// Gives a container the weight of this many thousandths of a CPU.
     pub fn set_weight(&self, container_id: &str, millicpus: u64) -> io::Result<()> {
         let weight = if self.is_unified {

@@ -11,6 +11,7 @@
 //! No state is stored: the kernel is queried instead, so an agent finds all its cgroups after a crash.
 
 mod capacity;
+mod cpu_time;
 mod delegation;
 pub mod files;
 mod idle;
@@ -21,10 +22,12 @@ pub(crate) mod systemd;
 mod tests;
 pub(crate) mod tree;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use agent_model::container_id;
 use agent_sys::directory_id;
@@ -123,6 +126,8 @@ pub struct Cgroups {
     /// `<root>/<agent>`.
     base: PathBuf,
     is_unified: bool,
+    /// The open CPU counters, by container id.
+    cpu_files: Arc<Mutex<BTreeMap<String, File>>>,
 }
 
 impl Cgroups {
@@ -147,7 +152,12 @@ impl Cgroups {
             mount.canonicalize().unwrap_or(mount)
         };
         let hierarchies = Subsystem::ALL.map(hierarchy);
-        Ok(Self { hierarchies, base: Path::new(root).join(agent), is_unified })
+        Ok(Self {
+            hierarchies,
+            base: Path::new(root).join(agent),
+            is_unified,
+            cpu_files: Arc::default(),
+        })
     }
 
     /// Creates the agent's cgroup and locks it while the returned file is open. Waits for another agent that is
@@ -301,6 +311,7 @@ impl Cgroups {
         let removed = Subsystem::ALL
             .iter()
             .try_for_each(|subsystem| sweep::remove(&self.directory(*subsystem, container_id)));
+        self.lock_cpu_files().remove(container_id);
         self.restore_idle_parent();
         removed
     }

@@ -22,6 +22,24 @@ fn fake(is_unified: bool) -> (tempfile::TempDir, Cgroups, String) {
 }
 
 #[test]
+fn cpu_time_is_read_from_a_file_that_closes_with_the_cgroup() {
+    for (is_unified, name, prefix, unit) in
+        [(false, "cpuacct.usage", "", 1), (true, "cpu.stat", "usage_usec ", 1000)]
+    {
+        let (_mount, cgroups, _) = fake(is_unified);
+        assert_eq!(cgroups.cpu_ns("a"), None);
+        let file = cgroups.make(Subsystem::Cpuacct, "a").expect("created").join(name);
+        for time in [7_u64, 1 << 50] {
+            fs::write(&file, format!("{prefix}{time}\nuser_usec 1\n")).expect("written");
+            assert_eq!(cgroups.cpu_ns("a"), Some(time * unit));
+        }
+        fs::remove_file(file).expect("removed");
+        cgroups.remove("a").expect("removed");
+        assert_eq!(cgroups.cpu_ns("a"), None);
+    }
+}
+
+#[test]
 fn container_cgroups_are_below_their_agents() {
     let (mount, cgroups, agent) = fake(false);
     let memory = mount.path().join("memory").join(&agent);

@@ -7,6 +7,7 @@ use agent_shim::cgroups::{Cgroups, Subsystem};
 use task_usage::load::{Excesses, Use};
 use task_usage::names::workload_of;
 
+use super::readings::Readings;
 use super::workloads::Workload;
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -53,14 +54,20 @@ impl ExcessMeter {
         self.measured_at = None;
     }
 
-    pub(super) fn measure(&mut self, cgroups: &Cgroups, all: &[Workload]) -> Excesses {
+    pub(super) fn measure(
+        &mut self,
+        cgroups: &Cgroups,
+        all: &[Workload],
+        readings: &Readings,
+    ) -> Excesses {
         let (now, earlier, mut excesses) =
             (Instant::now(), std::mem::take(&mut self.periods), Excesses::new());
         (self.measured_at, self.lowest_bytes) =
             (Some(now), cgroups.used_bytes(&cgroups.top(Subsystem::Memory)));
         for workload in all.iter().filter(|workload| workload.is_protected()) {
             let Some(name) = workload_of(&workload.name) else { continue };
-            let cpu_ms = cgroups.cpu_ms(&workload.id).unwrap_or(0);
+            let reading = readings.get(&workload.id);
+            let cpu_ms = reading.cpu_ms;
             let mut period = earlier.get(&workload.id).copied().unwrap_or(CpuPeriod {
                 began: now,
                 cpu_ms,
@@ -73,11 +80,9 @@ impl ExcessMeter {
                 period = CpuPeriod { began: now, cpu_ms, millicpus };
             }
             self.periods.insert(workload.id.clone(), period);
-            let used_mb =
-                cgroups.used_bytes(&cgroups.directory(Subsystem::Memory, &workload.id)) >> 20;
             let sum = excesses.entry(name).or_default();
             sum.millicpus += period.millicpus.saturating_sub(workload.reserved_millicpus());
-            sum.memory_mb += used_mb.saturating_sub(workload.reserved("mem"));
+            sum.memory_mb += reading.used_mb.saturating_sub(workload.reserved("mem"));
         }
         self.held.retain(|_, (time, _)| time.elapsed() < HOLD);
         for (name, (_, excess_mb)) in &self.held {

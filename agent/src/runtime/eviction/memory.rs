@@ -1,6 +1,5 @@
 //! Evicts for memory and PIDs, before the kernel kills or rejects a process of its own choice.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +12,7 @@ use task_usage::shortage::{Consumer, Kind, host_victims, reclaimable, victims};
 use task_usage::{Budgets, Report, Usage, heaviest, prefix_of_task};
 
 use super::excesses::{self, ExcessMeter};
+use super::readings::{Reading, Readings};
 use super::seniority::Seniority;
 use super::workloads::{Workload, Workloads};
 
@@ -37,6 +37,7 @@ pub(super) struct MemoryMonitor {
     quotas_checked_at: Instant,
     excesses: ExcessMeter,
     seniority: Seniority,
+    readings: Readings,
 }
 
 /// What is free under the tightest of some limits.
@@ -84,6 +85,7 @@ impl MemoryMonitor {
             quotas_checked_at: Instant::now(),
             excesses: ExcessMeter::default(),
             seniority: Seniority::default(),
+            readings: Readings::default(),
         }
     }
 
@@ -124,26 +126,24 @@ impl MemoryMonitor {
         pause
     }
 
-    /// Lists the workloads, and updates the seniority of their services.
+    /// Lists the workloads, and updates their readings and the seniority of their services.
     fn list(&mut self, budgets: &Budgets) -> Vec<Workload> {
         let all = self.workloads.list(budgets);
+        self.readings.update(&self.cgroups, &all);
         let containers: Vec<_> = all
             .iter()
-            .filter_map(|workload| Some((workload.service()?, self.cgroup_number(workload)?)))
+            .filter_map(|workload| {
+                Some((workload.service()?, self.readings.get(&workload.id).cgroup_number?))
+            })
             .collect();
         self.seniority.observe(Instant::now(), containers);
         all
     }
 
-    /// Returns the inode of a workload's cgroup. The kernel numbers cgroups in the order of their creation.
-    fn cgroup_number(&self, workload: &Workload) -> Option<u64> {
-        Some(self.cgroups.directory(Subsystem::Memory, &workload.id).metadata().ok()?.ino())
-    }
-
     fn report_excesses(&mut self, budgets: &Budgets) {
         if self.excesses.is_due(&self.cgroups) {
             let all = self.list(budgets);
-            let report = self.excesses.measure(&self.cgroups, &all);
+            let report = self.excesses.measure(&self.cgroups, &all, &self.readings);
             self.workloads.feed.report(|all| &mut all.excesses, &report);
         }
     }
@@ -166,13 +166,16 @@ impl MemoryMonitor {
     }
 
     fn measure<'a>(&self, workload: &'a Workload) -> Consumer<'a> {
-        let directory = self.cgroups.directory(Subsystem::Memory, &workload.id);
-        let number = self.cgroup_number(workload).unwrap_or(u64::MAX);
+        self.consumer(workload, Reading::of(&self.cgroups, &workload.id))
+    }
+
+    fn consumer<'a>(&self, workload: &'a Workload, reading: Reading) -> Consumer<'a> {
+        let number = reading.cgroup_number.unwrap_or(u64::MAX);
         Consumer {
             id: &workload.id,
             kind: workload.kind(),
             namespace: prefix_of_task(&workload.name).unwrap_or_default(),
-            used: self.cgroups.used_bytes(&directory) >> 20,
+            used: reading.used_mb,
             reserved: workload.reserved("mem"),
             start_order: workload
                 .service()
@@ -260,8 +263,15 @@ impl MemoryMonitor {
         let (mut report, mut evicted) = (Report::new(), Vec::new());
         for (namespace, budget) in &budgets.memory {
             let own = all.iter().filter(|it| it.namespace.as_ref() == Some(namespace));
-            let mut consumers: Vec<_> = own.map(|workload| self.measure(workload)).collect();
-            let mut used: u64 = consumers.iter().map(|consumer| consumer.used).sum();
+            let total =
+                |all: &[Consumer<'_>]| all.iter().map(|consumer| consumer.used).sum::<u64>();
+            let mut consumers: Vec<_> =
+                own.clone().map(|it| self.consumer(it, self.readings.get(&it.id))).collect();
+            let mut used = total(&consumers);
+            if budget.deficit(agent, used) > 0 {
+                consumers = own.map(|workload| self.measure(workload)).collect();
+                used = total(&consumers);
+            }
             // A quota is enforced as far as possible, also if reservations alone exceed it.
             let local = budget.deficit(agent, used).min(reclaimable(&consumers));
             for victim in victims(&consumers, local.max(budget.assigned_deficit(agent, used))) {

@@ -8,6 +8,7 @@ mod disk;
 mod disk_scan;
 mod excesses;
 mod memory;
+mod readings;
 mod results;
 mod seniority;
 mod weights;

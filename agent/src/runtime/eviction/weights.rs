@@ -15,6 +15,7 @@ use task_usage::load::{NORMAL_MILLICPUS, is_protected, weight};
 use task_usage::prefix_of_task;
 
 use super::workloads::{Workload, Workloads};
+use crate::runtime::usage::IdleCache;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while no threads compete, and the longest one.
@@ -30,12 +31,29 @@ pub(super) struct WeightMonitor {
     runtime_dir: PathBuf,
     /// For each busy container, one bit for each recent check that found it runnable.
     histories: BTreeMap<String, u8>,
+    /// The weights that it has set.
+    weights: IdleCache<u64>,
     checked_at: Option<Instant>,
+}
+
+/// A small service.
+struct Member<'a> {
+    workload: &'a Workload,
+    cpu_ns: Option<u64>,
+    /// Its weight, if it has not run since that was set.
+    idle_weight: Option<u64>,
 }
 
 impl WeightMonitor {
     pub(super) fn new(cgroups: Arc<Cgroups>, workloads: Workloads, runtime_dir: PathBuf) -> Self {
-        Self { cgroups, workloads, runtime_dir, histories: BTreeMap::new(), checked_at: None }
+        Self {
+            cgroups,
+            workloads,
+            runtime_dir,
+            histories: BTreeMap::new(),
+            weights: IdleCache::default(),
+            checked_at: None,
+        }
     }
 
     /// Checks once, and returns the pause until the next check.
@@ -47,33 +65,41 @@ impl WeightMonitor {
             return INTERVAL;
         }
         self.checked_at = Some(Instant::now());
+        self.weights.expire(Instant::now());
         let (_, budgets) = self.workloads.budgets();
         let all = self.workloads.list(&budgets);
         let (earlier, mut reads) = (std::mem::take(&mut self.histories), all.len());
         for (namespace, members) in self.groups(&all) {
             let mut samples = 0;
             for member in members.iter().filter(|_| members.len() > 1) {
-                let directory = self.cgroups.directory(Subsystem::Cpu, &member.id);
-                let is_runnable = is_contended && self.is_runnable(&directory, &mut reads);
-                let history = ((earlier.get(&member.id).unwrap_or(&0) << 1)
-                    | u8::from(is_runnable))
-                    % (1_u8 << SAMPLES);
+                let id = &member.workload.id;
+                let history = earlier.get(id).copied().unwrap_or(0);
+                // A sleeping service takes nothing from the others until it has run.
+                let is_asleep = member.idle_weight.is_some() && history.is_multiple_of(2);
+                let is_runnable = is_contended
+                    && !is_asleep
+                    && self.is_runnable(&self.cgroups.directory(Subsystem::Cpu, id), &mut reads);
+                let history = ((history << 1) | u8::from(is_runnable)) % (1_u8 << SAMPLES);
                 samples += history.count_ones();
-                self.histories.extend((history > 0).then(|| (member.id.clone(), history)));
+                self.histories.extend((history > 0).then(|| (id.clone(), history)));
             }
             let normal = namespace
                 .map_or(0, |name| budgets.weights.get(name).copied().unwrap_or(NORMAL_MILLICPUS));
-            for member in members {
-                let busy = if self.histories.contains_key(&member.id) {
+            for Member { workload, cpu_ns, idle_weight } in members {
+                let busy = if self.histories.contains_key(&workload.id) {
                     f64::from(samples) / f64::from(SAMPLES)
                 } else {
                     1.0
                 };
-                if let Err(error) = self
-                    .cgroups
-                    .set_weight(&member.id, weight(member.reserved_millicpus(), normal, busy))
-                {
-                    tracing::debug!(task = member.name, %error, "cannot set the CPU weight");
+                let wanted = weight(workload.reserved_millicpus(), normal, busy);
+                if idle_weight == Some(wanted) {
+                    continue;
+                }
+                match self.cgroups.set_weight(&workload.id, wanted) {
+                    Ok(()) => self.weights.insert(&workload.id, cpu_ns, wanted),
+                    Err(error) => {
+                        tracing::debug!(task = workload.name, %error, "cannot set the CPU weight");
+                    }
                 }
             }
         }
@@ -81,21 +107,24 @@ impl WeightMonitor {
     }
 
     /// Groups the small services by namespace. `None` has other frameworks' tasks that are only named like services.
-    fn groups<'a>(&self, all: &'a [Workload]) -> BTreeMap<Option<&'a str>, Vec<&'a Workload>> {
+    fn groups<'a>(&self, all: &'a [Workload]) -> BTreeMap<Option<&'a str>, Vec<Member<'a>>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for workload in all.iter().filter(|workload| !workload.is_borrower) {
             let reserved = workload.reserved_millicpus();
+            if reserved >= NORMAL_MILLICPUS || !is_protected(&workload.name, reserved) {
+                continue;
+            }
+            let cpu_ns = self.cgroups.cpu_ns(&workload.id);
+            let idle_weight = self.weights.get(&workload.id, cpu_ns);
             // A launch may not have applied its parameters yet.
-            let has_run = || self.cgroups.cpu_ms(&workload.id).is_some_and(|time| time > 0);
-            if reserved < NORMAL_MILLICPUS
-                && is_protected(&workload.name, reserved)
-                && has_run()
-                && !has_explicit_weight(&self.runtime_dir, &workload.id)
+            let has_run = cpu_ns.is_some_and(|time| time >= 1_000_000);
+            if has_run
+                && (idle_weight.is_some() || !has_explicit_weight(&self.runtime_dir, &workload.id))
             {
                 let namespace = workload
                     .is_protected()
                     .then(|| prefix_of_task(&workload.name).unwrap_or_default());
-                groups.entry(namespace).or_default().push(workload);
+                groups.entry(namespace).or_default().push(Member { workload, cpu_ns, idle_weight });
             }
         }
         groups

@@ -10,6 +10,8 @@ use agent_shim::cgroups::files::{self, Numbers};
 use agent_shim::cgroups::{Cgroups, Subsystem};
 use task_samples::frame::Key;
 
+use super::idle_cache::IdleCache;
+
 /// Limits from here on mean that there is none.
 const NO_LIMIT: u64 = 1 << 60;
 
@@ -55,9 +57,15 @@ pub(super) fn running(state: &State) -> Vec<Target> {
 
 impl Meter {
     /// Returns `None` if the container has not started yet, or has been removed.
-    pub(super) fn read(&self, target: &Target) -> Option<Reading> {
+    pub(super) fn read(&self, target: &Target, idle: &mut IdleCache<Reading>) -> Option<Reading> {
         let id = &target.container_id;
-        let (cpu_ms, (memory_bytes, limit_bytes)) = match (self.cpu_ms(id), self.memory(id)) {
+        let cpu_ns = self.cgroups.as_ref().and_then(|cgroups| cgroups.cpu_ns(id));
+        idle.get_or_read(id, cpu_ns, || self.read_all(target, cpu_ns.map(|it| it / 1_000_000)))
+    }
+
+    fn read_all(&self, target: &Target, cpu_ms: Option<u64>) -> Option<Reading> {
+        let id = &target.container_id;
+        let (cpu_ms, (memory_bytes, limit_bytes)) = match (cpu_ms, self.memory(id)) {
             (Some(cpu_ms), Some(memory)) => (cpu_ms, memory),
             (cpu_ms, memory) => {
                 let (total_ms, bytes) = self.statistics(target)?;

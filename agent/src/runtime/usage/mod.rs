@@ -4,12 +4,14 @@
 //! one measures disk usage, which can take long.
 
 mod disk;
+mod idle_cache;
 mod meter;
 mod recorder;
 
 use std::sync::{Arc, mpsc};
 
 use self::disk::DiskSampler;
+pub(crate) use self::idle_cache::IdleCache;
 pub(crate) use self::meter::Meter;
 pub(crate) use self::recorder::Recorder;
 use super::event_loop::SharedData;
@@ -23,9 +25,10 @@ pub(crate) fn start(
 ) -> [mpsc::Sender<()>; 2] {
     let mut disk = DiskSampler::new(Arc::clone(recorder), data.clone());
     let (recorder, data) = (Arc::clone(recorder), data.clone());
+    let mut idle = IdleCache::default();
     let sample = move || {
         let running = meter::running(&data.read().state);
-        let pause = recorder.sample(running);
+        let pause = recorder.sample(running, &mut idle);
         feed.report(|all| &mut all.load, &recorder.load());
         pause
     };

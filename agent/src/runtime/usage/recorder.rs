@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use agent_core::decide::Input;
 use agent_model::container_id;
@@ -17,6 +17,7 @@ use task_samples::table::{Rows, Selection};
 use task_usage::load::{Load, Use};
 use task_usage::names::uuid_of;
 
+use super::idle_cache::IdleCache;
 use super::meter::{Meter, Reading, Target};
 
 /// The directory of the history, below the work directory.
@@ -111,14 +112,16 @@ impl Recorder {
     }
 
     /// Completes the current frame, and returns the pause until the end of the next one.
-    pub(super) fn sample(&self, running: Vec<Target>) -> Duration {
+    pub(super) fn sample(&self, running: Vec<Target>, idle: &mut IdleCache<Reading>) -> Duration {
+        idle.expire(Instant::now());
         let now = now_ms();
         let services = running.iter().filter(|target| uuid_of(&target.executor_id).is_some());
         let services: Vec<_> = services
             .map(|target| (target.executor_id.clone(), target.container_id.clone()))
             .collect();
-        let read =
-            |it: Target| self.meter.read(&it).map(|reading| (it.container_id, (it.key, reading)));
+        let read = |it: Target| {
+            self.meter.read(&it, idle).map(|reading| (it.container_id, (it.key, reading)))
+        };
         let mut readings: BTreeMap<_, _> = running.into_iter().filter_map(read).collect();
         let mut latest = self.latest();
         // A timer is a little early or late.

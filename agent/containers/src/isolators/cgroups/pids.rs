@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use agent_model::allocation::{Allocation, scalar};
 use agent_model::exit::Limitation;
@@ -92,7 +92,7 @@ impl Isolator for Pids {
         let (cgroups, id) = (Arc::clone(&self.cgroups), container_id.to_owned());
         let watched = async move {
             loop {
-                tokio::time::sleep(WATCH_INTERVAL).await;
+                tokio::time::sleep(until_next_watch()).await;
                 if let Some(message) = failed_forks(&cgroups, &id) {
                     tracing::warn!(container_id = id, "{message}");
                     return std::future::pending::<Limitation>().await;
@@ -116,6 +116,13 @@ impl Isolator for Pids {
             statistics.processes = Some(count(processes.len() as u64));
         }
     }
+}
+
+/// Returns the time until the next multiple of the interval, so that all containers share one wake-up.
+fn until_next_watch() -> Duration {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let next = (now.as_secs() + 2).next_multiple_of(WATCH_INTERVAL.as_secs());
+    Duration::from_secs(next).saturating_sub(now)
 }
 
 /// Describes the forks that the container's limit has rejected, if there were any.
