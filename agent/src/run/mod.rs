@@ -23,7 +23,7 @@ use std::time::Instant;
 use agent_config::Flags;
 use agent_containers::containerizer::Containerizer;
 use agent_containers::isolators::registry::Isolation;
-use agent_core::decide::{Input, Settings, StopReason};
+use agent_core::decide::{Deferral, Input, Settings, StopReason};
 use agent_shim::cgroups::Cgroups;
 use futures::future::LocalBoxFuture;
 use protocol_server::daemon::{CancellationToken, run_until};
@@ -132,7 +132,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         ),
         usage: Arc::clone(&recorder),
         parked: VecDeque::new(),
-        deferred: None,
+        deferral: Deferral::default(),
     };
     let began = Instant::now();
     recovery::recover_containers(

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use agent_core::decide::live::LiveState;
-use agent_core::decide::{Effect, ExecutorResponse, Input, Settings, StopReason, Transition};
+use agent_core::decide::{
+    Deferral, Effect, ExecutorResponse, Input, Settings, StopReason, Transition,
+};
 use agent_core::history::History;
 use agent_core::state::State;
-use agent_core::state::event::Event;
 use protocol_server::security::Security;
 use tokio::sync::mpsc;
 use tokio::time::sleep_until;
@@ -22,9 +23,6 @@ use crate::checkpoint::log::{CheckpointError, Log};
 pub(crate) const INPUT_LIMIT: usize = 4_096;
 /// Maximum number of inputs that are processed in one transition and committed together.
 const BATCH_LIMIT: usize = 512;
-
-/// How long acknowledgements without effects wait for other events, with which they share a commit.
-const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(10);
 
 /// The agent's state, for readers. It may be ahead of the checkpoint by the uncommitted transitions.
 #[derive(Debug, Default)]
@@ -68,8 +66,7 @@ pub(crate) struct EventLoop {
     pub(crate) usage: Arc<super::usage::Recorder>,
     /// Effects that wait for a commit, in order, each group with its batch number.
     pub(crate) parked: VecDeque<(u64, Vec<Effect>)>,
-    /// Events that are applied but not submitted to the checkpoint yet, and when they are due.
-    pub(crate) deferred: Option<(Vec<Event>, Instant)>,
+    pub(crate) deferral: Deferral,
 }
 
 impl EventLoop {
@@ -81,7 +78,7 @@ impl EventLoop {
                 return Ok(end);
             }
             let timer = self.data.read().live.timers.next();
-            let next = timer.into_iter().chain(self.deferred.as_ref().map(|(_, due)| *due)).min();
+            let next = timer.into_iter().chain(self.deferral.due()).min();
             let can_append = self.log.can_append();
             tokio::select! {
                 written = self.log.wait() => written?,
@@ -130,20 +127,16 @@ impl EventLoop {
         let mut transition =
             Transition::new(state, live, &self.settings, Instant::now(), clock.as_secs_f64());
         decision(&mut transition);
-        let Transition { events: new_events, mut effects, pruned, now, .. } = transition;
+        let Transition { events, effects, pruned, now, .. } = transition;
         for pruned in pruned {
             for (key, executor) in &pruned.executors {
                 self.modules.executor_removed(key, executor);
             }
             history.keep(pruned);
         }
-        let has_events = !new_events.is_empty();
-        let (mut events, due) =
-            self.deferred.take().unwrap_or_else(|| (Vec::new(), now + ACKNOWLEDGEMENT_DELAY));
-        events.extend(new_events);
-        let is_acknowledgement = |it: &Event| matches!(it, Event::UpdateAcknowledged { .. });
-        if effects.is_empty() && now < due && events.iter().all(is_acknowledgement) {
-            self.deferred = (!events.is_empty()).then_some((events, due));
+        let has_events = !events.is_empty();
+        let (events, mut effects) = self.deferral.add(now, events, effects);
+        if events.is_empty() && effects.is_empty() {
             return Ok(());
         }
         let number = self.log.append(events, state)?;

@@ -29,7 +29,8 @@ pub enum StopReason {
     Gone,
 }
 
-/// An action that is executed once all earlier events are durable.
+/// An action that is executed once all earlier events are durable. Only one that watches a container may precede
+/// [deferred](super::Deferral) events.
 #[derive(Debug)]
 pub enum Effect {
     /// Send to the leader. Dropped while disconnected.

@@ -8,6 +8,7 @@ mod call;
 mod check;
 mod client_container;
 mod container;
+mod deferral;
 mod discard;
 mod effect;
 mod executor_children;
@@ -55,6 +56,7 @@ use uuid::Uuid;
 
 pub use self::call::{ExecutorCall, ExecutorRequest, ExecutorResponse};
 pub use self::client_container::{ContainerCall, ContainerResponse};
+pub use self::deferral::Deferral;
 pub use self::effect::{Effect, StopReason};
 pub use self::input::{Correction, Input, Shortage};
 use self::live::LiveState;

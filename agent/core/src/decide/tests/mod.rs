@@ -1,6 +1,7 @@
 //! Property tests: the invariants hold for random input sequences with agent crashes.
 
 mod client_containers;
+mod commits;
 mod invariants;
 mod master;
 mod retries;
@@ -220,12 +221,15 @@ fn steps(max: usize) -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
-    fn invariants_hold_for_any_history(steps in steps(80)) {
+    fn invariants_hold_for_any_history(steps in steps(80), defers in any::<bool>()) {
         let mut world = World::new();
+        world.frozen_at = defers.then_some(world.now);
         for step in steps {
             world.run(&step);
             world.check();
         }
+        world.frozen_at = None;
+        world.decide(|_| ());
         // Once everything has terminated and is acknowledged, the state is empty.
         for _ in 0..10_000 {
             if world.state.tasks.is_empty() && world.state.executors.is_empty() {

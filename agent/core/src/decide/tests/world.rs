@@ -1,7 +1,7 @@
 //! The simulated world: an in-memory agent, its containers and the messages it sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agent_model::exit::{Exit, KillReason};
 use agent_model::keys::{ExecutorKey, TaskKey};
@@ -12,7 +12,7 @@ use protocol::v1;
 
 use super::{FRAMEWORK, settings};
 use crate::decide::live::LiveState;
-use crate::decide::{ContainerResponse, Effect, Input, Settings, Transition};
+use crate::decide::{ContainerResponse, Deferral, Effect, Input, Settings, Transition};
 use crate::state::State;
 use crate::state::apply::apply;
 use crate::state::event::Event;
@@ -24,6 +24,12 @@ pub(super) struct World {
     pub(super) settings: Settings,
     /// The encoded checkpoint events.
     pub(super) log: Vec<Vec<u8>>,
+    pub(super) commits: usize,
+    pub(super) deferral: Deferral,
+    /// The time as `deferral` sees it. Without it, each transition is committed at once.
+    pub(super) frozen_at: Option<Instant>,
+    /// The exit records that are still on the host.
+    exits: BTreeMap<String, Exit>,
     pub(super) index: u64,
     pub(super) unknown: u64,
     pub(super) launches: Vec<to_agent::Message>,
@@ -63,6 +69,10 @@ impl World {
             live: LiveState::default(),
             settings: settings(),
             log: Vec::new(),
+            commits: 0,
+            deferral: Deferral::default(),
+            frozen_at: None,
+            exits: BTreeMap::new(),
             index: 0,
             unknown: 0,
             launches: Vec::new(),
@@ -91,11 +101,24 @@ impl World {
         let mut transition = Transition::new(state, live, settings, *now, 0.0);
         decision(&mut transition);
         let (events, effects) = (transition.events, transition.effects);
+        let (events, effects) = if let Some(now) = self.frozen_at {
+            self.deferral.add(now, events, effects)
+        } else {
+            let (mut all_events, mut all_effects) = self.take_deferred();
+            all_events.extend(events);
+            all_effects.extend(effects);
+            (all_events, all_effects)
+        };
+        self.commits += usize::from(!events.is_empty());
         let encoded = events.iter().map(|event| rmp_serde::to_vec_named(event).expect("encoded"));
         self.log.extend(encoded);
         for effect in effects {
             self.see(effect);
         }
+    }
+
+    fn take_deferred(&mut self) -> (Vec<Event>, Vec<Effect>) {
+        self.deferral.add(self.now + Duration::from_secs(1), Vec::new(), Vec::new())
     }
 
     pub(super) fn see(&mut self, effect: Effect) {
@@ -127,6 +150,7 @@ impl World {
                     "{container_id} is in use"
                 );
                 assert!(!self.removing.contains(&container_id), "it is removed once");
+                self.exits.remove(&container_id);
                 self.removing.push(container_id);
             }
             Effect::RespondToClient(reply, response) => drop(reply.send(response)),
@@ -154,7 +178,9 @@ impl World {
                 let framework_id = update.framework_id;
                 let key = TaskKey { framework_id, task_id: status.task_id.value.clone() };
                 let reported = self.reported.entry(key).or_default();
-                if reported.iter().all(|known| known.uuid != status.uuid) {
+                if reported.last().is_none_or(|last| last.uuid != status.uuid) {
+                    let is_new = reported.iter().all(|known| known.uuid != status.uuid);
+                    assert!(is_new, "no update is repeated after a later one");
                     let last = reported.last().map(v1::TaskStatus::state);
                     let is_terminated = last.is_some_and(v1::TaskState::is_terminal);
                     assert!(!is_terminated, "no update follows a terminal one");
@@ -205,6 +231,7 @@ impl World {
         self.containers.remove(&container_id);
         let killed = (status == 512).then_some(KillReason::Ordered);
         let exit = Exit { status: Some(status), killed, ..Exit::default() };
+        self.exits.insert(container_id.clone(), exit.clone());
         self.take(Input::Exited { executor, container_id, exit });
     }
 
@@ -224,7 +251,12 @@ impl World {
 
     pub(super) fn restart(&mut self) {
         let before = std::mem::replace(&mut self.state, replay(&self.log));
-        assert_eq!(before, self.state, "replay reproduces the state");
+        // The crash loses the deferred events, and their effects never run.
+        let mut whole = self.state.clone();
+        for event in self.take_deferred().0 {
+            apply(&mut whole, &event);
+        }
+        assert_eq!(before, whole, "replay reproduces the state");
         self.live = LiveState::default();
         self.killed.clear();
         self.removing.clear();
@@ -235,7 +267,8 @@ impl World {
         self.decide(|transition| transition.start("boot", &v1::AgentInfo::default()));
         for (key, container_id) in running {
             let runs = self.containers.get(&container_id).map(|(_, runs)| *runs);
-            let found = found(runs, &container_id);
+            let exit = self.exits.get(&container_id).cloned();
+            let found = exit.map_or_else(|| found(runs, &container_id), RecoveredContainer::Gone);
             if found == RecoveredContainer::NeverRan {
                 self.containers.remove(&container_id);
             }
