@@ -16,6 +16,8 @@ use crate::types::raft::{LogId, RaftEntry, TypeConfig};
 
 /// How long a commit index waits for an entry.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
+/// How long it waits while entries follow each other within this time. A busy leader collects commands for less than that.
+const BUSY_COMMIT_DELAY: Duration = Duration::from_millis(30);
 /// Interval between the batches of a spare follower. It bounds the delay when that follower is needed again.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// No pause follows a request of this size, so a follower catches up at full speed.
@@ -69,6 +71,25 @@ impl CommitIndex {
     }
 }
 
+/// Predicts whether another entry follows soon.
+#[derive(Clone, Copy, Default)]
+struct EntryRate {
+    last_entry: Option<Instant>,
+    is_busy: bool,
+}
+
+impl EntryRate {
+    fn record(&mut self, now: Instant) {
+        self.is_busy = self.last_entry.replace(now).is_some_and(|at| now < at + BUSY_COMMIT_DELAY);
+    }
+
+    /// Returns how long a commit index waits for the next entry.
+    fn commit_delay(self, now: Instant) -> Duration {
+        let expected = self.last_entry.filter(|_| self.is_busy).map(|at| at + BUSY_COMMIT_DELAY);
+        expected.map_or(COMMIT_DELAY, |at| at.saturating_duration_since(now).max(COMMIT_DELAY))
+    }
+}
+
 /// Coalesces requests. The first one is never delayed: it may be a heartbeat or a probe.
 pub(super) fn coalesce(
     requests: impl Stream<Item = Append> + Unpin,
@@ -76,8 +97,8 @@ pub(super) fn coalesce(
 ) -> impl Stream<Item = Append> {
     let mut commits = CommitIndex::default();
     stream::unfold(
-        (requests.fuse(), pace, true, None::<Instant>),
-        |(mut requests, pace, is_first, resume_at)| async move {
+        (requests.fuse(), pace, EntryRate::default(), true, None::<Instant>),
+        |(mut requests, pace, mut rate, is_first, resume_at)| async move {
             if let Some(at) = resume_at {
                 // openraft builds a request when it is polled, from all entries that have accumulated.
                 runtime::sleep(at.saturating_duration_since(runtime::now())).await;
@@ -91,10 +112,13 @@ pub(super) fn coalesce(
                         request = next;
                     }
                 };
-                let _ = runtime::timeout(COMMIT_DELAY, supersede).await;
+                let _ = runtime::timeout(rate.commit_delay(runtime::now()), supersede).await;
+            }
+            if !request.entries.is_empty() {
+                rate.record(runtime::now());
             }
             let resume_at = pace.may_pause_after(&request).then(|| runtime::now() + BATCH_INTERVAL);
-            Some((request, (requests, pace, false, resume_at)))
+            Some((request, (requests, pace, rate, false, resume_at)))
         },
     )
     .map(move |request| commits.throttle(request, runtime::now()))
@@ -142,6 +166,20 @@ mod tests {
         assert_eq!(sent(3, 5, COMMIT_DELAY), Some(3));
         assert_eq!(sent(4, 5, COMMIT_DELAY), Some(4), "its entries are committed");
         assert_eq!(sent(5, 0, COMMIT_DELAY), Some(5), "it has no entries");
+    }
+
+    #[test]
+    fn a_commit_index_waits_longer_only_while_entries_keep_coming() {
+        let (mut rate, start) = (EntryRate::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        rate.record(at(0));
+        assert_eq!(rate.commit_delay(at(1)), COMMIT_DELAY, "a lone entry");
+        rate.record(at(25));
+        assert_eq!(rate.commit_delay(at(25)), BUSY_COMMIT_DELAY);
+        assert_eq!(rate.commit_delay(at(40)), BUSY_COMMIT_DELAY / 2);
+        assert_eq!(rate.commit_delay(at(100)), COMMIT_DELAY);
+        rate.record(at(100));
+        assert_eq!(rate.commit_delay(at(101)), COMMIT_DELAY, "an entry after a pause");
     }
 
     #[test]
