@@ -53,3 +53,17 @@ fn a_release_has_no_unoptimized_crate() {
     let unoptimized: Vec<_> = release.filter(|line| line.contains("opt-level = 0")).collect();
     check("release builds optimize every crate", &unoptimized);
 }
+
+/// A crate that is optimized for size inlines less, and reuses the generic instances of other such crates.
+#[test]
+fn a_release_fully_optimizes_the_path_of_a_launch() {
+    let crates = "agent agent-channel agent-containers agent-core agent-shim agent-sys cgroups-rs journal master \
+                  protocol scheduler-core statemachine";
+    let is_on_path = |line: &String| {
+        line.split_once(" = ").is_some_and(|(name, _)| crates.split(' ').any(|it| it == name))
+    };
+    let manifest = lines(&root().join("Cargo.toml"));
+    let release = manifest.into_iter().skip_while(|line| line != "[profile.release]");
+    let lowered: Vec<_> = release.filter(is_on_path).collect();
+    check("the crates of a launch have the default level", &lowered);
+}
