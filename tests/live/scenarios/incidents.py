@@ -7,7 +7,9 @@ the report of a wrong diagnosis, or with `INCIDENT_REPORTS` every report. `QUIET
 import contextlib
 import json
 import os
+import subprocess
 import time
+import traceback
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -136,6 +138,15 @@ def play(cluster: Cluster, seed: int, *, is_alone: bool) -> Result:
     return result
 
 
+def attempt(cluster: Cluster, seed: int, *, is_alone: bool) -> Result | None:
+    """Plays a seed. An error is printed, so that the other seeds still have results."""
+    try:
+        return play(cluster, seed, is_alone=is_alone)
+    except (AssertionError, OSError, subprocess.SubprocessError):
+        print(f"seed {seed}: not completed\n{traceback.format_exc()}", flush=True)
+        return None
+
+
 def seeds(rng: Random) -> list[int]:
     first = rng.randrange(1 << 20)
     ranges = [part.split("-") for part in os.environ.get("INCIDENT_SEEDS", f"{first}-{first + 99}").split(",")]
@@ -147,18 +158,24 @@ def run(mesolith: str, rng: Random) -> None:
     alone = [seed for seed in chosen if jobs == 1 or Random(seed).choice(FAULTS) in OF_HOSTS]
     with cluster_of(mesolith) as cluster:
         with ThreadPoolExecutor(jobs) as pool:
-            results = list(pool.map(lambda seed: play(cluster, seed, is_alone=False), [seed for seed in chosen if seed not in alone]))
+            played = list(pool.map(lambda seed: attempt(cluster, seed, is_alone=False), [seed for seed in chosen if seed not in alone]))
         for seed in alone:
             # This process adopts the orphans of all hosts.
             reap()
             wait("the hosts to recover", cluster.is_calm, 1200)
-            results.append(play(cluster, seed, is_alone=True))
+            played.append(attempt(cluster, seed, is_alone=True))
+        score([result for result in played if result], len(chosen))
+
+
+def score(results: list[Result], count: int) -> None:
+    """Fails within the cluster's block, which then keeps the journal and the logs."""
     outages = [result for result in results if result.is_outage]
     noticed = sum(result.has_condition and result.is_notified for result in outages)
     named, unjust = sum(result.is_named for result in results), sum(result.is_unjust for result in results)
     print(f"outages of {OUTAGE_SECONDS} s with a condition and a notification: {noticed} of {len(outages)}")
     print(f"`why` names the injected cause first: {named} of {len(results)}")
     print(f"it blames a harmless change: {unjust} of {len(results)}")
+    assert len(results) == count, f"{count - len(results)} seeds were not completed"
     assert noticed == len(outages) and named >= NAMED_SHARE * len(results) and not unjust
 
 
