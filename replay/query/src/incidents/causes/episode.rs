@@ -61,6 +61,7 @@ impl Episode {
             Class::Short if incident.clues.condition.is_none() => {
                 new.start <= self.end || self.symptoms.iter().any(is_open_shortage)
             }
+            class if class.is_fault() && !self.can_explain(new) => false,
             _ => {
                 // A deployment fails at its deadline, long after its first task.
                 let change =
@@ -69,6 +70,29 @@ impl Episode {
                     || is_own && change.is_some_and(|change| change.last <= self.start)
             }
         }
+    }
+
+    /// Returns whether it began with tasks that a host lost or had to give up.
+    fn is_tied_to_host(&self) -> bool {
+        matches!(self.lead().class, Class::Lost | Class::Displaced)
+    }
+
+    /// Returns whether a fault can have the episode's cause. An outage that lasts shows no connection between its faults.
+    fn can_explain(&self, new: &Symptom) -> bool {
+        if self.is_tied_to_host() {
+            let hosts = self.lead().incident.host.as_ref().zip(new.incident.host.as_ref());
+            if hosts.is_some_and(|(own, other)| own != other) {
+                return false;
+            }
+        } else if new.class.is_indirect() {
+            // Whatever fails its requests can also fail its checks, or end its processes.
+            return true;
+        }
+        // A host that is down reports no fault.
+        let leads_to_it = |own: &Symptom| {
+            own.class <= new.class && own.class != Class::HostDown && new.start <= own.end
+        };
+        self.began_during(new) || self.symptoms.iter().any(leads_to_it)
     }
 
     fn add(&mut self, new: Symptom) {
@@ -103,7 +127,9 @@ pub(super) fn group(mut symptoms: Vec<Symptom>) -> Vec<Episode> {
         let Incident { object, name, .. } = &symptom.incident;
         let own = by_object.entry((object.clone(), name.clone())).or_default();
         let candidates = own.iter().copied().filter(|at| episodes[*at].takes(&symptom));
-        if let Some(at) = candidates.max_by_key(|at| episodes[*at].end) {
+        // A deployment fails because of its own tasks, if it has any that failed.
+        let is_apt = |own: &Episode| symptom.class != Class::Deployment || !own.is_tied_to_host();
+        if let Some(at) = candidates.max_by_key(|at| (is_apt(&episodes[*at]), episodes[*at].end)) {
             episodes[at].add(symptom);
         } else {
             own.extend((symptom.class != Class::Advisory).then_some(episodes.len()));

@@ -88,6 +88,12 @@ impl Class {
         }
     }
 
+    /// Returns whether it is a failure of one task or one running host, unlike a state that follows from those.
+    pub(super) fn is_fault(self) -> bool {
+        matches!(self, Self::HostFault | Self::Lost)
+            || (Self::OutOfMemory..=Self::Unhealthy).contains(&self)
+    }
+
     /// Returns whether something else that the workload needs can be its cause.
     pub(super) fn is_indirect(self) -> bool {
         (Self::Exited..=Self::Requests).contains(&self)

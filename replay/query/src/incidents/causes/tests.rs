@@ -153,3 +153,54 @@ fn a_drain_during_an_outage_is_a_later_cause_of_its_own() {
     check(&report, (DB, "exited", None));
     assert_eq!(report.causes[1].principal.as_deref(), Some("eve"), "{report}");
 }
+
+fn on(host: &str, incident: Incident) -> Incident {
+    Incident { host: Some(host.into()), ..incident }
+}
+
+/// Lists the name and the kind of each cause.
+fn causes(report: &Report) -> Vec<(&str, &str)> {
+    report.causes.iter().map(|cause| (&*cause.name, &*cause.kind)).collect()
+}
+
+#[test]
+fn a_lasting_outage_does_not_tie_later_failures_to_its_host() {
+    let absence = ("host3", "agent-disconnected");
+    let with = |later: Incident| {
+        let others = [
+            condition("host3", "agent-disconnected", 100, &[]),
+            condition(DB, "service-down", 100, &[]),
+        ];
+        explain(vec![on("host3", failure(DB, "lost", 100, 100)), later], others.map(related).into())
+    };
+    for kind in ["exited", "failed", "out-of-memory", "unhealthy", "lost"] {
+        for (host, first) in [("host2", 110), ("host2", 500)] {
+            let report = with(on(host, failure(DB, kind, first, 990)));
+            assert_eq!(causes(&report), [(DB, kind), absence], "{report}");
+        }
+    }
+    let report = with(on("host3", failure(DB, "exited", 500, 990)));
+    assert_eq!(causes(&report), [(DB, "exited"), absence], "after its return: {report}");
+    for later in [on("host3", failure(DB, "lost", 700, 700)), failure(DB, "requests", 500, 990)] {
+        let report = with(later);
+        assert_eq!(causes(&report), [absence], "{report}");
+    }
+}
+
+#[test]
+fn a_dependency_explains_later_crashes_but_no_lost_or_oom_killed_task() {
+    for (kind, is_separate) in [("exited", false), ("out-of-memory", true), ("lost", true)] {
+        let incidents = vec![requests(101, 99), on("host1", failure(WEB, kind, 700, 700))];
+        let report = explain(incidents, vec![stop(100)]);
+        assert_eq!(causes(&report).contains(&(WEB, kind)), is_separate, "{report}");
+    }
+}
+
+#[test]
+fn a_drain_is_not_blamed_for_a_crash_on_another_host() {
+    let drain = action("host1", "drained", 950, "eve");
+    let clues = Clues { trigger: Some(Box::new(drain.clone())), ..Clues::default() };
+    let evacuated = Incident { clues, ..on("host1", failure(WEB, "evacuated", 951, 951)) };
+    let crash = on("host2", failure(WEB, "exited", 955, 990));
+    check(&explain(vec![evacuated, crash], vec![related(drain)]), (WEB, "exited", None));
+}
