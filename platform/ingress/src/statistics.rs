@@ -167,6 +167,25 @@ mod tests {
     }
 
     #[test]
+    fn a_flagged_service_recovers_with_its_first_successes() {
+        let (mut statistics, start) = (Statistics::default(), Instant::now());
+        let mut traffic = Traffic::default();
+        for (second, status, count, expected) in [
+            (0, 200, 0, false),
+            (1, 502, 9, false),
+            (2, 200, 1, false),
+            (4, 200, 1, true),
+            (5, 502, 1, false),
+            (30, 200, 0, false),
+        ] {
+            let now = start + Duration::from_secs(second);
+            (0..count).for_each(|_| traffic.record(status, 1));
+            statistics.observe(1, [("/a".into(), Tally { epoch: 1, traffic })].into(), now);
+            assert_eq!(statistics.is_recovering("/a", now), expected, "{second}");
+        }
+    }
+
+    #[test]
     fn a_few_slow_failures_in_a_row_flag_a_busy_service() {
         let (mut statistics, start) = (Statistics::default(), Instant::now());
         let mut traffic = Traffic::default();

@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use scheduler_core::{State, View};
 
 use crate::service::builtin::Snapshot;
-use crate::service::ingress::overview::{failing_requests, request_courses};
+use crate::service::ingress::overview::request_reports;
 use crate::service::master::Master;
 use crate::service::{backups, host_reports, images, takeover};
 
@@ -61,8 +61,6 @@ pub(crate) fn collect(master: &Master, state: &State, view: View<'_>) -> Finding
     let logins = master.ingress.lock().invalid_logins.clone();
     let stalled_backups = master.feed.assignments.borrow().stalled.clone();
     let reports = ClusterReports {
-        failing_requests: failing_requests(master),
-        request_courses: request_courses(master),
         invalid_logins: logins
             .into_iter()
             .map(|(id, cause)| (id.as_str().to_owned(), cause))
@@ -70,6 +68,7 @@ pub(crate) fn collect(master: &Master, state: &State, view: View<'_>) -> Finding
         conflicting_masters: takeover.has_conflict.then_some(takeover.other_masters),
         incomplete_images: incomplete_images(master, state),
         stalled_backups,
+        ..request_reports(master)
     };
     reports.check(state, view, &mut findings);
     findings

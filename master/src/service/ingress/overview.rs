@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use controllers::conditions::{FailingRequests, expiry_cause};
+use controllers::conditions::{ClusterReports, expiry_cause};
 use ingress::api::{self, Overview};
 use ingress::report::Traffic;
 use platform_state::conditions::Code;
@@ -125,14 +125,17 @@ pub(crate) fn failing_requests(master: &Master) -> BTreeMap<String, String> {
     all.map(|(service, traffic)| (service.to_owned(), describe_failures(&traffic))).collect()
 }
 
-/// Returns the course of each flagged service's requests.
-pub(crate) fn request_courses(master: &Master) -> BTreeMap<String, FailingRequests> {
+/// Returns the reports about requests. Views flag a service for longer, so that sporadic errors do not make them flap.
+pub(crate) fn request_reports(master: &Master) -> ClusterReports {
     let (proxies, now) = (master.ingress.lock(), Instant::now());
-    let all = proxies.statistics.all_failing(now).map(|(service, traffic)| {
-        let is_recovering = proxies.statistics.is_recovering(service, now);
-        (service.to_owned(), FailingRequests { errors: traffic.errors(), is_recovering })
-    });
-    all.collect()
+    let mut reports = ClusterReports::default();
+    for (service, traffic) in proxies.statistics.all_failing(now) {
+        reports.request_errors.insert(service.to_owned(), traffic.errors());
+        if !proxies.statistics.is_recovering(service, now) {
+            reports.failing_requests.insert(service.to_owned(), describe_failures(&traffic));
+        }
+    }
+    reports
 }
 
 /// Lists the ingress hosts.

@@ -20,15 +20,6 @@ pub enum Verdict {
     Superseded,
 }
 
-/// The course of a service's failing requests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FailingRequests {
-    /// The number of failed requests since they began to fail.
-    pub errors: u64,
-    /// Whether the latest requests have succeeded.
-    pub is_recovering: bool,
-}
-
 /// The verdicts, by [`Problem::key`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
@@ -37,8 +28,8 @@ pub struct Findings {
     causes: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// The subjects whose first backup is late.
     pub(super) stalled_backups: BTreeSet<String>,
-    /// By the ids of services.
-    pub(super) failing_requests: BTreeMap<String, FailingRequests>,
+    /// See [`super::ClusterReports::request_errors`]. By the keys of the problems.
+    pub(super) request_errors: BTreeMap<Arc<str>, u64>,
     /// The earliest time at which a verdict changes without a commit or a report.
     pub(super) due: Option<Time>,
 }
@@ -85,20 +76,6 @@ impl Findings {
     /// Notes that an object has a worse problem than `code`.
     pub fn supersede(&mut self, code: Code, object: &str) {
         self.verdicts.entry(code.key(object)).or_insert(Verdict::Superseded);
-    }
-
-    /// Removes the problems of the services whose latest requests have succeeded, and returns their keys.
-    ///
-    /// The ingress flags such a service for another minute, which would hide a relapse within the same condition.
-    pub(super) fn take_recovering(&mut self) -> BTreeSet<Arc<str>> {
-        let services = self.failing_requests.iter().filter(|(_, requests)| requests.is_recovering);
-        let keys: BTreeSet<Arc<str>> =
-            services.map(|(service, _)| Code::REQUESTS_FAILING.key(service)).collect();
-        for key in &keys {
-            self.verdicts.remove(key);
-            self.causes.remove(key);
-        }
-        keys
     }
 
     /// Returns whether `now` has reached a deadline. If not, the recorder checks again then.

@@ -19,7 +19,7 @@ mod tests;
 mod workloads;
 
 pub use self::backups::Overdue;
-pub use self::findings::{FailingRequests, Findings, Verdict};
+pub use self::findings::{Findings, Verdict};
 pub use self::platform::expiry_cause;
 pub use self::recorder::Recorder;
 pub use self::reports::{AgentReport, BrokenLink, ClusterReports, HostReports};

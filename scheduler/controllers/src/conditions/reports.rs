@@ -10,7 +10,7 @@ use scheduler_core::model::Path;
 use scheduler_core::{State, View};
 use statemachine::AgentId;
 
-use super::findings::{FailingRequests, Findings};
+use super::findings::Findings;
 
 /// The time in which a new leader receives the agents' inventories of images.
 const INVENTORY_MS: u64 = 30_000;
@@ -54,9 +54,10 @@ pub struct BrokenLink {
 /// What the leader has observed of services, images, backups and other clusters.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterReports {
-    /// The causes, by the ids of services.
+    /// The causes, by the ids of the services whose latest requests have failed.
     pub failing_requests: BTreeMap<String, String>,
-    pub request_courses: BTreeMap<String, FailingRequests>,
+    /// The numbers of failed requests since they began to fail, by the ids of services. A count outlasts the first successes.
+    pub request_errors: BTreeMap<String, u64>,
     pub invalid_logins: Vec<(String, String)>,
     /// The masters of another cluster under the same ZooKeeper path.
     pub conflicting_masters: Option<Vec<String>>,
@@ -152,7 +153,9 @@ impl ClusterReports {
                 findings.add(problem.owned_by(owner.unwrap_or_default()));
             }
         }
-        findings.failing_requests = self.request_courses;
+        for (id, errors) in &self.request_errors {
+            findings.request_errors.insert(Code::REQUESTS_FAILING.key(id), *errors);
+        }
         findings.stalled_backups = self.stalled_backups;
     }
 }

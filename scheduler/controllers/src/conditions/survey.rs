@@ -1,7 +1,7 @@
 //! Combines the problems that the state shows with those that are reported.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem, Source};
@@ -10,7 +10,7 @@ use scheduler_core::services::status;
 use scheduler_core::{State, View};
 use statemachine::Time;
 
-use super::findings::{FailingRequests, Findings, Verdict};
+use super::findings::{Findings, Verdict};
 use super::{backups, failover, hosts, platform, workloads};
 
 /// How long a new leader needs before the absence of a [`Source::Collected`] problem means anything.
@@ -25,8 +25,6 @@ pub struct Survey<'a> {
     view: View<'a>,
     findings: Findings,
     unplaced: BTreeMap<Arc<str>, Path>,
-    /// The keys of the failing requests that succeed again.
-    recovering: BTreeSet<Arc<str>>,
     explanations: Cell<usize>,
 }
 
@@ -34,7 +32,6 @@ impl<'a> Survey<'a> {
     /// Checks everything. Only the leader has `reports`, and only for the present.
     pub fn new(state: &'a State, view: View<'a>, reports: Option<&Findings>) -> Self {
         let mut findings = reports.cloned().unwrap_or_default();
-        let recovering = findings.take_recovering();
         hosts::check(state, view, &mut findings);
         platform::check(state, view, &mut findings);
         backups::check(state, view, &mut findings);
@@ -55,7 +52,7 @@ impl<'a> Survey<'a> {
                 findings.verdicts.entry(key.clone()).or_insert(Verdict::Unknown);
             }
         }
-        Self { state, view, findings, unplaced, recovering, explanations: Cell::new(0) }
+        Self { state, view, findings, unplaced, explanations: Cell::new(0) }
     }
 
     /// Returns `None` if the problem with this key is known to be absent.
@@ -81,13 +78,9 @@ impl<'a> Survey<'a> {
         matches!(self.verdict(key), Some(Verdict::Present(_)))
     }
 
-    /// Returns whether a problem is absent only because the latest requests have succeeded.
-    pub(super) fn is_recovering(&self, key: &str) -> bool {
-        self.recovering.contains(key)
-    }
-
-    pub(super) fn failing_requests(&self, service: &str) -> FailingRequests {
-        self.findings.failing_requests.get(service).copied().unwrap_or_default()
+    /// Returns the number of failed requests of the problem with this key, also if the latest ones have succeeded.
+    pub(super) fn request_errors(&self, key: &str) -> Option<u64> {
+        self.findings.request_errors.get(key).copied()
     }
 
     /// Completes the cause of a service that waits for an agent.

@@ -227,7 +227,7 @@ impl<'a> Causes<'a> {
         trace.origin = if own.origin == Origin::Own { self.upstream(service) } else { own.origin };
         trace.group = application.as_ref().map(|it| it.as_str().into());
         if trace.rule.code == Code::REQUESTS_FAILING {
-            trace.evidence = Some(self.survey.failing_requests(id.as_str()).errors);
+            trace.evidence = self.survey.request_errors(&trace.rule.code.key(id.as_str()));
             trace.dependency = self.faulty_dependency(service);
             if !own.serves {
                 return Some(());

@@ -139,7 +139,9 @@ impl Outages {
         }
         // A problem can also be missing because a worse one stands for it. Recovering requests keep their excuse.
         earlier.retain(|key, watch| {
-            watch.lasted_ms > 0 || survey.verdict(key).is_some() || survey.is_recovering(key)
+            watch.lasted_ms > 0
+                || survey.verdict(key).is_some()
+                || survey.request_errors(key).is_some()
         });
         self.watches.extend(earlier);
         grouping::step(round, (survey, &causes), &suspects, second_ms);

@@ -12,7 +12,7 @@ use statemachine::agent::{Cause, Disconnect, DrainAgent};
 use statemachine::{AgentId, TaskState};
 
 use super::rules::RULES;
-use crate::conditions::{FailingRequests, Findings, Recorder};
+use crate::conditions::{Findings, Recorder, Verdict};
 use crate::testing::Rig;
 
 const AGENT: &str = "cpus:8;mem:4096;disk:1000;ports:[31000-31100]";
@@ -74,8 +74,13 @@ impl Site {
     }
 
     fn fail_requests(&mut self, id: &str, errors: u64, is_recovering: bool) {
-        self.reports.add(Code::REQUESTS_FAILING.of(id, "they fail"));
-        self.reports.failing_requests.insert(id.into(), FailingRequests { errors, is_recovering });
+        let problem = Code::REQUESTS_FAILING.of(id, "they fail");
+        self.reports.request_errors.insert(problem.key(), errors);
+        if is_recovering {
+            self.reports.verdicts.remove(&problem.key());
+        } else {
+            self.reports.verdicts.insert(problem.key(), Verdict::Present(problem));
+        }
     }
 
     /// Lists the texts of a webhook's notifications. That of an end is only the word "resolved".
@@ -279,7 +284,7 @@ fn brief_restarts_of_daemons_send_nothing_but_constant_flapping_does() {
 }
 
 #[test]
-fn a_relapse_is_reported_while_the_ingress_still_flags_the_service() {
+fn a_relapse_soon_after_a_recovery_is_another_outage() {
     let mut site = Site::new(&["shop/web"]);
     site.fail_requests("/shop/web", 20, false);
     site.run(70);
