@@ -10,9 +10,10 @@ use scheduler_core::placement::Site;
 use scheduler_core::services::{DataHold, Hold, Status, status};
 use scheduler_core::{State, View};
 use statemachine::agent::DrainState;
-use statemachine::{AgentId, Time};
+use statemachine::{AgentId, Reason, Time};
 
 use super::rules::{Rule, subject};
+use crate::conditions::findings::Verdict;
 use crate::conditions::survey::Survey;
 
 /// How long an instance may take to start or to stop for planned work.
@@ -21,6 +22,10 @@ const TRANSITION_MS: u64 = 300_000;
 const WITHHELD_MS: u64 = 600_000;
 /// How long a failure explains a missing instance.
 const FAILURE_MS: u64 = 600_000;
+/// How long the loss of a host explains new failures of the requests that other instances serve.
+const REROUTING_MS: u64 = 60_000;
+/// `REASON_CONTAINER_LIMITATION_DISK`.
+const DISK_LIMIT: Reason = Reason(20);
 /// The length of a chain of dependencies that is followed.
 const DEPTH_MAX: usize = 16;
 /// This many failed requests after planned work are a new problem.
@@ -55,7 +60,7 @@ pub(super) struct Trace {
     pub(super) origin: Origin,
     /// Set if the problem can outlast its cause. It grows with each further failure.
     pub(super) evidence: Option<u64>,
-    /// The key of the problem of one of its service's hosts that can have caused it.
+    /// The key of the problem of a host that has evidently caused it.
     pub(super) host_fault: Option<Arc<str>>,
     /// A service that its failing requests may need, and what is wrong with that.
     pub(super) dependency: Option<(Path, &'static str)>,
@@ -70,6 +75,8 @@ struct Standing {
     is_down: bool,
     serves: bool,
     has_failed: bool,
+    /// The agents on which its missing instances would start, if those could take them.
+    awaited: BTreeSet<AgentId>,
 }
 
 /// The hosts and services of one moment.
@@ -232,8 +239,9 @@ impl<'a> Causes<'a> {
             if !own.serves {
                 return Some(());
             }
-            // The instances that still serve during planned work must not fail.
-            if trace.origin == Origin::Planned {
+            // The instances that still serve during planned work, or without a host, must not fail.
+            let is_later = |host: Arc<str>| self.began_long_after(id, &host);
+            if trace.origin == Origin::Planned || trace.origin.absent_host().is_some_and(is_later) {
                 trace.origin = self.upstream(service);
             }
             if trace.origin == Origin::Own && application.is_some_and(|it| self.is_restarting(&it))
@@ -246,34 +254,72 @@ impl<'a> Causes<'a> {
         Some(())
     }
 
-    /// Returns the key of the worst problem of a service's hosts that can have caused its problem with this code.
-    fn host_fault(&self, service: &Service, own: &Standing, code: Code) -> Option<Arc<str>> {
-        // An evicted service has no instance left on the host that has caused that.
-        let failed = service.last_failure.as_ref().filter(|_| own.has_failed).map(|it| it.agent);
-        let agents = service.instances.values().map(|instance| instance.agent).chain(failed);
-        let hosts: Vec<&Arc<str>> = agents.filter_map(|agent| self.host_of(agent)).collect();
-        let find = |fault: Code| {
-            hosts.iter().map(|host| fault.key(host)).find(|key| {
-                self.survey.is_present(key) || self.state.platform.conditions.open.contains_key(key)
-            })
+    /// Returns the key of a host's problem that has evidently caused a service's problem with this code.
+    fn host_fault(&self, service: &'a Service, own: &Standing, code: Code) -> Option<Arc<str>> {
+        let find = |fault: Code, agent: AgentId| {
+            let key = fault.key(self.host_of(agent)?);
+            let is_open = self.state.platform.conditions.open.contains_key(&key);
+            (is_open || self.survey.is_present(&key)).then_some(key)
         };
-        let (spec, is_of_requests) = (&service.current.spec, code == Code::REQUESTS_FAILING);
-        let has_data = spec.needs.is_stateful()
-            || spec.template.has_group_volumes()
-            || service.has_anonymous_data();
-        // A host that accepts no tasks keeps running those that it has, but their writes can fail.
-        let needs_healthy_host = !is_of_requests || !own.serves || own.has_failed || has_data;
-        // Other faults of a proxy keep requests out, so that none fails.
-        let is_proxy_cut_off = is_of_requests && find(Code::NETWORK_FAILING).is_some();
-        let faults = [
-            (Code::AGENT_DISCONNECTED, true),
+        // A service that was evicted or replaced has no instance left on that host.
+        let failure = service.last_failure.as_ref().filter(|_| own.has_failed);
+        let lost = failure.filter(|it| it.cause() == EndCause::Lost).map(|it| it.agent);
+        let evicted = failure.filter(|it| it.reason == Some(DISK_LIMIT)).map(|it| it.agent);
+        let absence = lost.and_then(|agent| {
             // The former agent of a host that has returned stays unreachable.
-            (Code::AGENT_UNREACHABLE, hosts.iter().any(|host| self.absent.contains(*host))),
-            (Code::AGENT_UNHEALTHY, needs_healthy_host),
-            (Code::LINK_FAILING, true),
-            (Code::PROXY_FAILING, is_proxy_cut_off),
-        ];
-        faults.into_iter().filter(|(_, explains)| *explains).find_map(|(fault, _)| find(fault))
+            let is_absent = self.host_of(agent).is_some_and(|host| self.absent.contains(host));
+            find(Code::AGENT_DISCONNECTED, agent)
+                .or_else(|| find(Code::AGENT_UNREACHABLE, agent).filter(|_| is_absent))
+        });
+        // Missing instances do not fail the requests that the others serve.
+        let is_shortage = code != Code::REQUESTS_FAILING || !own.serves;
+        let mut needed = own.awaited.iter().copied().chain(evicted).filter(|_| is_shortage);
+        absence
+            .or_else(|| needed.find_map(|agent| find(Code::AGENT_UNHEALTHY, agent)))
+            .or_else(|| self.broken_link(service))
+    }
+
+    /// Returns the key of a broken link that separates an instance from all those of a dependency, also further down the chain.
+    fn broken_link(&self, service: &'a Service) -> Option<Arc<str>> {
+        let hosts = |own: &Service| -> BTreeSet<&'a Arc<str>> {
+            let failed = own.last_failure.as_ref().filter(|_| own.instances.is_empty());
+            let agents = own.instances.values().map(|it| it.agent).chain(failed.map(|it| it.agent));
+            agents.filter_map(|agent| self.host_of(agent)).collect()
+        };
+        let link = |from: &Arc<str>, to: &Arc<str>| {
+            let key = Code::LINK_FAILING.key(from);
+            let is_broken = matches!(self.survey.verdict(&key), Some(Verdict::Present(it)) if it.peers.contains(to));
+            is_broken.then_some(key)
+        };
+        let (mut chain, mut next) = (vec![service], 0);
+        while let Some(client) = chain.get(next).copied() {
+            for server in dependencies(client).filter_map(|id| self.state.services.get(&id)) {
+                let targets = hosts(server);
+                for from in hosts(client) {
+                    let links = targets.iter().map(|to| link(from, to).or_else(|| link(to, from)));
+                    if let Some(key) =
+                        links.collect::<Option<Vec<_>>>().and_then(|mut all| all.pop())
+                    {
+                        return Some(key);
+                    }
+                }
+                if chain.len() < DEPTH_MAX && chain.iter().all(|known| known.id != server.id) {
+                    chain.push(&**server);
+                }
+            }
+            next += 1;
+        }
+        None
+    }
+
+    /// Returns whether a service's requests began to fail long after a host had lost contact.
+    fn began_long_after(&self, id: &Path, host: &str) -> bool {
+        let start = |key: Arc<str>| {
+            self.state.platform.conditions.open.get(&key).map_or(self.view.now, |it| it.start)
+        };
+        let lost_at =
+            start(Code::AGENT_DISCONNECTED.key(host)).min(start(Code::AGENT_UNREACHABLE.key(host)));
+        start(Code::REQUESTS_FAILING.key(id.as_str())).since_ms(lost_at) > REROUTING_MS
     }
 
     /// Finds a dependency that is stopped, or else the one with the worst problem, and describes its state.
@@ -335,6 +381,7 @@ impl<'a> Causes<'a> {
             is_down: status.serving == 0 && status.desired > 0,
             serves: status.serving > 0,
             has_failed,
+            awaited: awaited_agents(service, &status, has_failed),
         };
         self.standings.insert(service.id.clone(), standing.clone());
         standing
@@ -409,7 +456,19 @@ fn dependencies(service: &Service) -> impl Iterator<Item = Path> {
 
 /// Lists the agents that have the instances of a service, or the data that it waits for.
 fn tied_agents(service: &Service, status: &Status) -> BTreeSet<AgentId> {
-    let mut agents: BTreeSet<AgentId> = service.instances.values().map(|it| it.agent).collect();
+    service.instances.values().map(|it| it.agent).chain(data_agents(status)).collect()
+}
+
+/// Lists the agents that a service waits for: those with its data, and the one that it failed on if no other can take it.
+fn awaited_agents(service: &Service, status: &Status, has_failed: bool) -> BTreeSet<AgentId> {
+    let pinned = status.demand.iter().flat_map(|demand| &demand.pinned).map(|it| it.agent);
+    let failure = service.last_failure.as_ref().filter(|_| has_failed && status.demand.is_some());
+    data_agents(status).into_iter().chain(pinned).chain(failure.map(|it| it.agent)).collect()
+}
+
+/// Lists the agents that have the data that a service waits for.
+fn data_agents(status: &Status) -> BTreeSet<AgentId> {
+    let mut agents = BTreeSet::<AgentId>::new();
     if let Some(demand) = &status.demand {
         agents.extend(&demand.homes);
         if let Some(Site::Agent { agent, .. }) = &demand.site {

@@ -163,7 +163,7 @@ fn follows(member: &Member, other: &Member) -> bool {
     member.root == other.root || member.root == other.subject
 }
 
-/// Returns whether a problem is in the group of another, or on a host whose problem can have caused it.
+/// Returns whether a problem is in the group of another, or the other is a host's problem that has caused it.
 fn is_near(suspect: &Suspect<'_>, other: &Member) -> bool {
     suspect.member.group.is_some() && suspect.member.group == other.group
         || suspect.host_fault.as_ref() == Some(&other.key)

@@ -62,7 +62,7 @@ struct Suspect<'a> {
     member: Member,
     /// The absent host that has caused it.
     absent_host: Option<Arc<str>>,
-    /// The key of a host's problem that can have caused it.
+    /// The key of a host's problem that has evidently caused it.
     host_fault: Option<Arc<str>>,
     /// A service that it may need, and what is wrong with that.
     dependency: Option<(Path, &'static str)>,

@@ -1,12 +1,13 @@
 //! The notifications of faults and of planned work, from the real state machines.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use platform_state::webhooks::{Command, Kind, Subscription};
 use proptest::prelude::*;
 use scheduler_core::Host;
-use scheduler_core::model::{Overlap, Recurrence, Scale, Schedule, Spec, Trigger};
+use scheduler_core::model::{Fault, Overlap, Recurrence, Scale, Schedule, Spec, Trigger};
 use scheduler_core::testing::{Harness, job_spec, path, spec};
 use statemachine::agent::{Cause, Disconnect, DrainAgent};
 use statemachine::{AgentId, TaskState};
@@ -71,6 +72,18 @@ impl Site {
     fn disconnect(&mut self, agent: AgentId) {
         let session = self.rig.harness.cluster().agents[&agent].session().expect("it is connected");
         self.rig.harness.call(Disconnect { agent, session, cause: Cause::Closed });
+    }
+
+    fn fill_disk(&mut self, agent: AgentId) {
+        let at = self.rig.harness.host.view().now;
+        let fault = Arc::new(Fault { cause: "DISK_FULL".into(), message: "no inodes".into(), at });
+        let reported = BTreeMap::from([(agent, fault)]);
+        self.rig.harness.commit(|scheduler, host| scheduler.record_health(host, &reported));
+    }
+
+    fn break_link(&mut self, from: &str, to: &str) {
+        let peers = vec![to.into()];
+        self.reports.add(Problem { peers, ..Code::LINK_FAILING.of(from, "no reply") });
     }
 
     fn fail_requests(&mut self, id: &str, errors: u64, is_recovering: bool) {
@@ -176,7 +189,7 @@ fn a_host_with_an_outage_is_reported_again_when_it_dies() {
 #[test]
 fn a_full_disk_is_one_outage() {
     let mut site = Site::new(&["shop/web"]);
-    site.reports.add(Code::AGENT_UNHEALTHY.of("node-0", "no inodes"));
+    site.fill_disk(AgentId(0));
     site.run(4);
     site.reports.add(Code::DISK_LOW.of("node-0", "almost full"));
     site.crash("shop/web");
@@ -321,16 +334,62 @@ fn a_drain_excuses_a_service_that_is_down_for_ten_minutes() {
 }
 
 #[test]
-fn a_problem_of_a_host_hides_no_outage_that_it_cannot_have_caused() {
-    for code in [Code::AGENT_UNHEALTHY, Code::PROXY_FAILING] {
+fn a_problem_of_a_host_hides_no_outage_without_evidence() {
+    for code in [Code::AGENT_UNHEALTHY, Code::PROXY_FAILING, Code::LINK_FAILING] {
         let mut site = Site::new(&["shop/web"]);
         site.reports.add(code.of("node-0", "broken"));
+        site.reports.add(Code::NETWORK_FAILING.of("node-0", "broken"));
         site.run(4);
         site.fail_requests("/shop/web", 9, false);
         site.run(30);
         let mut sent = site.sent("ops");
         sent.retain(|summary| summary.contains("/shop/web"));
         assert_eq!(sent, ["Requests to service /shop/web are failing."], "{}", code.name);
+    }
+}
+
+#[test]
+fn a_crash_is_not_the_outage_of_an_unhealthy_host_that_the_service_does_not_wait_for() {
+    let mut site = Site::new(&["shop/web"]);
+    site.rig.harness.add_agent(AGENT, &[]);
+    site.fill_disk(AgentId(0));
+    site.run(20);
+    site.crash("shop/web");
+    site.wait(40);
+    assert_eq!(site.sent("ops"), ["Host node-0 cannot run tasks.", "Service /shop/web is down."]);
+}
+
+#[test]
+fn a_broken_link_explains_only_a_service_that_it_separates_from_a_dependency() {
+    for (peer, count) in [("node-0", 1), ("node-7", 2)] {
+        let mut site = Site::new(&["shop/db"]);
+        site.rig.harness.add_agent(AGENT, &[]);
+        // That keeps the dependant off the first agent.
+        site.fill_disk(AgentId(0));
+        let dependant = Spec { dependencies: vec![path("shop/db")], ..spec(1) };
+        site.rig.harness.deploy("shop/web", dependant, Scale::Count(1));
+        site.run(100);
+        site.break_link("node-1", peer);
+        site.run(4);
+        site.fail_requests("/shop/web", 9, false);
+        site.run(30);
+        let sent = site.sent("ops").split_off(1);
+        assert_eq!(sent.len(), count, "{sent:?}");
+    }
+}
+
+#[test]
+fn requests_that_fail_long_after_the_loss_of_one_instance_are_an_outage_of_their_own() {
+    for (pause, count) in [(2, 1), (100, 2)] {
+        let mut site = Site::new(&["shop/web"]);
+        site.rig.harness.add_agent(AGENT, &[]);
+        site.rig.harness.deploy("shop/web", spec(1), Scale::Count(2));
+        site.run(5);
+        site.disconnect(AgentId(0));
+        site.wait(pause);
+        site.fail_requests("/shop/web", 9, false);
+        site.wait(20);
+        assert_eq!(site.sent("ops").len(), count, "{:?}", site.sent("ops"));
     }
 }
 
