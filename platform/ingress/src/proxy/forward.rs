@@ -15,6 +15,7 @@ use super::exchange::{Exchange, Inform};
 use super::headers::{self, FORWARDED_PREFIX};
 use super::limits::GIVEN_UP_AFTER;
 use super::log_line::{LogLine, Wait};
+use super::long_poll;
 use super::origin::Origin;
 use super::reply::{INVALID, Refusal, Reply, plain, redirect, redirect_to};
 use super::sticky::Affinity;
@@ -79,7 +80,9 @@ impl Routed {
             Step::Reply(reply) => *reply,
             Step::Send(mut exchange, request) => {
                 // A gRPC stream without a timeout may have nothing to send for a long time.
-                self.line.wait = exchange.timeout.map(|_| Wait {
+                let expects_response = exchange.timeout.is_some()
+                    && !long_poll::is_declared(request.uri(), request.headers());
+                self.line.wait = expects_response.then(|| Wait {
                     counts: exchange.rule.traffic.clone(),
                     upload: exchange.upload.clone(),
                     limit: Duration::from_millis(exchange.rule.route.timeout_ms.unwrap_or(0) / 2)

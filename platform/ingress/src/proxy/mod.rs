@@ -21,6 +21,7 @@ mod hold;
 mod http2;
 mod limits;
 mod log_line;
+mod long_poll;
 mod memory;
 mod origin;
 mod proxy_protocol;

@@ -117,14 +117,15 @@ async fn a_long_gap_ends_with_an_error_page_that_the_route_can_replace() {
 }
 
 #[tokio::test]
-async fn a_client_that_gives_up_waiting_is_a_failed_request_unless_the_route_expects_that() {
+async fn a_client_that_gives_up_waiting_is_a_failed_request_unless_the_route_or_the_request_expects_that()
+ {
     let (endpoint, listener) = raw_instance("hanging").await;
-    let slow = Route { prefix: "/poll".into(), timeout_ms: Some(3_600_000), ..route(&[&endpoint]) };
+    let slow = Route { prefix: "/slow".into(), timeout_ms: Some(3_600_000), ..route(&[&endpoint]) };
     let fixture = Fixture::new(vec![route(&[&endpoint]), slow], Limits::default()).await;
     let upload = "POST / HTTP/1.1\r\nhost: shop.test\r\ncontent-length: 4\r\n\r\nb";
     let get = |path: &str| format!("GET {path} HTTP/1.1\r\nhost: shop.test\r\n\r\n");
     let mut connections = Vec::new();
-    for request in [&get("/"), &get("/poll"), upload] {
+    for request in [&get("/"), &get("/slow"), &get("/poll"), &get("/sync?timeout=30000"), upload] {
         let client = fixture.send(request).await;
         let (mut server, _) = soon(listener.accept()).await.expect("a connection");
         until(&mut server, if request == upload { "\r\n\r\nb" } else { "\r\n\r\n" }).await;
