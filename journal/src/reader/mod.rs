@@ -207,26 +207,42 @@ impl Reader {
     /// # Errors
     /// When a file cannot be read.
     pub fn about(&self, subject: Subject, subjects: Subjects) -> Result<Vec<u64>, ReadError> {
-        let mut found = Vec::new();
+        Ok(self.about_each(&[subject], subjects)?.pop().unwrap_or_default())
+    }
+
+    /// Returns the result of [`about`](Self::about) for each subject in `wanted`. It opens each segment only once.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn about_each(
+        &self,
+        wanted: &[Subject],
+        subjects: Subjects,
+    ) -> Result<Vec<Vec<u64>>, ReadError> {
+        let mut all = vec![Vec::<u64>::new(); wanted.len()];
         for segment in &self.segments {
-            match segment.about(subject, subjects.rules) {
-                Ok(some) => found.extend(some.unwrap_or_default()),
+            let parts = match segment.about_each(wanted, subjects.rules) {
+                Ok(parts) => parts.unwrap_or_default(),
                 Err(error @ OpenError::Damaged { .. }) => {
                     tracing::warn!(%error, "cannot use a segment's index; scanning its entries instead");
-                    let entries = segment.read(0..u64::MAX)?;
-                    found.extend(
-                        history::index(&entries, subjects).remove(&subject).unwrap_or_default(),
-                    );
+                    let index = history::index(&segment.read(0..u64::MAX)?, subjects);
+                    wanted.iter().map(|it| index.get(it).cloned().unwrap_or_default()).collect()
                 }
                 Err(error) => return Err(error.into()),
+            };
+            for (found, part) in all.iter_mut().zip(parts) {
+                found.extend(part);
             }
         }
-        found.extend(self.unindexed(subjects)?.get(&subject).into_iter().flatten());
-        found.retain(|index| self.last.is_some_and(|last| *index <= last.index));
-        found.sort_unstable();
-        // Archives may hold the same entries.
-        found.dedup();
-        Ok(found)
+        let unindexed = self.unindexed(subjects)?;
+        for (found, subject) in all.iter_mut().zip(wanted) {
+            found.extend(unindexed.get(subject).into_iter().flatten());
+            found.retain(|index| self.last.is_some_and(|last| *index <= last.index));
+            found.sort_unstable();
+            // Archives may hold the same entries.
+            found.dedup();
+        }
+        Ok(all)
     }
 
     /// Indexes the tail, and segments that have no index by these rules.

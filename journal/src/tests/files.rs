@@ -308,6 +308,9 @@ async fn entries_are_found_by_subject() {
     }
     let none = reader.about(digit_subject(10), BY_LAST_DIGIT).expect("readable");
     assert_eq!(none, []);
+    let wanted = [7, 10, 2, 7].map(digit_subject);
+    let singly = wanted.map(|subject| reader.about(subject, BY_LAST_DIGIT).expect("readable"));
+    assert_eq!(reader.about_each(&wanted, BY_LAST_DIGIT).expect("readable"), singly);
     let path = files(&dir, "history-").remove(1);
     check_flips(&dir, &path, &reader.about(digit_subject(3), BY_LAST_DIGIT).expect("readable"));
 }

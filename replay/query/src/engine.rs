@@ -9,7 +9,7 @@ use statemachine::{State, Time};
 
 use crate::audit::{self, Listings};
 use crate::frame::Frame;
-use crate::incidents::{self, Live, Question, Report};
+use crate::incidents::{self, Live, Question, Replayed, Report};
 use crate::request::{Error, Request, encode, invalid};
 use crate::rollout::{self, Rollout};
 use crate::store::{Source, Store};
@@ -89,27 +89,31 @@ impl Engine {
 
     /// Lists the incidents that the client may view, in the `period` before `at` or from `since` on. [`Self::explain`] adds
     /// their root causes.
-    pub fn list_incidents(&self, request: &Request, live: &Live<'_>) -> Result<Report, Error> {
+    pub fn list_incidents(
+        &self,
+        request: &Request,
+        live: &Live<'_>,
+    ) -> Result<(Report, Replayed), Error> {
         self.ask(request, live.context.now, |journal, newest, question| {
             incidents::list(journal, newest, question, live)
         })
     }
 
     /// Adds the root causes to a report of the same request.
-    pub fn explain(&self, request: &Request, report: &Report) -> Result<Report, Error> {
-        self.ask(request, Time(report.until), |journal, newest, question| {
-            incidents::explain(journal, newest, question, report.clone())
+    pub fn explain(&self, request: &Request, listed: &(Report, Replayed)) -> Result<Report, Error> {
+        self.ask(request, Time(listed.0.until), |journal, newest, question| {
+            incidents::explain(journal, newest, question, listed.clone())
         })
     }
 
-    fn ask(
+    fn ask<T>(
         &self,
         request: &Request,
         now: Time,
-        read: impl Fn(&Journal, &States, &Question) -> Result<Report, WhyError>,
-    ) -> Result<Report, Error> {
+        read: impl Fn(&Journal, &States, &Question) -> Result<T, WhyError>,
+    ) -> Result<T, Error> {
         request.authorize()?;
-        let attempt = || -> Result<Report, Error> {
+        let attempt = || -> Result<T, Error> {
             let newest = self.store.source.newest();
             let (journal, _) = self.store.journal(Moment::Index(newest.index))?;
             let until = match request.moment("at")? {

@@ -159,13 +159,23 @@ impl Segment {
         subject: Subject,
         rules: u32,
     ) -> Result<Option<Vec<u64>>, OpenError> {
-        let read = || -> Result<_, OpenError> {
+        Ok(self.about_each(&[subject], rules)?.and_then(|mut found| found.pop()))
+    }
+
+    /// Like [`about`](Self::about) for several subjects, but opens the file only once.
+    pub(crate) fn about_each(
+        &self,
+        subjects: &[Subject],
+        rules: u32,
+    ) -> Result<Option<Vec<Vec<u64>>>, OpenError> {
+        let read = || -> Result<Option<Vec<Vec<u64>>>, OpenError> {
             let index = match &self.index {
                 Some(index) => Some(index.clone()),
                 None => self.open_index()?,
             };
-            let found = index.map(|index| index.about(subject, rules)).transpose();
-            Ok(found.map_err(OpenError::redb(&self.path))?.flatten())
+            let Some(index) = index else { return Ok(None) };
+            let found = subjects.iter().map(|subject| index.about(*subject, rules));
+            found.collect::<Result<_, redb::Error>>().map_err(OpenError::redb(&self.path))
         };
         guard(&self.path, read)
     }

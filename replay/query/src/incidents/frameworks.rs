@@ -94,7 +94,7 @@ fn add_sessions(
     let (first, last) = report.entries;
     let indexes = search.before(IndexKey::Framework(framework.id), last, EARLIER_MAX)?;
     for index in indexes.into_iter().filter(|index| *index >= first) {
-        let batch = search.entry(index)?.batch;
+        let batch = search.read(index)?.batch;
         let base = Incident { index: Some(index), ..incident(framework, batch.at.0) };
         // A new leader restarts the timeouts of the disconnected frameworks.
         for record in batch.records.iter().filter(|record| record.cause != "Lead") {

@@ -32,6 +32,7 @@ pub use self::commands::Live;
 use self::describe::Draft;
 use self::merge::Merger;
 use self::scope::Scope;
+pub use self::search::Replayed;
 use self::search::{Found, Search};
 use crate::why::WhyError;
 
@@ -96,10 +97,11 @@ pub(crate) fn list(
     newest: &States,
     question: &Question,
     live: &Live<'_>,
-) -> Result<Report, WhyError> {
+) -> Result<(Report, Replayed), WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
     search.live = Some(live);
-    list_with(search, question)
+    let report = list_with(search, question)?;
+    Ok((report, std::mem::take(&mut search.replayed)))
 }
 
 /// Adds the root causes to the result of [`list`].
@@ -107,10 +109,10 @@ pub(crate) fn explain(
     journal: &Journal,
     newest: &States,
     question: &Question,
-    mut report: Report,
+    (mut report, replayed): (Report, Replayed),
 ) -> Result<Report, WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
-    search.cover(&(report.entries.0..=report.entries.1))?;
+    search.replayed = replayed;
     causes::add(search, &mut report, !question.hides_definitions)?;
     Ok(report)
 }
@@ -210,8 +212,11 @@ fn select(
     let below = below.filter(|(topic, _)| {
         scope.agents.is_empty() || matches!(topic, Topic::Below(_, Category::Failure))
     });
+    let topics: Vec<_> =
+        below.chain(scope.agents.iter().map(|it| (Topic::Host(*it), "events"))).collect();
+    search.look_up(topics.iter().map(|(topic, _)| (*topic).into()))?;
     let mut entries = BTreeSet::new();
-    for (topic, what) in below.chain(scope.agents.iter().map(|it| (Topic::Host(*it), "events"))) {
+    for (topic, what) in topics {
         let is_start = matches!(topic, Topic::Below(_, Category::Start));
         let limit = if is_start { START_ENTRIES_MAX } else { limit };
         let mut found = search.before(topic, *range.end(), limit + 1)?;
@@ -240,7 +245,7 @@ fn collect(
     };
     let founding = founding.map(|(place, _)| place.index);
     for index in entries {
-        let entry = search.entry(index)?;
+        let entry = search.read(index)?;
         for note in entry.reported_notes() {
             let is_selected = match &note.object {
                 Object::Workload(name) => {

@@ -12,7 +12,7 @@ use statemachine::{AgentId, TaskId, Time};
 use super::search::{Found, Search};
 use crate::why::choice;
 
-/// The number of tasks that are explained. Each takes a lookup in the journal.
+/// The number of tasks that are explained. Each reads an entry of the journal.
 const PLACEMENTS_MAX: usize = 10;
 
 /// Explains the newest among the instances of services, and the attempts of the active and the last runs of jobs.
@@ -42,9 +42,9 @@ pub(super) fn add(search: &mut Search<'_>, report: &mut Report, limit: usize) ->
     });
     launches.sort_unstable();
     launches.dedup_by_key(|(_, _, task, _)| *task);
-    for (at, name, task, agent) in
-        launches.split_off(launches.len().saturating_sub(limit.min(PLACEMENTS_MAX)))
-    {
+    let latest = launches.split_off(launches.len().saturating_sub(limit.min(PLACEMENTS_MAX)));
+    search.look_up(latest.iter().map(|(_, _, task, _)| IndexKey::Task(task).into()))?;
+    for (at, name, task, agent) in latest {
         let Some(index) = search.about(IndexKey::Task(task))?.first().copied() else { continue };
         let Some(reasons) = choice(task, &search.entry(index)?.scheduled) else { continue };
         let host = search.hostname(agent)?;

@@ -97,7 +97,7 @@ fn has_existed(search: &mut Search<'_>, path: &str) -> Found<bool> {
     else {
         return Ok(false);
     };
-    Ok(search.may_view(path, search.entry(index)?.batch.at))
+    Ok(search.may_view(path, search.read(index)?.batch.at))
 }
 
 fn agents_named(search: &mut Search<'_>, name: &str) -> Found<BTreeSet<AgentId>> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use history::decoded::with_records;
 use history::names::Names;
@@ -22,8 +23,10 @@ use super::commands::Live;
 
 /// The number of entries from before feature level 6 that are scanned, because the index lacks their topics.
 const SCANNED_MAX: u64 = 100_000;
-/// Launches are looked up only while a search has made fewer lookups than this. Each reads every segment's index.
-const LOOKUPS_MAX: usize = 50;
+/// The number of launches that are looked up. Each reads every segment's index.
+const LAUNCHES_MAX: usize = 40;
+/// The number of decoded entries that are kept, because many incidents lead to the same changes and the same events of hosts.
+const KEPT_MAX: usize = 100;
 /// The number of past states that are replayed to find the others. One has all instances of a failed host.
 const REPLAYS_MAX: usize = 8;
 
@@ -53,6 +56,15 @@ pub(super) enum Launched<'a> {
     Attempt(&'a TaskId),
 }
 
+/// What a query has scanned and replayed. Its later steps repeat neither, and share the limits.
+#[derive(Clone, Debug, Default)]
+pub struct Replayed {
+    scanned: Arc<BTreeMap<Subject, Vec<u64>>>,
+    past: Arc<scheduler_core::State>,
+    replays: usize,
+    launches: usize,
+}
+
 /// The journal, with what one query has looked up.
 pub(super) struct Search<'a> {
     pub(super) journal: &'a Journal,
@@ -60,11 +72,10 @@ pub(super) struct Search<'a> {
     pub(super) names: Names,
     pub(super) tenancy: Option<&'a Tenancy>,
     pub(super) live: Option<&'a Live<'a>>,
-    scanned: BTreeMap<Subject, Vec<u64>>,
+    pub(super) replayed: Replayed,
     lookups: BTreeMap<Subject, Rc<[u64]>>,
     hostnames: BTreeMap<AgentId, String>,
-    past: scheduler_core::State,
-    replays: usize,
+    entries: BTreeMap<u64, Rc<Entry>>,
 }
 
 impl<'a> Search<'a> {
@@ -73,18 +84,17 @@ impl<'a> Search<'a> {
         newest: &'a States,
         tenancy: Option<&'a Tenancy>,
     ) -> Self {
-        let (scanned, lookups, hostnames, past) = Default::default();
+        let (replayed, lookups, hostnames, entries) = Default::default();
         Self {
             journal,
             newest,
             names: Names::later(&newest.cluster),
             tenancy,
             live: None,
-            scanned,
+            replayed,
             lookups,
             hostnames,
-            past,
-            replays: 0,
+            entries,
         }
     }
 
@@ -94,30 +104,43 @@ impl<'a> Search<'a> {
         let upgrade = self.about(Topic::Upgrade)?.first().copied();
         let end = upgrade.unwrap_or(if is_upgraded { 0 } else { u64::MAX }).min(*range.end());
         let start = end.saturating_sub(SCANNED_MAX).max(*range.start());
+        let mut scanned = BTreeMap::<Subject, Vec<u64>>::new();
         for entry in with_records(self.journal.decoded(start..=end)) {
             let (decoded, scheduled) = match entry {
                 Err(JournalError::Read(journal::ReadError::Gap { .. })) => continue,
                 entry => entry?,
             };
             for topic in topics(&decoded.batch.records, &scheduled) {
-                self.scanned.entry(topic).or_default().push(decoded.place.index);
+                scanned.entry(topic).or_default().push(decoded.place.index);
             }
         }
+        self.replayed.scanned = Arc::new(scanned);
         Ok(start)
     }
 
     /// Returns the committed entries about a subject, in order.
     pub(super) fn about(&mut self, subject: impl Into<Subject>) -> Found<Rc<[u64]>> {
         let subject = subject.into();
-        if let Some(found) = self.lookups.get(&subject) {
-            return Ok(found.clone());
+        self.look_up([subject])?;
+        Ok(self.lookups.get(&subject).cloned().unwrap_or_default())
+    }
+
+    /// Prepares [`Self::about`] for several subjects, at about the cost of one.
+    pub(super) fn look_up(&mut self, subjects: impl IntoIterator<Item = Subject>) -> Found<()> {
+        let new: Vec<Subject> =
+            subjects.into_iter().filter(|it| !self.lookups.contains_key(it)).collect();
+        if new.is_empty() {
+            return Ok(());
         }
-        let mut found = self.journal.reader.about(subject, SUBJECTS)?;
-        found.extend(self.scanned.remove(&subject).unwrap_or_default());
-        found.retain(|it| *it <= self.newest.index && !self.journal.is_gone(*it));
-        found.sort_unstable();
-        found.dedup();
-        Ok(self.lookups.entry(subject).or_insert(found.into()).clone())
+        let all = self.journal.reader.about_each(&new, SUBJECTS)?;
+        for (subject, mut found) in new.into_iter().zip(all) {
+            found.extend(self.replayed.scanned.get(&subject).into_iter().flatten());
+            found.retain(|it| *it <= self.newest.index && !self.journal.is_gone(*it));
+            found.sort_unstable();
+            found.dedup();
+            self.lookups.insert(subject, found.into());
+        }
+        Ok(())
     }
 
     /// Returns the last `count` entries about a subject up to `index`, newest first.
@@ -137,7 +160,22 @@ impl<'a> Search<'a> {
             .collect())
     }
 
-    pub(super) fn entry(&self, index: u64) -> Found<Entry> {
+    /// Returns an entry that the query may need again.
+    pub(super) fn entry(&mut self, index: u64) -> Found<Rc<Entry>> {
+        if let Some(known) = self.entries.get(&index) {
+            return Ok(known.clone());
+        }
+        let entry = Rc::new(self.read(index)?);
+        // Incidents are traced in the order of time.
+        if self.entries.len() >= KEPT_MAX {
+            self.entries.pop_first();
+        }
+        self.entries.insert(index, entry.clone());
+        Ok(entry)
+    }
+
+    /// Reads an entry without keeping it.
+    pub(super) fn read(&self, index: u64) -> Found<Entry> {
         let found = with_records(self.journal.decoded(index..=index)).next().transpose()?;
         let empty = || (Batch { at: Time(0), records: Vec::new() }, Vec::new());
         let (batch, scheduled) =
@@ -165,7 +203,7 @@ impl<'a> Search<'a> {
         }
         let first =
             self.about(IndexKey::Agent(id))?.first().map(|it| self.entry(*it)).transpose()?;
-        let name = first.iter().flat_map(Entry::cluster_events).find_map(|event| match event {
+        let name = first.iter().flat_map(|it| it.cluster_events()).find_map(|event| match event {
             Event::AgentRegistered(it) if it.id == id => Some(it.description.hostname.to_string()),
             Event::AgentReregistered(it) if it.id == id => {
                 Some(it.description.hostname.to_string())
@@ -185,44 +223,49 @@ impl<'a> Search<'a> {
         launched: Launched<'_>,
         index: u64,
     ) -> Found<Option<AgentId>> {
-        if self.lookups.len() < LOOKUPS_MAX {
-            let launch = match launched {
-                Launched::Instance(_, id) => self.before(Topic::Instance(id), index, 1)?.pop(),
-                Launched::Attempt(task) => self.about(IndexKey::Task(task))?.first().copied(),
-            };
-            let records = launch
-                .map(|it| self.entry(it))
-                .transpose()?
-                .map(|it| it.scheduled)
-                .unwrap_or_default();
-            let agent = records.iter().flat_map(|it| &it.events).find_map(|event| {
-                match (event, launched) {
-                    (
-                        Scheduled::InstanceLaunched { instance, .. }
-                        | Scheduled::InstanceAdopted { instance, .. },
-                        Launched::Instance(_, id),
-                    ) => (instance.id == id).then_some(instance.agent),
-                    (Scheduled::AttemptLaunched { attempt, .. }, Launched::Attempt(task)) => {
-                        (attempt.task == *task).then_some(attempt.agent)
-                    }
-                    _ => None,
-                }
-            });
-            if agent.is_some() {
-                return Ok(agent);
-            }
-        }
         let find = |state: &scheduler_core::State| match launched {
             Launched::Instance(service, id) => {
                 Some(state.services.get(service)?.instances.get(&id)?.agent)
             }
             Launched::Attempt(task) => state.find_attempt(task).map(|it| it.0),
         };
-        if find(&self.past).is_none() && self.replays < REPLAYS_MAX {
-            self.replays += 1;
-            // Without the state, the incident has an unknown host.
-            self.past = scheduler_state(self.journal, index.saturating_sub(1)).unwrap_or_default();
+        let subject = match launched {
+            Launched::Instance(_, id) => Subject::from(Topic::Instance(id)),
+            Launched::Attempt(task) => IndexKey::Task(task).into(),
+        };
+        let is_new = !self.lookups.contains_key(&subject);
+        if !is_new || self.replayed.launches < LAUNCHES_MAX {
+            self.replayed.launches += usize::from(is_new);
+            let launch = match launched {
+                Launched::Instance(..) => self.before(subject, index, 1)?.pop(),
+                Launched::Attempt(_) => self.about(subject)?.first().copied(),
+            };
+            let records = launch.map(|it| self.read(it)).transpose()?.map(|it| it.scheduled);
+            let agent =
+                records.iter().flatten().flat_map(|it| &it.events).find_map(|event| {
+                    match (event, launched) {
+                        (
+                            Scheduled::InstanceLaunched { instance, .. }
+                            | Scheduled::InstanceAdopted { instance, .. },
+                            Launched::Instance(_, id),
+                        ) => (instance.id == id).then_some(instance.agent),
+                        (Scheduled::AttemptLaunched { attempt, .. }, Launched::Attempt(task)) => {
+                            (attempt.task == *task).then_some(attempt.agent)
+                        }
+                        _ => None,
+                    }
+                });
+            if agent.is_some() {
+                return Ok(agent);
+            }
         }
-        Ok(find(&self.past))
+        let replayed = &mut self.replayed;
+        if find(&replayed.past).is_none() && replayed.replays < REPLAYS_MAX {
+            replayed.replays += 1;
+            // Without the state, the incident has an unknown host.
+            let past = scheduler_state(self.journal, index.saturating_sub(1));
+            replayed.past = Arc::new(past.unwrap_or_default());
+        }
+        Ok(find(&replayed.past))
     }
 }

@@ -49,7 +49,8 @@ pub(super) async fn handle(
         };
         engine.list_incidents(request, &Live { may_read: &may_read, open: &open, context })
     };
-    let mut report = master.queries.run(request.clone(), read).await.ok_or_else(reads::busy)??;
+    let (mut report, replayed) =
+        master.queries.run(request.clone(), read).await.ok_or_else(reads::busy)??;
     let has_evidence = request.get("evidence") != Some("false");
     if has_evidence {
         add_evidence(master, parts, &mut report).await;
@@ -57,7 +58,8 @@ pub(super) async fn handle(
     if has_evidence && report.until >= now.0 && report.host.is_none() {
         report = waiting::add(master, permissions, report).await.ok_or_else(reads::busy)?;
     }
-    let explain = move |engine: &Engine, request: &Request| engine.explain(request, &report);
+    let explain =
+        move |engine: &Engine, request: &Request| engine.explain(request, &(report, replayed));
     let mut report = master.queries.run(request, explain).await.ok_or_else(reads::busy)??;
     if has_evidence {
         let reads =

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use event_log::incidents::{Incident, Report};
 use history::notes::{Category, Object};
 use history::topics::{Topic, path_of};
+use journal::Subject;
 use platform_state::conditions::{Audience, Code};
 use scheduler_core::model::Path;
 use statemachine::Time;
@@ -18,12 +19,15 @@ use crate::incidents::search::{Found, Search};
 use crate::incidents::trace::{SUSPECT_MS, trace};
 use crate::incidents::{conditions, pipelines};
 
-/// The number of workloads whose history is read, and of one workload's dependencies. Each takes three lookups.
+/// The number of workloads whose history is read, and of one workload's dependencies.
 const WORKLOADS_MAX: usize = 60;
 const DEPENDENCIES_MAX: usize = 20;
 /// The number of a dependency's failures that are read, and of its incidents that are kept.
 const FAILURES_MAX: usize = 100;
 const INCIDENTS_MAX: usize = 5;
+/// The number of failures that are read of all dependencies, nearest first. Beyond it, each still has a few.
+const ALL_FAILURES_MAX: usize = 400;
+const FAILURES_MIN: usize = 10;
 /// The number of related conditions.
 const CONDITIONS_MAX: usize = 200;
 const HIDDEN_CAUSE: &str = "an administrator can view the cause with `mesolith why HOST`";
@@ -43,6 +47,9 @@ pub(super) struct Workload {
 
 pub(super) type Workloads = BTreeMap<String, Workload>;
 
+/// The services that each workload has looked up.
+type Connections<'a> = BTreeMap<&'a String, Vec<&'a String>>;
+
 /// Adds the related symptoms to those of a report. Everything is limited to what the client may view.
 pub(super) fn collect(
     search: &mut Search<'_>,
@@ -58,10 +65,14 @@ pub(super) fn collect(
     let first = failing.iter().map(|symptom| symptom.start).min().unwrap_or(report.until);
     let (since, mut names) = (first.saturating_sub(SUSPECT_MS), Vec::new());
     let mut workloads = Workloads::new();
+    let mut connections = Connections::new();
+    for (client, server) in &report.connections {
+        connections.entry(client).or_default().push(server);
+    }
     for name in failing.iter().map(|symptom| &symptom.incident.name) {
-        for name in std::iter::once(name.clone()).chain(dependencies(search, report, name)) {
+        for name in std::iter::once(name.clone()).chain(dependencies(search, &connections, name)) {
             if !workloads.contains_key(&name) {
-                let dependencies = dependencies(search, report, &name);
+                let dependencies = dependencies(search, &connections, &name);
                 workloads.insert(name.clone(), Workload { dependencies, ..Workload::default() });
                 names.push(name);
             }
@@ -73,9 +84,14 @@ pub(super) fn collect(
     }
     let observed = report.related.iter().filter(|own| workloads.contains_key(&own.name));
     symptoms.extend(observed.map(|incident| Symptom::new(incident.clone(), Source::Related)));
+    search.look_up(names.iter().flat_map(|name| {
+        let categories = [Category::Failure, Category::Change, Category::Access];
+        categories.map(|category| Subject::from(Topic::Below(&path_of(name), category)))
+    }))?;
+    let (period, mut budget) = ((since, report.entries.1), ALL_FAILURES_MAX);
     for name in names {
         if !report.covers(&name) {
-            symptoms.extend(failures(search, &name, (since, report.entries.1), has_values)?);
+            symptoms.extend(failures(search, &name, period, &mut budget, has_values)?);
         }
         let changes = Changes::read(search, &name, since, report.entries.1)?;
         let interruptions = changes.interruptions(symptoms, report.until);
@@ -92,11 +108,11 @@ pub(super) fn collect(
 }
 
 /// Follows the declared and the observed dependencies.
-fn dependencies(search: &Search<'_>, report: &Report, name: &str) -> Vec<String> {
+fn dependencies(search: &Search<'_>, connections: &Connections<'_>, name: &str) -> Vec<String> {
     let (mut found, mut next) = (vec![name.to_owned()], 0);
     while let Some(own) = found.get(next).cloned() {
-        let observed = report.connections.iter().filter(|(client, _)| *client == own);
-        for other in declared(search, &own).into_iter().chain(observed.map(|pair| pair.1.clone())) {
+        let observed = connections.get(&own).into_iter().flatten();
+        for other in declared(search, &own).into_iter().chain(observed.map(|it| (*it).clone())) {
             let is_new = found.len() <= DEPENDENCIES_MAX && !found.contains(&other);
             if is_new && search.may_view(&other, Time(u64::MAX)) {
                 found.push(other);
@@ -129,17 +145,19 @@ fn declared(search: &Search<'_>, name: &str) -> Vec<String> {
     found
 }
 
-/// Reads the failures of a dependency from a time on, up to an entry.
+/// Reads the failures of a dependency from a time on, up to an entry, and subtracts them from `budget`.
 fn failures(
     search: &mut Search<'_>,
     name: &str,
     (since, last): (u64, u64),
+    budget: &mut usize,
     has_values: bool,
 ) -> Found<Vec<Symptom>> {
     let (mut drafts, mut merger) = (Vec::new(), Merger::default());
-    let path = path_of(name);
-    for index in search.before(Topic::Below(&path, Category::Failure), last, FAILURES_MAX)? {
-        let entry = search.entry(index)?;
+    let (path, count) = (path_of(name), (*budget).clamp(FAILURES_MIN, FAILURES_MAX));
+    for index in search.before(Topic::Below(&path, Category::Failure), last, count)? {
+        let entry = search.read(index)?;
+        *budget = budget.saturating_sub(1);
         if entry.batch.at.0 < since || !search.may_view(name, entry.batch.at) {
             break;
         }
