@@ -1,11 +1,12 @@
-//! Spreads a service's crash loop over the whole history, and measures `mesolith why` for it.
+//! Spreads the crash loops of a service and of its database over the whole history, and measures `mesolith why` for the service.
 
 use std::sync::Arc;
 
 use ::history::states::States;
 use query::incidents::{Question, incidents};
 use replay::{Journal, Moment};
-use scheduler_core::model::{Failure, Path};
+use scheduler_core::model::{Failure, Scale, Spec, Uuid};
+use scheduler_core::testing::{path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
 use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Batch, TaskState, Time};
@@ -13,8 +14,13 @@ use statemachine::{AgentId, Batch, TaskState, Time};
 use super::queries::latency;
 
 const SERVICE: &str = "/shop/web";
+const DATABASE: &str = "/shop/db";
+/// A dependency that never fails.
+const CACHE: &str = "/shop/cache";
+/// The service crashes this many times for each crash of the database.
+const CRASHES: u64 = 12;
 
-fn entry(at: Time, event: impl FnOnce(Path) -> Event) -> Vec<u8> {
+fn entry(at: Time, event: &Event) -> Vec<u8> {
     let mut writer = EntryWriter::default();
     writer.begin(Record {
         cause: "Schedule".into(),
@@ -22,12 +28,36 @@ fn entry(at: Time, event: impl FnOnce(Path) -> Event) -> Vec<u8> {
         origin: None,
         events: Vec::new(),
     });
-    writer.push(&event(SERVICE.parse().expect("an id")));
+    writer.push(event);
     writer.finish(Batch::join(at, &[]))
 }
 
-pub(super) fn failure(at: Time) -> Vec<u8> {
-    let (task, message) = (format!("web-{}", at.0).into(), "Command exited with status 1".into());
+/// Returns the entries that follow a round of the cluster's work.
+pub(super) fn entries(round: u64, at: Time) -> Vec<Vec<u8>> {
+    let mut all = Vec::new();
+    if round == 0 {
+        all.extend([DATABASE, CACHE].map(|id| definition(at, id, &[])));
+        all.push(definition(at, SERVICE, &[DATABASE, CACHE]));
+    }
+    all.extend(round.is_multiple_of(CRASHES).then(|| failure(at, DATABASE)));
+    all.push(failure(at, SERVICE));
+    all
+}
+
+fn definition(at: Time, id: &str, needs: &[&str]) -> Vec<u8> {
+    let spec = Spec { dependencies: needs.iter().copied().map(path).collect(), ..spec(1) };
+    let event = Event::ServiceDefined {
+        service: path(id),
+        deployment: Uuid::new(1, at),
+        spec: Some(Arc::new(spec)),
+        scale: Scale::Count(1),
+        restarted_at: Time(0),
+    };
+    entry(at, &event)
+}
+
+fn failure(at: Time, id: &str) -> Vec<u8> {
+    let (task, message) = (format!("task-{}", at.0).into(), "Command exited with status 1".into());
     let failure = Failure {
         task,
         agent: AgentId(0),
@@ -38,11 +68,7 @@ pub(super) fn failure(at: Time) -> Vec<u8> {
         cause: None,
         at,
     };
-    entry(at, |service| Event::FailureRecorded { service, failure: Arc::new(failure) })
-}
-
-pub(super) fn deletion(at: Time) -> Vec<u8> {
-    entry(at, |service| Event::ServiceDeleted { service, version: at, keeps_volumes: false })
+    entry(at, &Event::FailureRecorded { service: path(id), failure: Arc::new(failure) })
 }
 
 /// Opens the journal for each query, as a busy master must. A master already has the newest state.
@@ -55,5 +81,6 @@ pub(super) fn run(journal: &Journal) {
         let report = incidents(&journal, &newest, &Question::about(SERVICE, newest.time))
             .expect("a known service");
         assert_eq!((report.incidents.len(), report.actions.len()), (1, 1), "{report}");
+        assert_eq!(report.causes[0].name, DATABASE, "{report}");
     });
 }

@@ -37,11 +37,12 @@ fn write(events: u64, dir: &Path) {
     let mut writer = Writer::open(dir);
     journal::Identity::allow_compact_segments(dir).expect("writable");
     let ((), time) = timed(|| {
+        let mut round = 0;
         while cluster.events < events {
             writer.write((0..BATCHES).map(|_| cluster.next()).collect());
-            writer.write_encoded(std::iter::once(incidents::failure(cluster.now)));
+            writer.write_encoded(incidents::entries(round, cluster.now).into_iter());
+            round += 1;
         }
-        writer.write_encoded(std::iter::once(incidents::deletion(cluster.now)));
     });
     let (events, entries) = (cluster.events, writer.written());
     println!("{events} events in {entries} entries, written in {:.0} s", time.as_secs_f64());
