@@ -1,8 +1,11 @@
 """A team's history has no secret, cannot be filled by a viewer, and explains a child's OOM kill and a waiting job."""
 
+import contextlib
 import json
 import random
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from daemons import wait
 from tenants.site import Site, site_of
@@ -38,7 +41,35 @@ def check_commands(site: Site) -> None:
     views.append(site.vic.send("GET", "/ui/api/log?order=desc&limit=1000")[1])
     assert all("echo ***" in view and "new-password" not in view and "one-off" not in view for view in views), views
     assert "/zebra/web  run by ann" in views[0], views[0]
-    assert not [file for file in (site.host.work_dir / "master").rglob("*") if file.is_file() and b"new-password" in file.read_bytes()]
+    assert not files_with(b"new-password", site.host.work_dir / "master")
+    # The session's runtime directory has its command until the agent has cleaned up.
+    agent = site.host.work_dir / "agent"
+    wait("the agent to delete the command", lambda: not files_with(b"new-password", agent, site.host.work_dir / "run"))
+    assert "new-password" not in site.host.log()
+
+
+def check_running_command(site: Site) -> None:
+    """While a session runs, only a directory that is private to the agent has its command."""
+    work = site.host.work_dir
+    with ThreadPoolExecutor() as pool:
+        script = "until [ -e /done ]; do sleep 1; done; : own-password"
+        session = pool.submit(site.ann.run, "service", "exec", "zebra/web", "sh", "-c", script)
+        try:
+            found = wait("the session's files", lambda: files_with(b"own-password", work / "agent", work / "run"))
+            assert all(file.name.startswith("spec") and file.parent.stat().st_mode & 0o077 == 0 for file in found), found
+        finally:
+            site.ann.run("service", "exec", "zebra/web", "touch", "/done")
+        session.result()
+
+
+def files_with(text: bytes, *directories: Path) -> list[Path]:
+    files = [file for directory in directories for file in directory.rglob("*") if file.is_file() and not file.is_symlink()]
+    found = []
+    for file in files:
+        # A mounted namespace cannot be read, and other files disappear.
+        with contextlib.suppress(OSError):
+            found += [file] if text in file.read_bytes() else []
+    return found
 
 
 def check_manual_actions(site: Site) -> None:
@@ -115,5 +146,5 @@ def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 1) as site:
         for check in check_command, check_secrets, check_kill, check_downloads, check_readiness_response, check_waiting:
             check(site)
-        for check in check_commands, check_manual_actions, check_names:
+        for check in check_commands, check_running_command, check_manual_actions, check_names:
             check(site)
