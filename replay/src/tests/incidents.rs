@@ -7,7 +7,8 @@ use history::tenancy::Tenancy;
 use history::testing::{Step, written_with};
 use protocol::access::Rights;
 use query::incidents::{Question, Report, incidents};
-use scheduler_core::model::{Failure, Scale, Spec, Uuid};
+use scheduler_core::model::{Failure, Scale, Spec, StopCause, Stopping, Uuid};
+use scheduler_core::services::Command;
 use scheduler_core::testing::{path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
 use statemachine::cluster::FeatureLevel;
@@ -19,9 +20,13 @@ use crate::{Journal, Moment, WhyError, why};
 const MINUTE_MS: u64 = 60_000;
 
 fn entry(minute: u64, events: &[Event]) -> Step {
+    entry_of("Test", minute, events)
+}
+
+fn entry_of(cause: &str, minute: u64, events: &[Event]) -> Step {
     let mut writer = EntryWriter::default();
     writer.begin(Record {
-        cause: "Test".into(),
+        cause: cause.into(),
         principal: Some("ann".into()),
         origin: None,
         events: Vec::new(),
@@ -234,4 +239,16 @@ fn a_kill_by_the_scheduler_names_its_deployment() {
         ending.contains(&format!("because its service was scaled to 0 in deployment {deployment}")),
         "{ending}"
     );
+}
+
+#[test]
+fn a_move_is_no_incident_although_the_ingress_releases_its_instance_later() {
+    let (service, instance) = (path("web"), Uuid::new(7, Time(1)));
+    let stopping = Stopping { cause: StopCause::Evacuated, kill_at: Time(0) };
+    let withdrawn = Event::InstanceWithdrawn { service: service.clone(), instance, stopping };
+    let ended = Event::MoveEnded { service, instance, failure: None };
+    let moved = entry(2, &[withdrawn.clone(), ended]);
+    let released = entry_of(Command::Release(Vec::new()).name(), 3, &[withdrawn]);
+    let report = ask(vec![update(1, "web", 0), moved, released], "web", None).expect("a report");
+    assert!(report.incidents.is_empty(), "{report}");
 }

@@ -16,6 +16,9 @@ use super::commands::{self, Live};
 use super::placements::moved_instances;
 use super::search::{Entry, Found, Launched, Search};
 
+/// The cause of a record that repeats a withdrawal with an earlier time, once no proxy has a request for the instance.
+const RELEASE: &str = "ReleaseInstances";
+
 /// An incident whose cause has not been traced yet.
 pub(super) struct Draft {
     pub(super) incident: Incident,
@@ -382,8 +385,8 @@ impl Entry {
         let (mut notes, moved) = (self.notes(), moved_instances(&self.scheduled));
         notes.retain(|note| match note.event {
             _ if note.is_routine => false,
-            Recorded::Scheduler(Scheduled::InstanceWithdrawn { instance, .. }, _) => {
-                !moved.contains(instance)
+            Recorded::Scheduler(Scheduled::InstanceWithdrawn { instance, .. }, record) => {
+                !moved.contains(instance) && &*record.cause != RELEASE
             }
             Recorded::Scheduler(event, _) => stalled_task(event).is_none(),
             Recorded::Cluster(_) => true,
