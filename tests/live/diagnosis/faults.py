@@ -142,10 +142,10 @@ def expired_certificate(application: Application, _: Random, users: Users) -> It
 @contextlib.contextmanager
 def exceeded_quota(application: Application, _: Random, __: Users) -> Iterator[Cause]:
     hosts, web = application.hosts, application.id("web")
-    hosts.cli("namespace", "create", application.namespace, "--quota=cpus:0.01")
+    hosts.cli("role", "set", application.namespace, "--limit=cpus:0.01", "--force")
     application.run(OWNER, "service", "scale", web, "4", "--detach")
     yield Cause(web, text="quota")
-    hosts.cli("namespace", "create", application.namespace, "--quota=cpus:100")
+    hosts.cli("role", "set", application.namespace, "--no-quota")
 
 
 @contextlib.contextmanager
@@ -153,7 +153,7 @@ def failed_parent(application: Application, rng: Random, _: Users) -> Iterator[C
     jobs = [f"{application.namespace}.{name}" for name in ["extract", "clean", "report"][:rng.choice([2, 3])]]
     for parent, job in zip([None, *jobs], jobs, strict=False):
         flags, command = ([f"--after={parent}"], "true") if parent else (["--no-start"], "echo 'Error: no rows'; exit 9")
-        application.run(OWNER, "job", "run", job, "--image=plain", "--cpus=0.1", "--mem=32", "--detach", *flags, "--", command)
+        application.run(OWNER, "job", "run", job, "--image=plain", "--cpus=0.1", "--mem=32", *flags, "--", command)
     application.run(OWNER, "job", "start", jobs[0], check=False)
     yield Cause(jobs[0], ("exited",), text="no rows", question=jobs[-1])
     for job in reversed(jobs):
