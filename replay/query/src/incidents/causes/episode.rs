@@ -58,6 +58,8 @@ impl Episode {
             // A drain during an outage is no part of it.
             Class::Displaced => new.start <= self.start.saturating_add(new.class.lag_ms()),
             Class::Outcome => is_own,
+            // A planned stop is graceful, so any other cause is more likely.
+            Class::Requests if self.lead().class == Class::Displaced => false,
             Class::Short if incident.clues.condition.is_none() => {
                 new.start <= self.end || self.symptoms.iter().any(is_open_shortage)
             }

@@ -65,7 +65,8 @@ impl<'a> Links<'a> {
             .nearest(at, |other| is_on_failed_host(episode, other))
             .or_else(|| self.nearest(at, is_of_dependency))
             .or_else(|| self.nearest(at, |other| is_near_fault(episode, workloads, other)))
-            .or_else(|| self.nearest(at, |other| is_behind_link(episode, episodes, other)));
+            .or_else(|| self.nearest(at, |other| is_behind_link(episode, episodes, other)))
+            .or_else(|| self.nearest(at, |other| lacks_displaced(episode, other)));
         let update = || suspect(episode, workload?, workloads).map(Cause::Update);
         self.causes[at] = Some(upstream.map(Cause::Episode).or_else(update).unwrap_or(Cause::Own));
     }
@@ -192,6 +193,17 @@ fn is_behind_link(episode: &Episode, episodes: &[Episode], peer: &Episode) -> bo
         own.class == Class::HostDown
             || own.class == Class::Network && links(peer.name()) > links(episode.name())
     })
+}
+
+/// Returns whether requests failed for lack of the instances that their service had to stop.
+fn lacks_displaced(episode: &Episode, other: &Episode) -> bool {
+    let lead = episode.lead();
+    // Without a cause, an instance has returned the error itself.
+    lead.class == Class::Requests
+        && lead.incident.cause.is_some()
+        && other.name() == episode.name()
+        && other.lead().class == Class::Displaced
+        && other.symptoms.iter().any(|own| episode.began_during(own))
 }
 
 /// Finds the latest update of a workload or its dependencies for which there is evidence.

@@ -204,3 +204,18 @@ fn a_drain_is_not_blamed_for_a_crash_on_another_host() {
     let crash = on("host2", failure(WEB, "exited", 955, 990));
     check(&explain(vec![evacuated, crash], vec![related(drain)]), (WEB, "exited", None));
 }
+
+#[test]
+fn a_drain_explains_only_the_requests_that_found_no_instance() {
+    let after_drain = |requests: Incident, mut others: Vec<Symptom>| {
+        let drain = action("host1", "drained", 950, "eve");
+        let clues = Clues { trigger: Some(Box::new(drain.clone())), ..Clues::default() };
+        others.push(related(drain));
+        explain(vec![Incident { clues, ..failure(WEB, "evacuated", 951, 951) }, requests], others)
+    };
+    let unanswered = Incident { cause: Some("no instance".into()), ..requests(955, 950) };
+    check(&after_drain(unanswered, Vec::new()), ("host1", "drained", Some("eve")));
+    check(&after_drain(requests(955, 954), Vec::new()), (WEB, "requests", None));
+    let crash = related(failure(DB, "exited", 955, 990));
+    check(&after_drain(requests(955, 954), vec![crash]), (DB, "exited", None));
+}
