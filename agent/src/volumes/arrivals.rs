@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use agent_containers::storage::volume_directories::{
-    ARRIVAL_ROLES, ARRIVALS, GENERATION_XATTR, INCOMPLETE,
+    ARRIVAL_ROLES, ARRIVALS, GENERATION_XATTR, INCOMPLETE, check_mounted,
 };
-use agent_model::volume::Volume;
+use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::optional;
 use backup::orders;
 use backup::restic::{Repository, Snapshot};
@@ -31,6 +31,7 @@ pub(super) struct Arrival(pub(super) PathBuf);
 
 impl Arrival {
     pub(super) fn open(host: &Host, name: &str) -> io::Result<Self> {
+        check_mounted(&DiskSource::Shared(PathBuf::new()), &host.work_dir)?;
         let directory = host.create(&format!("{ARRIVALS}/{}", component(name)?))?;
         fs::create_dir_all(directory.join("data").join(RECORDS)).map(|()| Self(directory))
     }

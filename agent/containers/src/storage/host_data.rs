@@ -1,4 +1,4 @@
-//! Remembers the host paths that services have mounted, so that none starts on a new directory in the place of its data.
+//! Remembers the filesystems of services' host paths and of separate volume disks, so that no new directory replaces their data.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

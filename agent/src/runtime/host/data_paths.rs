@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use agent_containers::storage::volume_directories::check_mounted;
+use agent_containers::storage::volume_paths::DiskPath;
 use agent_model::layout::{IMAGES, REPLICAS, WORKLOAD_LOGS};
 use agent_model::volume::DiskSource;
 use host_record::{DataPath, ENTRIES_MAX};
@@ -44,6 +46,18 @@ pub(super) fn inspect(candidates: &[Candidate]) -> Vec<DataPath> {
         }
     });
     inspected.collect()
+}
+
+/// Returns the disks of volumes that are no longer mounted.
+pub(super) fn unmounted(work_dir: &Path, resources: &[Resource]) -> Vec<DataPath> {
+    let disks: BTreeSet<_> =
+        resources.iter().filter(|it| it.name == "disk").filter_map(DiskSource::of).collect();
+    let describe = |disk: &DiskSource| {
+        let fault = Some(check_mounted(disk, work_dir).err()?.to_string());
+        let path = disk.volumes(work_dir).display().to_string();
+        Some(DataPath { path, fault, ..DataPath::default() })
+    };
+    disks.iter().filter_map(describe).collect()
 }
 
 fn measure(directory: &Path, work_dir_device: Option<u64>) -> io::Result<DataPath> {

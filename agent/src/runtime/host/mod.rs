@@ -33,7 +33,7 @@ pub(crate) fn observe(
     feed: Feed,
 ) -> mpsc::Sender<()> {
     let (sizes, offered) = (Sizes::new(config), info.resources.clone());
-    let paths = data_paths::list(&config.work_dir, &offered);
+    let (paths, work_dir) = (data_paths::list(&config.work_dir, &offered), config.work_dir.clone());
     let (mut tools, mut observed_at) = (Tools::default(), None::<Instant>);
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let mut record = Record {
@@ -56,6 +56,8 @@ pub(crate) fn observe(
             record.ports = listening_ports(ingress).into_iter().take(ENTRIES_MAX).collect();
             record.routes = network::kernel::routing::foreign_routes().unwrap_or_default();
             record.data_paths = data_paths::inspect(&paths);
+            record.data_paths.extend(data_paths::unmounted(&work_dir, &offered));
+            record.data_paths.truncate(ENTRIES_MAX);
             record.shortfalls = sizes.shortfalls(&offered);
         }
         feed.report(|all| &mut all.host, &record);

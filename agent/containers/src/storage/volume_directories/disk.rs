@@ -15,6 +15,7 @@ use nix::mount::{MntFlags, umount2};
 use nix::unistd::geteuid;
 use uuid::Uuid;
 
+use crate::storage::host_data::HostData;
 use crate::storage::root_volumes;
 use crate::storage::volume_paths::DiskPath;
 
@@ -38,6 +39,8 @@ impl Disk {
         if let (DiskSource::Whole(_), Some(root)) = (disk, path.parent()) {
             secure_root(root)?;
         }
+        let data = HostData::new(work_dir);
+        let is_recorded = data.check_disk(&path)?;
         if !path.is_dir() {
             fs::create_dir_all(&path)?;
         }
@@ -45,6 +48,9 @@ impl Disk {
         let place = proc_fd_path(&volumes);
         if place.metadata()?.uid() != geteuid().as_raw() {
             return Err(io::Error::other(format!("{} is not owned by the agent", path.display())));
+        }
+        if is_recorded || mount_of(&volumes)? != mount_of(File::open(work_dir)?)? {
+            data.remember(&path);
         }
         // Created while there is space. Private, because volumes may have been accessible to other users.
         let _ = DirBuilder::new().mode(0o700).create(place.join(TRASH));
@@ -123,6 +129,11 @@ impl Disk {
         }
         Ok(())
     }
+}
+
+/// Fails if the filesystem that had a disk's volumes is not mounted. A later mount would cover what is written there now.
+pub fn check_mounted(disk: &DiskSource, work_dir: &Path) -> io::Result<()> {
+    HostData::new(work_dir).check_disk(&disk.volumes(work_dir)).map(drop)
 }
 
 /// Assigns the disk an id, unless a concurrent caller has.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::optional;
 
-use super::{VolumeDirectories, lock};
+use super::{VolumeDirectories, check_mounted, generation_of, lock};
 use crate::storage::volume_content::is_empty;
 use crate::storage::volume_paths::{DiskPath, VolumePath};
 
@@ -33,9 +33,10 @@ impl VolumeDirectories {
         if !has_existed || directory.exists() || self.is_marked(volume, since)? {
             return Ok(());
         }
+        check_mounted(&volume.disk, &self.work_dir)?;
         Err(io::Error::other(format!(
             "the volume's directory is missing, or its disk is not mounted; put it back, run `mesolith service restore`, \
-             or start empty after `mkdir '{}'` on this host",
+             or start empty after `mkdir -p '{}'` on this host",
             directory.display()
         )))
     }
@@ -118,6 +119,12 @@ impl VolumeDirectories {
     fn sync_parents(&self, mark: &Path) -> io::Result<()> {
         let mut parents = mark.ancestors().skip(1).take_while(|it| *it != self.work_dir);
         parents.try_for_each(durable_file::sync_directory)
+    }
+
+    /// Returns whether a volume may continue on another disk: a restore has its data, or an operator has created its directory.
+    pub(super) fn may_change_disk(&self, volume: &Volume, directory: &Path) -> bool {
+        self.is_expected(volume)
+            || generation_of(directory).is_none() && is_empty(directory).is_ok_and(|it| it)
     }
 
     /// Returns whether a move or a restore has data for a volume.

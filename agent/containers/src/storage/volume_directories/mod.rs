@@ -24,7 +24,7 @@ use task_preparation::replica::is_anonymous;
 use tokio::sync::Semaphore;
 
 use self::disk::Disk;
-pub use self::disk::clear_trash;
+pub use self::disk::{check_mounted, clear_trash};
 pub use self::missing_data::{ARRIVAL_ROLES, ARRIVALS, INCOMPLETE};
 use super::root_volumes;
 use super::volume_paths::{DiskPath, VolumePath};
@@ -353,7 +353,7 @@ impl VolumeDirectories {
             .get(volume)
             .filter(|tracked_volume| [0, tracked_volume.since].contains(&since));
         match tracked_volume.map(|tracked_volume| &tracked_volume.disk) {
-            Some(Some(id)) if *id != disk.id => {
+            Some(Some(id)) if *id != disk.id && !self.may_change_disk(volume, &directory) => {
                 let why = "the volume's disk is not mounted, or a different disk is mounted there";
                 return Err(io::Error::other(why));
             }

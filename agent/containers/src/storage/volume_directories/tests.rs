@@ -294,3 +294,59 @@ fn a_directory_that_was_moved_away_is_not_replaced_by_an_empty_one() {
     fixture.agent(&[("a", 1)]).find_unguarded(&volume).expect("created");
     fixture.agent(&[("a", 1)]).find(&volume).expect_err("it is empty");
 }
+
+#[test]
+fn no_volume_is_created_under_the_mount_point_of_a_missing_disk() {
+    let fixture = Fixture::new();
+    let [device, disk] = ["device", "disk"].map(|name| fixture.0.path().join(name));
+    [&device, &disk].into_iter().try_for_each(fs::create_dir).expect("created");
+    let (none, flags) = (None::<&str>, nix::mount::MsFlags::MS_BIND);
+    let mount = || nix::mount::mount(Some(&device), &disk, none, flags, none);
+    let unmount = || nix::mount::umount2(&disk, nix::mount::MntFlags::MNT_DETACH);
+    let kind = nix::sys::statfs::statfs(&device).expect("its filesystem").filesystem_type();
+    if kind == nix::sys::statfs::TMPFS_MAGIC || mount().is_err() {
+        return agent_sys::testing::skip("requires permission to mount, and no tmpfs");
+    }
+    fixture.check(&[("a", 1)], &[]);
+    unmount().expect("unmounted");
+    let agent = fixture.agent(&[("a", 1), ("b", 2)]);
+    let [old, new] = ["a", "b"].map(Fixture::volume);
+    let results = [agent.find(&old).map(drop), agent.find(&new).map(drop)];
+    for result in results.into_iter().chain([check_mounted(&old.disk, fixture.0.path())]) {
+        let error = result.expect_err("the disk is missing").to_string();
+        assert!(error.contains("which is not mounted"), "{error}");
+    }
+    assert_eq!(fs::read_dir(&disk).expect("listed").count(), 0);
+    mount().expect("mounted");
+    agent.find(&new).expect("created");
+    fixture.check(&[("a", 1), ("b", 2)], &["a"]);
+    unmount().expect("unmounted");
+    // The operator continues without the disk.
+    remove(&fixture.0.path().join("meta/host-paths")).expect("removed");
+    fixture.agent(&[("a", 1), ("c", 3)]).find(&Fixture::volume("c")).expect("created");
+}
+
+#[test]
+fn a_volume_continues_on_a_replaced_disk_only_on_request() {
+    let fixture = Fixture::new();
+    let (work, [a, b]) = (fixture.0.path(), ["a", "b"].map(Fixture::volume));
+    fixture.check(&[("a", 1), ("b", 2)], &[]);
+    fs::rename(work.join("disk"), work.join("broken")).expect("replaced");
+    let agent = fixture.agent(&[("a", 1), ("b", 2)]);
+    let error = agent.find(&a).expect_err("it is missing").to_string();
+    assert!(error.contains("mkdir -p"), "{error}");
+    agent.find_unguarded(&b).expect_err("no restore has its data");
+
+    fs::create_dir_all(a.directory(work)).expect("created");
+    fs::write(fixture.file("a"), "unknown").expect("written");
+    agent.find(&a).expect_err("its directory has other data");
+    fs::remove_file(fixture.file("a")).expect("removed");
+    agent.find(&a).expect("it starts empty");
+
+    let roles = work.join("volumes").join(ARRIVALS).join("restore").join(ARRIVAL_ROLES);
+    fs::create_dir_all(&roles).and_then(|()| fs::write(roles.join("b"), "r")).expect("announced");
+    agent.find_unguarded(&b).expect("the restore has a directory");
+    agent.find(&b).expect_err("its data has not arrived");
+    agent.set_lacks_data(&b, false).expect("installed");
+    fixture.check(&[("a", 1), ("b", 2)], &[]);
+}
