@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -140,10 +140,9 @@ impl Host {
         }
     }
 
-    /// Fails unless `bytes` more fit on the disk without the eviction of a task.
+    /// Fails unless `bytes` more fit beside the volumes without the eviction of a task.
     pub(super) fn check_space(&self, bytes: u64) -> io::Result<()> {
-        let disk = rustix::fs::statvfs(&self.work_dir)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.reserved_bytes);
+        let free = spare_bytes(&self.path(""), &self.work_dir, self.reserved_bytes)?;
         if bytes < free {
             return Ok(());
         }
@@ -174,9 +173,41 @@ impl Host {
     }
 }
 
+/// Returns the space for copies in `volumes`. If that is a separate disk, at most a tenth of it is reserved.
+fn spare_bytes(volumes: &Path, work_dir: &Path, reserved: u64) -> io::Result<u64> {
+    let device = work_dir.metadata()?.dev();
+    let is_separate = volumes.metadata().is_ok_and(|it| it.dev() != device);
+    let disk = rustix::fs::statvfs(if is_separate { volumes } else { work_dir })?;
+    let [size, free] = [disk.f_blocks, disk.f_bavail].map(|it| it.saturating_mul(disk.f_frsize));
+    Ok(free.saturating_sub(if is_separate { reserved.min(size / 10) } else { reserved }))
+}
+
 /// Rejects an id that is not a single path component.
 pub(super) fn component(id: &str) -> io::Result<&str> {
     let is_name = agent_model::container_id::is_name(id)
         && ![RECORDS, SPARSE_FILES, HOST_PATHS].contains(&id);
     is_name.then_some(id).ok_or_else(|| io::Error::other(format!("{id:?} is not a valid name")))
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::mount::{MntFlags, MsFlags, mount, umount2};
+
+    use super::*;
+
+    #[test]
+    fn copies_are_limited_by_the_disk_that_has_the_volumes() {
+        let work_dir = tempfile::tempdir().expect("a temporary directory");
+        let volumes = work_dir.path().join("volumes");
+        let spare = |reserved| spare_bytes(&volumes, work_dir.path(), reserved).expect("measured");
+        assert_eq!(spare(u64::MAX), 0);
+        fs::create_dir(&volumes).expect("created");
+        let kind = Some("tmpfs");
+        if mount(kind, &volumes, kind, MsFlags::empty(), Some("size=10m")).is_err() {
+            return agent_sys::testing::skip("requires permission to mount");
+        }
+        let found = [0, u64::MAX].map(spare);
+        umount2(&volumes, MntFlags::MNT_DETACH).expect("unmounted");
+        assert_eq!(found, [10 << 20, 9 << 20]);
+    }
 }

@@ -1,6 +1,7 @@
 //! Derives obstacles and problems from a record. Their texts have no changing amounts, because conditions journal them.
 
 use std::fmt;
+use std::path::Path;
 
 use ipnet::Ipv4Net;
 
@@ -31,6 +32,13 @@ impl Record {
     /// Returns a route that overlaps a range.
     pub fn overlapping_route(&self, range: Ipv4Net) -> Option<&Route> {
         self.routes.iter().find(|route| route.to.contains(&range) || range.contains(&route.to))
+    }
+
+    /// Returns the data path that has the volumes of the work directory, and the copies of all volumes.
+    pub fn volumes_path(&self) -> Option<&DataPath> {
+        let work_dir = self.data_paths.first()?;
+        let volumes = Path::new(&work_dir.path).join("volumes");
+        self.data_paths.iter().find(|it| Path::new(&it.path) == volumes).or(Some(work_dir))
     }
 
     /// Describes the separate filesystems that are almost full. Eviction reports on that of the work directory.

@@ -49,3 +49,16 @@ fn a_separate_filesystem_is_short_of_space_or_of_inodes() {
             .map(|it| format!("the filesystem of /v has less than 5% of its {it} free"))
     );
 }
+
+#[test]
+fn volumes_are_in_the_work_directory_unless_they_have_a_disk() {
+    let find = |paths: &[&str]| {
+        let describe = |it: &&str| DataPath { path: (*it).to_owned(), ..DataPath::default() };
+        let record =
+            Record { data_paths: paths.iter().map(describe).collect(), ..Record::default() };
+        record.volumes_path().map(|it| it.path.clone())
+    };
+    assert_eq!(find(&[]), None);
+    assert_eq!(find(&["/work", "/work/images", "/mnt/volumes"]).as_deref(), Some("/work"));
+    assert_eq!(find(&["/work", "/work/volumes"]).as_deref(), Some("/work/volumes"));
+}

@@ -34,11 +34,11 @@ pub(super) fn statuses(master: &Master) -> BTreeMap<AgentId, BTreeMap<String, Ag
     all
 }
 
-/// Returns the space in each work directory that copies can use. By default, an agent keeps a tenth free, up to 2 GB.
+/// Returns the space beside each agent's volumes that copies can use. By default, an agent keeps a tenth free, up to 2 GB.
 pub(super) fn free_bytes(master: &Master) -> BTreeMap<AgentId, u64> {
     let records = master.feed.reports(|reports| &reports.host).into_iter();
     let spare = records.filter_map(|(agent, record)| {
-        let disk = record.data_paths.first().filter(|it| it.fault.is_none())?;
+        let disk = record.volumes_path().filter(|it| it.fault.is_none())?;
         let megabytes = disk.free_mb.saturating_sub((disk.size_mb / 10).min(2048));
         Some((agent, megabytes.saturating_mul(1 << 20)))
     });
