@@ -3,8 +3,10 @@
 import contextlib
 import http.client
 import json
+import os
 import random
 import socket
+import ssl
 import subprocess
 import time
 from collections.abc import Callable, Sequence
@@ -14,20 +16,22 @@ from typing import Any
 from disk import make_filesystem, output
 
 # Seconds. Emulation on a busy host can be very slow, and only a failing test waits this long.
-TIMEOUT = 600
+TIMEOUT = int(os.environ.get("GUEST_TIMEOUT", "600"))
 ADDRESS = "10.0.2.15"
-SSH, MASTER, AGENT, MAPPED = 22, 5050, 5051, 31000
+SSH, HTTP, MASTER, AGENT, MAPPED = 22, 80, 5050, 5051, 31000
 
 
 def wait(what: str, condition: Callable[[], Any]) -> Any:
     """Polls until the condition is true, and returns its value."""
     deadline = time.monotonic() + TIMEOUT
     while True:
+        started = time.monotonic()
         with contextlib.suppress(OSError, http.client.HTTPException):
             if value := condition():
                 return value
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(1)
+        # Polling must leave most of a slow guest's CPU to the work that it waits for.
+        time.sleep(min(1 + 4 * (time.monotonic() - started), 20))
 
 
 def free_ports(count: int) -> list[int]:
@@ -45,7 +49,8 @@ class Guest:
 
     def __init__(self, name: str, directory: Path, image: Path, payload: Path, options: Sequence[str] = ()) -> None:
         self.name, self.directory, self.image, self.payload, self.options = name, directory, image, payload, options
-        self.ports = dict(zip((SSH, MASTER, AGENT, MAPPED), free_ports(4)))
+        self.ports = dict(zip((SSH, HTTP, MASTER, AGENT, MAPPED), free_ports(5)))
+        self.tls: ssl.SSLContext | None = None
         self.ssh_config = directory / "ssh_config"
         (directory / "empty").mkdir()
         make_filesystem(directory / "data.raw", "256M", directory / "empty")
@@ -66,6 +71,7 @@ class Guest:
         kernel += " norandmaps"
         command = ["setpriv", "--pdeathsig=KILL", "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-smp", "1", "-m", "1024"]
         command += ["-nodefaults", "-display", "none", "-no-reboot", "-serial", f"file:{self.directory}/console"]
+        command += ["-qmp", f"unix:{self.directory}/monitor,server=on,wait=off"]
         command += ["-kernel", f"{self.image}/vmlinuz", "-append", kernel, "-device", "nvme,id=nvme,serial=1"]
         disks = [f"{self.directory}/root.qcow2,format=qcow2", f"{self.payload},format=raw,snapshot=on"]
         for number, disk in enumerate([*disks, f"{self.directory}/data.raw,format=raw"], 1):
@@ -108,7 +114,29 @@ class Guest:
         assert result.returncode != 255, f"cannot reach {self.name}: {result.stderr}"
         return result.returncode == 0
 
+    def log_in(self) -> None:
+        """Makes the requests to a managed master use its administrator's certificate."""
+        certificate = self.directory / "admin.pem"
+        certificate.write_text(self.run("cat /var/lib/mesolith/node/admin.pem"))
+        self.tls = ssl.create_default_context(cadata=self.run("cat /var/lib/mesolith/node/ca.pem"))
+        # The certificate need not name the forwarded address.
+        self.tls.check_hostname = False
+        self.tls.load_cert_chain(certificate)
+
+    def change_hardware(self, command: str) -> None:
+        """Sends a command to qemu's monitor."""
+        with socket.socket(socket.AF_UNIX) as monitor, monitor.makefile("rw") as stream:
+            monitor.settimeout(TIMEOUT)
+            monitor.connect(f"{self.directory}/monitor")
+            stream.readline()
+            for call in ({"execute": "qmp_capabilities"}, {"execute": "human-monitor-command", "arguments": {"command-line": command}}):
+                print(json.dumps(call), file=stream, flush=True)
+                response = next(it for it in map(json.loads, stream) if "event" not in it)
+                assert response in ({"return": {}}, {"return": ""}), (command, response)
+
     def connect(self, port: int, timeout: float | None = 60) -> http.client.HTTPConnection:
+        if port == MASTER and self.tls:
+            return http.client.HTTPSConnection("127.0.0.1", self.ports[port], timeout=timeout, context=self.tls)
         return http.client.HTTPConnection("127.0.0.1", self.ports[port], timeout=timeout)
 
     def request(self, port: int, path: str, call: dict | None = None, timeout: float = 60, **headers: str) -> str:

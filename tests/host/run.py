@@ -15,7 +15,7 @@ from pathlib import Path
 
 from disk import base_image
 from payload import build_payload
-from scenarios import ansible, isolation, managed, network, nodes, package, power, sharing, units, wireguard
+from scenarios import ansible, isolation, managed, network, nodes, package, power, shared_host, sharing, units, wireguard
 from testbed import Testbed
 
 SCENARIOS = {
@@ -34,6 +34,7 @@ SCENARIOS = {
     "power-loss": power.power_loss,
     "nodes": nodes.run,
     "managed": managed.run,
+    "shared-host": shared_host.run,
     "sharing": sharing.run,
     "wireguard": wireguard.run,
     "ansible": ansible.run,

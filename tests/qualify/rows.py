@@ -32,6 +32,7 @@ release MESOLITH_0_3 4a2ffc08
 release MESOLITH_0_4 e660da7a
 tests/live/run upgrade-managed channel-mixed private-networks-mixed node-upgrade logs-upgrade
 """
+GUESTS = {"package": "--short limits shutdown", "managed": "managed", "shared-host": "shared-host"}
 # What a live scenario needs first, with the functions of tests/qualify/tools.
 SETUP = {
     "backups-append-only": "conda_package rclone",
@@ -111,6 +112,6 @@ def rows(seed: int) -> list[Row]:
         framework("singularity"),
         Row("upgrade", {"upgrade": UPGRADE}),
         Row("early-releases", {"from-0.1": script("upgrade"), "from-0.2": script("upgrade-workloads")}),
-        Row("systemd", {"package": "tests/host/run --short limits shutdown", "managed": "tests/host/run managed"}),
+        Row("systemd", {name: f"tests/host/run {it}" for name, it in GUESTS.items()}),
         fuzzing(),
     ]

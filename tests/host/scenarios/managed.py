@@ -38,13 +38,13 @@ def report(guest: Guest, command: str) -> Any:
     return json.loads(guest.run(f"mesolith {command} --json"))
 
 
-def check_slots(guest: Guest, job: str, prefix: str, flags: str) -> None:
+def check_slots(guest: Guest, job: str, prefix: str, flags: str, client: str = "mesolith") -> None:
     """Indexes share cgroups, and one that exceeds its limit fails alone, although its shell ignores that."""
     # In a cgroup namespace, every cgroup has the path `/`.
     script = f"{prefix}stat -c cgroup=%i /sys/fs/cgroup; "
     script += f"[ $MESOLITH_JOB_INDEX != 5 ] || {prefix}dd if=/dev/zero bs=200M count=1 | {prefix}wc -c"
     # No slot opens with fewer than 34 indexes left.
-    result = guest.attempt(f"mesolith job run {job} {flags} --count=50 --parallelism=2 --cpus=0.5 --mem=32 -- '{script}'")
+    result = guest.attempt(f"{client} job run {job} {flags} --count=50 --parallelism=2 --cpus=0.5 --mem=32 -- '{script}'")
     assert result.returncode and "49 of 50 succeeded, 1 failed (index 5): Memory limit exceeded" in result.stderr, result
     groups = [it for it in guest.run(f"mesolith logs {job}").split() if it.startswith("cgroup=")]
     assert len(groups) == 50 and 1 < len(set(groups)) < 50, groups
