@@ -9,7 +9,7 @@ use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
 
 /// Waits while this node leads and is the only member.
-pub(crate) async fn wait_for_peers(run: &RaftInstance) {
+async fn wait_for_peers(run: &RaftInstance) {
     let mut server = run.raft.server_metrics();
     loop {
         let is_alone = {

@@ -103,8 +103,10 @@ pub(crate) async fn watch(
         let poll = async {
             if is_stable {
                 rest_while_alone(core, run).await;
+                runtime::sleep(core.config.idle_heartbeat()).await;
+            } else {
+                runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
             }
-            runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
         };
         tokio::select! {
             biased;

@@ -11,6 +11,7 @@ pub(crate) mod leader_contact;
 pub(crate) mod leadership;
 pub(crate) mod membership;
 pub(crate) mod network;
+pub(crate) mod pace;
 pub(crate) mod propose;
 pub(crate) mod rebuild;
 pub(crate) mod repair;

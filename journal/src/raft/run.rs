@@ -19,6 +19,7 @@ use crate::raft::election::Elections;
 use crate::raft::lag::LagMonitor;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::network::{Admission, Connection, Divergence, Network, Server};
+use crate::raft::pace::HeartbeatPace;
 use crate::raft::repair::{RETRY_TIMEOUT, Repairer};
 use crate::raft::replica::Replica;
 use crate::storage::history::range_in_name;
@@ -206,6 +207,7 @@ impl JournalContext {
             split: Divergence::default(),
             leader_contact: self.leader_contact.clone(),
             elections: Elections::new(&self.config),
+            pace: HeartbeatPace::default(),
             auto_prune: self.network.auto_prune.clone(),
             recovery_term: self.network.recovery_term.clone(),
         };

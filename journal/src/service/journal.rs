@@ -245,9 +245,12 @@ impl Journal {
     /// # Errors
     /// As [`read_index`](Self::read_index).
     pub async fn read_barrier(&self) -> Result<(), ChangeError> {
-        let raft = self.run()?.raft;
+        let (raft, pace) = self.run().map(|run| (run.raft, run.server.pace))?;
         let began = runtime::now();
-        if !holds_read_lease(&self.core, &raft) {
+        if holds_read_lease(&self.core, &raft) {
+            // Renews the lease for the next read.
+            pace.demand();
+        } else {
             membership::read_index(&raft).await?;
         }
         while !is_acknowledged(&self.core, &raft, began) {
@@ -468,7 +471,7 @@ impl Journal {
         }
     }
 
-    pub(super) fn run(&self) -> Result<RaftInstance, ChangeError> {
+    pub(crate) fn run(&self) -> Result<RaftInstance, ChangeError> {
         let stopped = || match &*self.leadership.borrow() {
             Leadership::Stopped(reason) => ChangeError::Stopped(reason.clone()),
             _ => ChangeError::Stopped("restart in progress".into()),

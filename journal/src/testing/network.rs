@@ -20,6 +20,7 @@ struct Links {
     /// The directories of nodes whose journal is not open.
     closed: BTreeMap<u64, PathBuf>,
     cut: BTreeSet<u64>,
+    append_streams: u64,
 }
 
 impl MemoryNetwork {
@@ -57,6 +58,11 @@ impl MemoryNetwork {
     /// Heals all partitions.
     pub fn heal(&self) {
         self.lock().cut.clear();
+    }
+
+    /// Returns how many streams of appends were opened. Each heartbeat opens one.
+    pub fn append_streams(&self) -> u64 {
+        self.lock().append_streams
     }
 
     fn reach(&self, from: u64, to: u64) -> Result<Journal, TransportError> {
@@ -115,6 +121,7 @@ impl Peer for MemoryPeer {
 
     fn append(&self, requests: Frames) -> BoxFuture<'_, Result<Frames, TransportError>> {
         Box::pin(async move {
+            self.network.lock().append_streams += 1;
             let responses = self.reach()?.handle_append(self.carry(requests));
             Ok(self.carry(responses))
         })

@@ -1,6 +1,6 @@
 //! Fast failover, the safety of reads across it, and readiness. `tests/live` covers real latency.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 
@@ -21,6 +21,61 @@ async fn a_leader_that_exits_is_replaced_before_the_election_timeout() {
     }
     quorum.commit([2]).await;
     quorum.agree(0..3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_exits_is_replaced_before_a_heartbeat_is_missed() {
+    let mut quorum = Quorum::form(3, |config| {
+        long_timeout(config);
+        config.heartbeat_ms = 100_000;
+    })
+    .await;
+    quorum.commit([0]).await;
+    let leader = watched_leader(&quorum).await;
+    quorum.stop(leader).await;
+    quorum.commit([1]).await;
+    quorum.agree(0..2).await;
+}
+
+/// Waits until both other members of three watch the leader, and returns its node ID.
+async fn watched_leader(quorum: &Quorum) -> u64 {
+    let (leader, _) = quorum.leader().await;
+    let pace = quorum.nodes[&leader].journal.run().expect("it runs").server.pace;
+    let followers = || (1..=3).filter(|node| *node != leader);
+    eventually("the watches", || pace.is_watched_by(followers()).then_some(())).await;
+    leader
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_are_rare_only_while_all_members_watch_and_no_read_needs_the_lease() {
+    // At the idle interval, this many heartbeats would outlast the deadline of `eventually`.
+    const MANY: u64 = 200;
+    let mut quorum = Quorum::form(3, |config| {
+        long_timeout(config);
+        config.heartbeat_ms = 2;
+    })
+    .await;
+    quorum.commit([0]).await;
+    let leader = watched_leader(&quorum).await;
+    let (network, journal) = (quorum.network.clone(), quorum.nodes[&leader].journal.clone());
+    let sent = |since: u64, count: u64| (network.append_streams() >= since + count).then_some(());
+
+    // A slow machine only lengthens this time.
+    let (began, before) = (Instant::now(), network.append_streams());
+    eventually("six rounds", || sent(before, 12)).await;
+    assert!(began.elapsed() >= Duration::from_millis(500));
+
+    // Reads that find the lease expired would cause a round only every 180 ms.
+    let before = network.append_streams();
+    eventually("heartbeats for reads", || {
+        let _ = journal.read_barrier().now_or_never();
+        sent(before, 4 * MANY)
+    })
+    .await;
+
+    quorum.stop(leader % 3 + 1).await;
+    let before = network.append_streams();
+    eventually("heartbeats without a watch", || sent(before, 2 * MANY)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,7 +14,8 @@ pub struct Config {
     pub dir: PathBuf,
     /// This member's node ID, from 1.
     pub node: u64,
-    /// Interval between the leader's heartbeats.
+    /// Interval between the leader's heartbeats while it serves reads, or a member does not watch it. Otherwise the interval
+    /// is a fifth of the election timeout, up to 500 ms, if that is longer.
     pub heartbeat_ms: u64,
     /// A follower starts an election once its leader has been silent for a random time in this range. A leader whose
     /// process has exited is replaced sooner.
@@ -68,6 +69,18 @@ impl Config {
             subjects: Subjects::NONE,
             archive_dir: None,
         }
+    }
+
+    /// Returns the interval between the heartbeats of a leader that serves no reads, and that all members watch.
+    pub(crate) fn idle_heartbeat(&self) -> Duration {
+        Duration::from_millis(
+            (self.election_ms.0 / 5).min(IDLE_HEARTBEAT_MS_MAX).max(self.heartbeat_ms),
+        )
+    }
+
+    /// Returns the interval between a member's checks while its leader is in doubt.
+    pub(crate) fn poll_interval(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_ms.clamp(40, 150))
     }
 
     /// Returns how long a leader keeps serving without an acknowledgement from a majority.
@@ -127,6 +140,8 @@ impl Config {
 }
 
 const ELECTION_MS_MAX: u64 = 86_400_000;
+/// Followers redirect clients only to a leader that has sent a message within two seconds.
+const IDLE_HEARTBEAT_MS_MAX: u64 = 500;
 /// The maximum number of entries in one append.
 const MAX_ENTRIES_PER_FRAME: u64 = 1024;
 /// A snapshot transfer that takes longer than this is restarted.

@@ -68,7 +68,7 @@ pub struct JournalFlags {
           env = "MESOLITH_JOURNAL_SNAPSHOT_ENTRIES",
           default_value_t = 100_000, value_parser = at_least_one())]
     pub journal_snapshot_entries: u64,
-    /// Interval between the Raft leader's heartbeats. At most half the election timeout.
+    /// Interval between the heartbeats of a Raft leader that is not idle. At most half the election timeout.
     #[arg(long, help_heading = "Quorum", alias = "raft_heartbeat_interval",
           env = "MESOLITH_RAFT_HEARTBEAT_INTERVAL",
           value_name = "DURATION", default_value = "40ms", value_parser = duration_text::parse)]

@@ -1,4 +1,4 @@
-//! The background task that sends heartbeats, probes a silent leader and starts elections.
+//! The background task that sends heartbeats, monitors the leader and starts elections.
 
 use std::time::Duration;
 
@@ -6,19 +6,14 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Instant as _, ServerState};
 
+use super::monitor::monitor_leaders;
 use super::timer::Latency;
-use super::{current_vote, probe, release_leader};
-use crate::raft::idle::{rest_while_alone, wait_for_peers};
-use crate::raft::network::{Connection, PeerRequest, PeerResponse};
+use super::{current_vote, release_leader};
+use crate::raft::idle::rest_while_alone;
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
 use crate::types::lease::VOTE_GUARD;
 use crate::types::raft::{TypeConfig, Vote};
-
-/// Returns the maximum interval between two checks of the election timer.
-fn poll_interval(core: &JournalContext) -> Duration {
-    Duration::from_millis(core.config.heartbeat_ms.clamp(40, 150))
-}
 
 /// Runs until openraft stops; the supervisor reports why it did.
 pub(crate) async fn drive(core: &JournalContext, run: &RaftInstance) {
@@ -26,7 +21,7 @@ pub(crate) async fn drive(core: &JournalContext, run: &RaftInstance) {
         biased;
         _ = send_heartbeats(core, run) => {}
         _ = campaign(core, run) => {}
-        () = probe_leader(core, run) => {}
+        () = monitor_leaders(&core.config, &core.network, &run.raft, &run.server.elections) => {}
     }
 }
 
@@ -34,14 +29,36 @@ async fn send_heartbeats(
     core: &JournalContext,
     run: &RaftInstance,
 ) -> Result<(), Fatal<TypeConfig>> {
+    let (pace, mut server) = (&run.server.pace, run.raft.server_metrics());
     loop {
-        if run.raft.is_leader() {
-            review_followers(core, run);
-            run.raft.trigger().heartbeat().await?;
+        if server.borrow_watched().state != ServerState::Leader {
+            server.changed().await.map_err(|_| Fatal::<TypeConfig>::Stopped)?;
+            continue;
         }
-        runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
+        review_followers(core, run);
+        run.raft.trigger().heartbeat().await?;
+        let earliest = runtime::now() + Duration::from_millis(core.config.heartbeat_ms);
         rest_while_alone(core, run).await;
+        if is_watched(core, run) {
+            tokio::select! {
+                biased;
+                () = pace.demanded() => {}
+                _ = server.changed() => {}
+                () = runtime::sleep(core.config.idle_heartbeat()) => {}
+            }
+        }
+        let remaining = earliest.saturating_duration_since(runtime::now());
+        if !remaining.is_zero() {
+            runtime::sleep(remaining).await;
+        }
     }
+}
+
+/// Returns whether all other members watch this leader.
+fn is_watched(core: &JournalContext, run: &RaftInstance) -> bool {
+    let membership = run.raft.server_metrics().borrow_watched().membership_config.clone();
+    let members = membership.nodes().map(|(node, _)| *node);
+    run.server.pace.is_watched_by(members.filter(|node| *node != core.config.node))
 }
 
 fn review_followers(core: &JournalContext, run: &RaftInstance) {
@@ -59,11 +76,16 @@ fn review_followers(core: &JournalContext, run: &RaftInstance) {
 
 async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
     let mut vote = current_vote(&run.raft).await?;
+    let mut server = run.raft.server_metrics();
     loop {
-        rest_while_alone(core, run).await;
-        let wait = check_timer(core, run, &mut vote).await?.min(poll_interval(core));
+        let wait = check_timer(core, run, &mut vote).await?;
         let before = runtime::now();
-        runtime::sleep(wait).await;
+        tokio::select! {
+            biased;
+            () = run.server.elections.leader_lost.notified() => {}
+            changed = server.changed() => changed.map_err(|_| Fatal::<TypeConfig>::Stopped)?,
+            () = runtime::sleep(wait) => {}
+        }
         if runtime::elapsed(before) > wait + VOTE_GUARD {
             // This process was paused: heartbeats may be waiting in its sockets.
             runtime::sleep(VOTE_GUARD).await;
@@ -85,7 +107,7 @@ async fn check_timer(
         (*state.vote_ref(), state.server_state, voters, may_campaign)
     });
     let (vote, state, voters, may_campaign) = read.await?;
-    let mut timer = run.server.elections.0.lock().await;
+    let mut timer = run.server.elections.timer.lock().await;
     let now = runtime::now();
     timer.latency = Latency {
         disk: run.replica.store.commit_latency(),
@@ -103,15 +125,16 @@ async fn check_timer(
     }
     let last = run.replica.store.last().map(|mark| mark.log_id());
     let may_vote = core.network.rebuild.may_vote(vote.leader_id.term.saturating_add(1), last);
+    let interval = timer.rest(now).unwrap_or_else(|| core.config.poll_interval());
     if state == ServerState::Leader || !may_campaign || !may_vote {
-        return Ok(poll_interval(core));
+        return Ok(interval);
     }
     let leader = timer.leader.map(|vote| vote.leader_id.voted_for);
     let rank = voters.iter().filter(|id| **id < node && Some(**id) != leader).count();
     let is_alone = voters == [node] && leader.is_none();
     let due = if is_alone { timer.round_end().unwrap_or(now) } else { timer.due(rank as u32) };
     if now < due || current_vote(&run.raft).await? != vote {
-        return Ok(due - now);
+        return Ok(interval.min(due - now));
     }
     if let Some(reason) = timer.campaign(now) {
         let silence = now - timer.contact;
@@ -125,34 +148,5 @@ async fn check_timer(
     }
     release_leader(&run.raft, vote).await?;
     run.raft.trigger().elect(true).await?;
-    Ok(poll_interval(core))
-}
-
-/// Asks a leader that has missed two heartbeats whether it still leads.
-async fn probe_leader(core: &JournalContext, run: &RaftInstance) {
-    let overdue = Duration::from_millis(core.config.heartbeat_ms) * 5 / 2;
-    let limit = Duration::from_millis(core.config.election_ms.0);
-    let timer = &run.server.elections.0;
-    let mut peer: Option<(Vote, Connection)> = None;
-    loop {
-        wait_for_peers(run).await;
-        runtime::sleep(poll_interval(core)).await;
-        let (leader, contact) = {
-            let timer = timer.lock().await;
-            (timer.leader.filter(|_| !timer.leader_gone), timer.contact)
-        };
-        let Some(leader) = leader.filter(|_| runtime::elapsed(contact) > overdue) else { continue };
-        if peer.as_ref().is_none_or(|(vote, _)| *vote != leader) {
-            peer = core.connect(run, leader.leader_id.voted_for).map(|it| (leader, it));
-        }
-        let Some((_, connection)) = &peer else { continue };
-        let request = PeerRequest::PreVote(probe());
-        let is_gone = match runtime::timeout(limit, connection.exchange(&request)).await {
-            Ok(Ok(PeerResponse::Vote(response))) => response.vote != leader,
-            Ok(_) => true,
-            Err(_) => false,
-        };
-        let mut timer = timer.lock().await;
-        timer.leader_gone |= is_gone && timer.contact == contact;
-    }
+    Ok(core.config.poll_interval())
 }

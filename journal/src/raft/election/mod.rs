@@ -1,9 +1,10 @@
 //! Failure detection and elections. openraft counts the votes; this module decides when to ask for and grant them.
 //!
-//! A follower that misses heartbeats probes its leader. If the probe fails outright, an election starts as soon as the
-//! leader's read lease has expired. A leader that is only slow or paused gets the full election timeout.
+//! A follower probes its leader when its watch ends or it misses heartbeats. If the probe fails outright, an election starts
+//! as soon as the leader's read lease has expired. A leader that is only slow or paused gets the full election timeout.
 
 mod driver;
+mod monitor;
 mod timer;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use openraft::RaftState;
 use openraft::errors::Fatal;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 
 pub(crate) use driver::drive;
 use timer::ElectionTimer;
@@ -28,7 +29,11 @@ use crate::types::transport::TransportError;
 /// The lock is held from the check of the timer until openraft has the vote request or campaign. Appends take it first,
 /// so none can be acknowledged, and extend the leader's read lease, between the two.
 #[derive(Clone)]
-pub(crate) struct Elections(Arc<Mutex<ElectionTimer>>);
+pub(crate) struct Elections {
+    timer: Arc<Mutex<ElectionTimer>>,
+    /// Signals that a probe has shortened the timer.
+    leader_lost: Arc<Notify>,
+}
 
 type VoteResult = Result<VoteResponse<TypeConfig>, TransportError>;
 
@@ -36,23 +41,24 @@ impl Elections {
     pub(crate) fn new(config: &Config) -> Self {
         let (min, max) = config.election_ms;
         let timeout = (Duration::from_millis(min), Duration::from_millis(max));
-        Self(Arc::new(Mutex::new(ElectionTimer::new(timeout, runtime::jitter(), runtime::now()))))
+        let timer = ElectionTimer::new(timeout, runtime::jitter(), runtime::now());
+        Self { timer: Arc::new(Mutex::new(timer)), leader_lost: Arc::default() }
     }
 
     /// Records a leader's message. Must complete before openraft receives the message.
     pub(crate) async fn leader_contact(&self, vote: Vote) {
-        self.0.lock().await.leader_contact(vote, runtime::now());
+        self.timer.lock().await.leader_contact(vote, runtime::now());
     }
 
     /// Returns whether a leader is known and presumed alive.
     pub(crate) async fn has_leader(&self) -> bool {
-        let timer = self.0.lock().await;
+        let timer = self.timer.lock().await;
         timer.leader.is_some() && timer.supports_leader(runtime::now())
     }
 
     /// Handles a peer's vote request.
     pub(crate) async fn vote(&self, raft: &Raft, request: VoteRequest<TypeConfig>) -> VoteResult {
-        let timer = self.0.lock().await;
+        let timer = self.timer.lock().await;
         if !request.leadership_transfer {
             admit(&timer, raft).await?;
         }
@@ -68,7 +74,7 @@ impl Elections {
         if request.vote == probe().vote {
             return raft.pre_vote(request).await.map_err(rejection);
         }
-        let mut timer = self.0.lock().await;
+        let mut timer = self.timer.lock().await;
         admit(&timer, raft).await?;
         let (candidate, its_log) = (request.vote.leader_id.voted_for, request.last_log_id);
         let mut response = raft.pre_vote(request).await.map_err(rejection)?;

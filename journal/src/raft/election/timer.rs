@@ -33,6 +33,8 @@ pub(super) struct ElectionTimer {
     pub(super) leader: Option<Vote>,
     /// Whether a probe found since then that the leader has exited or stepped down.
     pub(super) leader_gone: bool,
+    /// When a probe first found that.
+    lost_at: Option<Instant>,
     /// Start of the election in progress.
     round: Option<Instant>,
     /// Elections since the last contact.
@@ -51,6 +53,7 @@ impl ElectionTimer {
             contact: now,
             leader: None,
             leader_gone: false,
+            lost_at: None,
             round: None,
             rounds: 0,
             campaign: None,
@@ -64,6 +67,20 @@ impl ElectionTimer {
             let reset = Self::new(self.timeout, self.jitter, now);
             *self = Self { leader: Some(vote), latency: self.latency, ..reset };
         }
+    }
+
+    /// Records that a probe found the leader to have exited or stepped down.
+    pub(super) fn leader_lost(&mut self, now: Instant) {
+        self.leader_gone = true;
+        self.lost_at.get_or_insert(now);
+    }
+
+    /// Returns for how long the timer needs no check, if a leader is presumed alive. A leader renews its support for
+    /// itself at each check, so this is at most half the timeout.
+    pub(super) fn rest(&self, now: Instant) -> Option<Duration> {
+        let remaining = (self.contact + self.silence_allowed(0.0)).saturating_duration_since(now);
+        (self.leader.is_some() && !self.leader_gone && !remaining.is_zero())
+            .then(|| remaining.min(self.timeout.0 / 2))
     }
 
     /// Records that this member has voted in a new term, for itself or for a peer.
@@ -94,7 +111,9 @@ impl ElectionTimer {
 
     /// Returns when the candidate at position `rank` should send its next pre-vote.
     pub(super) fn due(&self, rank: u32) -> Instant {
-        let silence = self.contact + self.silence_allowed(self.jitter) + STAGGER * rank;
+        let silence = self.contact + self.silence_allowed(self.jitter);
+        // All followers lose an idle leader at once, possibly after its lease. The first candidate waits for their probes.
+        let silence = self.lost_at.map_or(silence, |at| silence.max(at + STAGGER)) + STAGGER * rank;
         let retry =
             self.campaign.map(|(first, last)| last + (last - first).clamp(RETRY.0, RETRY.1));
         [self.round_end(), retry].into_iter().flatten().fold(silence, Instant::max)
@@ -158,13 +177,30 @@ mod tests {
     #[test]
     fn a_dead_leader_is_replaced_right_after_its_read_lease() {
         let (mut timer, start) = following();
-        timer.leader_gone = true;
+        timer.leader_lost(start + ms(10));
         assert!(timer.supports_leader(start + READ_LEASE));
         assert_eq!([timer.due(0), timer.due(1)], [start + ms(200), start + ms(215)]);
         timer.leader_contact(Vote::new_committed(2, 2), start + ms(50));
         assert!(timer.leader_gone, "a deposed leader's message changes nothing");
         timer.leader_contact(Vote::new_committed(3, 1), start + ms(50));
         assert_eq!(timer.due(0), start + ms(1800));
+    }
+
+    #[test]
+    fn candidates_are_staggered_when_an_idle_leader_dies_after_its_lease() {
+        let (mut timer, start) = following();
+        timer.leader_lost(start + ms(280));
+        timer.leader_lost(start + ms(290));
+        assert_eq!([timer.due(0), timer.due(1)], [start + ms(295), start + ms(310)]);
+    }
+
+    #[test]
+    fn the_timer_rests_only_while_it_supports_a_leader() {
+        let (mut timer, start) = following();
+        let rests = [0, 1400, 1500].map(|after| timer.rest(start + ms(after)));
+        assert_eq!(rests, [Some(ms(750)), Some(ms(100)), None]);
+        timer.leader_lost(start);
+        assert_eq!(timer.rest(start), None);
     }
 
     #[test]

@@ -55,6 +55,11 @@ pub(crate) enum PeerRequest {
     Ready,
     /// Requests the clock and membership of the master at the recipient's address, whichever node that is.
     Check,
+    /// Waits until the recipient no longer leads with this vote. Releases up to 0.4.0 reject it as malformed.
+    Watch {
+        follower: u64,
+        leader: Vote,
+    },
 }
 
 /// Responses to [`PeerRequest`].
@@ -76,6 +81,8 @@ pub(crate) enum PeerResponse {
     },
     /// The request was rejected, for the given reason.
     Refused(String),
+    /// Whether the recipient of a watch still leads.
+    Leads(bool),
 }
 
 /// One response in a stream of appends. Releases up to 0.4.0 encode it as a `Result`.

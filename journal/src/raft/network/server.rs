@@ -21,6 +21,7 @@ use crate::raft::closed_entries::answer;
 use crate::raft::election::{Elections, probe};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::membership;
+use crate::raft::pace::HeartbeatPace;
 use crate::raft::rebuild::{Receipt, Rejection, StreamStart};
 use crate::raft::replica::Replica;
 use crate::runtime;
@@ -42,6 +43,7 @@ pub(crate) struct Server {
     pub(crate) split: Divergence,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) elections: Elections,
+    pub(crate) pace: HeartbeatPace,
     pub(crate) auto_prune: Arc<AtomicBool>,
     pub(crate) recovery_term: Arc<AtomicU64>,
 }
@@ -104,6 +106,9 @@ impl Server {
             }
             PeerRequest::Ready => Ok(PeerResponse::Ready(self.can_commit().await)),
             PeerRequest::Check => Err(rejection(&"unexpected encoding of a check")),
+            PeerRequest::Watch { follower, leader } => {
+                Ok(PeerResponse::Leads(self.pace.hold_watch(&self.raft, follower, leader).await))
+            }
             PeerRequest::Entries { start, end } => self.entries(start, end).await,
         }
     }
