@@ -207,6 +207,9 @@ def main() -> None:
                 ratios = sorted(it[0][index] / it[1][index] for it in rounds)
                 ratio = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})"
                 print(f"{protocol}: {measure}: {own:,.1f}; HAProxy {peer:,.1f}; ratio {ratio}", flush=True)
+            # Below 100%, the client and nginx limit the rate, and only the CPU time compares the proxies.
+            own, peer = (statistics.median(it[side][0] * it[side][2] / 1e6 for it in rounds) for side in (0, 1))
+            print(f"{protocol}: share of its core: {own:.0%}; HAProxy {peer:.0%}", flush=True)
         for uses_tls in () if arguments.no_memory else (False, True):
             sizes = []
             for name in "Mesolith", "HAProxy":

@@ -148,7 +148,8 @@ fn route(
     let route = &target.rule.route;
     let origin = Origin::direct(client.ip(), &client.address, client.is_tls);
     let origin = origin.through(&settings.trusted_proxies, &parts.headers);
-    line.begin(&table.requests, &target.rule.service, (&origin.client, &name), &parts);
+    let began = Instant::now();
+    line.begin(&table.requests, &target.rule.service, (&origin.client, &name), &parts, began);
     *hsts = target.rule.hsts.clone().filter(|_| origin.is_https);
     let guards = access::guards(siblings, route, path);
     access::check_address(&guards, &origin)?;
@@ -167,7 +168,7 @@ fn route(
         return reply.map(Step::from);
     }
     let uri = target_for_instance(rest, &host, route).ok_or(INVALID)?;
-    let exchange = prepare(client, target, &mut parts, body, (host, origin));
+    let exchange = prepare(client, target, &mut parts, body, (host, origin), began);
     if is_streamed && !route.is_h2c {
         parts.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
@@ -184,8 +185,9 @@ fn prepare(
     parts: &mut Parts,
     body: Inbound,
     (host, origin): (HeaderValue, Origin),
+    began: Instant,
 ) -> Exchange {
-    let (route, began) = (&target.rule.route, Instant::now());
+    let route = &target.rule.route;
     let affinity = Affinity::of(route, &origin, &parts.headers);
     let login = client.login.borrow_mut().take_if(|it| it.is_for(&origin.client, target));
     let (first, private) = login.and_then(|it| it.resume()).unzip();

@@ -12,7 +12,7 @@ use bytes::Buf;
 use h2::server::{Builder, SendResponse};
 use h2::{Reason, RecvStream, SendStream};
 use http::header::{DATE, USER_AGENT};
-use http::{HeaderValue, Request, Response};
+use http::{HeaderValue, Method, Request, Response};
 use hyper::body::Body;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
@@ -35,8 +35,12 @@ const INITIAL_WINDOW_BYTES: u32 = 64 << 10;
 const FAST_UPLOADERS: [&str; 3] = ["Mozilla/", "grpc-", "Go-http-client/"];
 
 fn is_fast_upload(request: &Request<RecvStream>) -> bool {
-    let agent = request.headers().get(USER_AGENT).map_or(&[][..], HeaderValue::as_bytes);
-    FAST_UPLOADERS.iter().any(|name| agent.starts_with(name.as_bytes()))
+    let is_fast = |agent: &HeaderValue| {
+        FAST_UPLOADERS.iter().any(|name| agent.as_bytes().starts_with(name.as_bytes()))
+    };
+    // The method spares most requests the lookup, and the lock of the stream.
+    request.method() != Method::GET
+        && request.headers().get(USER_AGENT).is_some_and(is_fast)
         && !request.body().is_end_stream()
 }
 

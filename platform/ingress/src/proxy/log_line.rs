@@ -58,8 +58,9 @@ impl LogLine {
         service: &Rc<str>,
         (client, host): (&HeaderValue, &str),
         parts: &Parts,
+        began: Instant,
     ) {
-        self.begun = Some((log.clone(), service.clone(), Instant::now()));
+        self.begun = Some((log.clone(), service.clone(), began));
         self.text.reserve(USUAL_BYTES);
         let client = client.to_str().unwrap_or("-");
         for field in [client, " ", parts.method.as_str(), " ", host, parts.uri.path()] {
