@@ -62,6 +62,12 @@ impl ResponseEncoder<'_> {
         self.response(Type::GetTasks, (13, "get_tasks"), self.tasks())
     }
 
+    /// Encodes some of the tasks. It bypasses the cache, whose list they would replace.
+    pub(crate) fn get_selected_tasks(&self, filter: &response::TaskFilter) -> Document {
+        let selected = self.encoding.encode(&response::tasks(self.state, filter));
+        self.response(Type::GetTasks, (13, "get_tasks"), selected.into())
+    }
+
     /// Encodes the first event of an operator's stream.
     pub(crate) fn subscribed(&self, heartbeat_seconds: f64) -> Document {
         let body = event::Subscribed {

@@ -26,27 +26,41 @@ use crate::wire::convert::{
 /// Builds the `GET_STATE` response for a current or historical state.
 pub fn state(state: &State) -> GetState {
     GetState {
-        get_tasks: Some(tasks(state)),
+        get_tasks: Some(tasks(state, &TaskFilter::default())),
         get_executors: Some(executors(state)),
         get_frameworks: Some(frameworks(state)),
         get_agents: Some(agents(state)),
     }
 }
 
+/// The query parameters of `GET_TASKS`, which Mesos does not have. The default selects all tasks.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct TaskFilter {
+    pub(crate) id_prefix: String,
+    pub(crate) agent_id: Option<String>,
+}
+
 /// Builds `GET_TASKS`. There are never pending or orphan tasks.
-pub(crate) fn tasks(state: &State) -> GetTasks {
+pub(crate) fn tasks(state: &State, filter: &TaskFilter) -> GetTasks {
+    let is_selected = |task: &&Arc<Task>| {
+        task.key.task.starts_with(filter.id_prefix.as_str())
+            && filter.agent_id.as_ref().is_none_or(|id| *id == state.agent_text(task.agent))
+    };
     let mut response = GetTasks::default();
     for framework in state.frameworks.values() {
         let write = |it: &Arc<Task>| redacted(task::write(state, framework, it));
         let (active, unreachable) = partition_tasks(state, framework);
-        response.tasks.extend(active.into_iter().map(write));
-        response.unreachable_tasks.extend(unreachable.into_iter().map(write));
-        response.completed_tasks.extend(framework.completed.iter().map(write));
+        response.tasks.extend(active.into_iter().filter(is_selected).map(write));
+        response.unreachable_tasks.extend(unreachable.into_iter().filter(is_selected).map(write));
+        response.completed_tasks.extend(framework.completed.iter().filter(is_selected).map(write));
     }
     for completed in &state.completed_frameworks {
         let framework = &completed.framework;
-        let ended =
-            framework.completed.iter().map(|it| redacted(task::write(state, framework, it)));
+        let ended = framework
+            .completed
+            .iter()
+            .filter(is_selected)
+            .map(|it| redacted(task::write(state, framework, it)));
         response.completed_tasks.extend(ended);
     }
     response

@@ -67,7 +67,7 @@ fn ids(tasks: &[protocol::v1::Task]) -> Vec<&str> {
 #[expect(deprecated, reason = "fields that stay empty")]
 fn tasks_are_listed_by_lifecycle_phase() {
     let (world, _) = world();
-    let listing = response::tasks(&world.state);
+    let listing = response::tasks(&world.state, &response::TaskFilter::default());
     assert_eq!(ids(&listing.tasks), ["ends", "runs"]);
     assert_eq!(listing.tasks[0].state(), protocol::v1::TaskState::TaskFinished);
     assert_eq!(ids(&listing.unreachable_tasks), ["away"]);
@@ -143,6 +143,35 @@ fn events_show_a_framework_without_its_offers() {
         assert!(shown.offers.is_empty() && shown.inverse_offers.is_empty());
         assert!(shown.offered_resources.is_empty() && shown.offer_constraints.is_none());
     }
+}
+
+#[test]
+fn tasks_are_selected_by_the_start_of_their_id_and_by_agent() {
+    let (world, _) = world();
+    let listed = |id_prefix: &str, agent_id: Option<&str>| {
+        let filter = response::TaskFilter {
+            id_prefix: id_prefix.into(),
+            agent_id: agent_id.map(Into::into),
+        };
+        let listing = response::tasks(&world.state, &filter);
+        [listing.tasks, listing.unreachable_tasks, listing.completed_tasks].concat()
+    };
+    let all = listed("", None);
+    for (prefix, count) in [("o", 2), ("runs", 1), ("aw", 1), ("x", 0)] {
+        let selected = listed(prefix, None);
+        assert_eq!(selected.len(), count, "{prefix}");
+        assert!(
+            selected
+                .iter()
+                .all(|task| task.task_id.value.starts_with(prefix) && all.contains(task))
+        );
+    }
+    for task in &all {
+        let expected: Vec<_> =
+            all.iter().filter(|other| other.agent_id == task.agent_id).cloned().collect();
+        assert_eq!(listed("", Some(task.agent_id.value.as_str())), expected);
+    }
+    assert_eq!(listed("", Some("unknown")).len(), 0);
 }
 
 fn check_page(world: &World, change: impl FnOnce(&mut classic::Page), expected: &[&str]) {

@@ -111,6 +111,11 @@ fn parameters(route: &Route) -> Vec<Value> {
                 ("string", "`compose` if the definitions were translated from a Compose file.")
             }
             "number" | "release" if place == "query" => ("integer", "The number of a release."),
+            "prefix" => ("string", "Lists only those whose id or name starts with this text."),
+            "brief" => (
+                "boolean",
+                "Lists only the latest failure among an array's attempts, and no slots or `spec` of a run.",
+            ),
             "noRecreate" => ("boolean", "Only scales and starts the services that exist."),
             "destroyVolumes" => ("boolean", "Destroys the volumes of deleted services."),
             "id" | "secret" | "role" | "image" => ("string", "It may contain slashes."),

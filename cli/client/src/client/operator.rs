@@ -15,7 +15,7 @@ use super::held::HeldError;
 use super::http::{self as wire, HttpError, HttpResponse};
 use super::leader::{Leader, LeaderError, OUTCOME, new_key};
 
-const PATH: &str = "/api/v1";
+pub(super) const PATH: &str = "/api/v1";
 const HEADERS: [(&str, &str); 2] =
     [("content-type", "application/json"), ("accept", "application/json")];
 

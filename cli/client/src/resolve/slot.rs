@@ -90,7 +90,11 @@ pub(super) async fn find(
     if known.is_some_and(|(task, _)| state != TaskState::TaskFinished || task.state() == state) {
         return Ok(None);
     }
-    let framework = leader.call(routes::RUN.at(&run)).await?.framework_id.unwrap_or_default();
+    let framework = leader
+        .call(routes::RUN.at(&run).query("brief", &true))
+        .await?
+        .framework_id
+        .unwrap_or_default();
     let ended_at = attempt.ended_at.as_deref().and_then(|text| humantime::parse_rfc3339(text).ok());
     let since_epoch = ended_at.and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
     let exited = attempt.exit_code.map(|code| format!("Command exited with status {code}"));

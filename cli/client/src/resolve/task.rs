@@ -21,7 +21,15 @@ pub(crate) async fn find(
     name: &str,
     mut framework: Option<String>,
 ) -> anyhow::Result<(Task, bool)> {
-    let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+    let mut tasks = leader.tasks_starting_with(&[name]).await?;
+    let is_meant = |task: &Task| {
+        task.task_id.value == name
+            && framework.as_ref().is_none_or(|id| *id == task.framework_id.value)
+    };
+    // Any other name than a complete id is compared with all tasks.
+    if !tasks.tasks.iter().chain(&tasks.completed_tasks).any(is_meant) {
+        tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+    }
     let mut all = tasks.tasks.iter().chain(&tasks.completed_tasks);
     if let Some(name) = &mut framework
         && !all.any(|task| task.framework_id.value == *name)

@@ -65,11 +65,28 @@ impl ServiceId {
 
 /// Reads a job's details, if it exists.
 pub(crate) async fn job_if_any(leader: &Leader, name: &str) -> anyhow::Result<Option<Job>> {
+    read_job(leader, name, false).await
+}
+
+/// Like [`job_if_any`], without the attempts of arrays.
+pub(crate) async fn brief_job_if_any(leader: &Leader, name: &str) -> anyhow::Result<Option<Job>> {
+    read_job(leader, name, true).await
+}
+
+/// Like [`job`], without the attempts of arrays.
+pub(crate) async fn brief_job(leader: &Leader, name: &str) -> anyhow::Result<Job> {
+    match brief_job_if_any(leader, name).await? {
+        Some(found) => Ok(found),
+        None => job(leader, name).await,
+    }
+}
+
+async fn read_job(leader: &Leader, name: &str, is_brief: bool) -> anyhow::Result<Option<Job>> {
     // Other names would select another route.
     if name.is_empty() || name.contains('/') {
         return Ok(None);
     }
-    match leader.call(routes::JOB.at(name)).await {
+    match leader.call(routes::JOB.at(name).query("brief", &is_brief)).await {
         Err(error) if ServiceError::is_not_found(&error) => Ok(None),
         found => found.map(Some),
     }

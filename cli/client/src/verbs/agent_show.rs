@@ -122,7 +122,7 @@ pub(super) async fn active_tasks(leader: &Leader, agent_id: &str) -> anyhow::Res
 
 /// Returns the tasks on an agent, including terminal ones whose update is not acknowledged.
 pub(super) async fn tasks_on(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<Task>> {
-    let all = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+    let all = leader.tasks_of_agent(agent_id).await?;
     let all = all.tasks.into_iter().chain(all.unreachable_tasks);
     Ok(all.filter(|it| it.agent_id.value == agent_id).collect())
 }

@@ -14,12 +14,14 @@ use super::{resume, stream};
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body, buffered, status};
 use crate::frontends::http::change::{self, tagged};
+use crate::frontends::http::route::parameter;
 use crate::frontends::http::{caller, document, leader, misspelled, outcome, read};
 use crate::service::master::Master;
 use crate::service::operator::{
     self, Subscription, agents, log_file, maintenance, quota, resources, weights,
 };
 use crate::views::encoded::ResponseEncoder;
+use crate::views::response::TaskFilter;
 
 /// Handles one call.
 pub(crate) async fn handle(
@@ -102,12 +104,20 @@ async fn cluster_view(
     r#type: Type,
     encoding: ContentType,
 ) -> Result<Response<Body>, ApiError> {
-    let subject = format!("{} as {}", r#type.as_str_name(), encoding.as_str());
+    let query = parts.uri.query().filter(|_| r#type == Type::GetTasks).unwrap_or_default();
+    let filter = TaskFilter {
+        id_prefix: parameter(query, "task_id_prefix").unwrap_or_default(),
+        agent_id: parameter(query, "agent_id"),
+    };
+    let filter = Some(filter).filter(|filter| *filter != TaskFilter::default());
+    let selection = filter.as_ref().map(|filter| format!(" with {filter:?}")).unwrap_or_default();
+    let subject = format!("{} as {}{selection}", r#type.as_str_name(), encoding.as_str());
     let view = document::View { subject, content_type: encoding.as_str(), has_opening: false };
     document::respond(master, parts, view, move |source| {
         let encoder = ResponseEncoder { state: source.state, renderer: source.renderer, encoding };
         match r#type {
-            Type::GetTasks => encoder.get_tasks(),
+            Type::GetTasks => filter
+                .map_or_else(|| encoder.get_tasks(), |filter| encoder.get_selected_tasks(&filter)),
             Type::GetAgents => encoder.get_agents(),
             Type::GetFrameworks => encoder.get_frameworks(),
             Type::GetExecutors => encoder.get_executors(),

@@ -14,10 +14,14 @@ use crate::views::jobs::{detail, summary};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get(routes::JOBS, |context, _| {
-            Ok(Jobs { jobs: context.jobs().map(|it| summary(it)).collect() })
+        Route::query(routes::JOBS, |context, request, _| {
+            let prefix = request.parameters("prefix").last().unwrap_or_default();
+            let selected = context.jobs().filter(|it| it.name.starts_with(prefix));
+            Ok(Jobs { jobs: selected.map(|it| summary(it)).collect() })
         }),
-        Route::get(routes::JOB, |context, name| Ok(detail(context, context.job(name)?))),
+        Route::query(routes::JOB, |context, request, name| {
+            Ok(detail(context, context.job(name)?, request.flag("brief", false)?))
+        }),
         Route::change(routes::DEFINE_JOBS, |reader, request, _, body| {
             Ok(define(reader, &request.body, body))
         }),

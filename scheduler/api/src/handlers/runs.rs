@@ -29,8 +29,9 @@ pub(super) fn routes() -> Vec<Route> {
             let indexes = find(context, id)?.1.failed_indexes();
             Ok(FailedIndexes { count: indexes.len(), indexes: indexes.to_string() })
         }),
-        Route::get(routes::RUN, |context, id| {
-            find(context, id).map(|(job, run)| runs::detail(context, job, &run))
+        Route::query(routes::RUN, |context, request, id| {
+            let (job, run) = find(context, id)?;
+            Ok(runs::detail(context, job, &run, request.flag("brief", false)?))
         }),
         Route::change(routes::START_RUN, |reader, request, name, body: StartRun| {
             Intent::start(reader.context, request, name, parameters(body.parameters)).map(started)

@@ -12,7 +12,7 @@ use crate::views::services::{detail, summaries};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get(routes::SERVICES, list),
+        Route::query(routes::SERVICES, list),
         Route::get(routes::SERVICE, show),
         Route::change(routes::DEFINE_SERVICES, define),
         Route::action(routes::DELETE_SERVICE, delete),
@@ -33,8 +33,10 @@ fn path(id: &str) -> Result<Path, Error> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]
-fn list(context: Context<'_>, _: &str) -> Result<Services, Error> {
-    let visible = context.state.services.values().filter(|it| context.may_view_service(it));
+fn list(context: Context<'_>, request: &Request, _: &str) -> Result<Services, Error> {
+    let prefix = request.parameters("prefix").last().unwrap_or_default();
+    let selected = context.state.services.values().filter(|it| it.id.as_str().starts_with(prefix));
+    let visible = selected.filter(|it| context.may_view_service(it));
     Ok(Services { services: summaries(context, visible) })
 }
 

@@ -64,6 +64,26 @@ fn every_attempt_and_failed_index_is_listed() {
 }
 
 #[test]
+fn a_brief_run_has_its_counts_and_only_its_latest_failure() {
+    let mut client = Client::new(Api::Workloads);
+    let body = json!({"job": job("one", &json!({"count": 30, "parallelism": 2, "retries": 0}))});
+    assert_eq!(client.send("POST /runs", body), (200, json!({"run": 1})));
+    assert_eq!(client.get("/runs/j/1?brief=true")["tasks"], json!([]));
+    end_tasks(&mut client, |it| it.ends_with(".29"));
+    let (full, brief) = (client.get("/runs/j/1"), client.get("/runs/j/1?brief=true"));
+    for key in ["state", "succeeded", "failed", "failedIndexes", "endedAt", "frameworkId"] {
+        assert_eq!(brief[key], full[key], "{key}");
+    }
+    let failure = full["tasks"].items().iter().find(|it| it["index"] == 29).cloned();
+    assert!(full["tasks"].items().len() > 1 && brief["spec"].is_null());
+    assert_eq!(brief["tasks"], json!([failure]));
+    assert_eq!(client.get("/jobs/j?brief=true")["runs"][0]["tasks"], brief["tasks"]);
+    let listed = ["j", "k"]
+        .map(|prefix| client.get(&format!("/jobs?prefix={prefix}"))["jobs"].items().len());
+    assert_eq!(listed, [1, 0]);
+}
+
+#[test]
 fn invalid_settings_and_parameters_change_nothing() {
     let mut client = Client::new(Api::Workloads);
     for (fields, path) in [

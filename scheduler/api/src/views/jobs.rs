@@ -55,7 +55,7 @@ fn summarize(job: &Job, render: impl Fn(&Run) -> types::Run) -> JobSummary {
     }
 }
 
-pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
+pub(crate) fn detail(context: Context<'_>, job: &Job, is_brief: bool) -> types::Job {
     let skip = |it: &Skip| types::Skip {
         first: timestamp(it.first),
         count: it.count,
@@ -65,7 +65,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
     let (reason_code, reason) = super::runs::wait_reason(context, job).unzip();
     let shown = context.shown_job(&job.name, &job.spec);
     types::Job {
-        summary: summarize(job, |it| with_attempts(context, job, it)),
+        summary: summarize(job, |it| with_attempts(context, job, it, is_brief)),
         defined_at: timestamp(job.defined_at),
         author: job.author.as_ref().map(ToString::to_string),
         template: Template::clone(&shown.task.template),

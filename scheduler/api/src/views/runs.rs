@@ -80,12 +80,21 @@ fn with_round(run: &Run, (count, chars): (usize, usize)) -> types::Run {
     }
 }
 
-pub(crate) fn with_attempts(context: Context<'_>, job: &Job, run: &Run) -> types::Run {
+/// Renders a run with its attempts. With `is_brief`, an array has only its latest failure.
+pub(crate) fn with_attempts(
+    context: Context<'_>,
+    job: &Job,
+    run: &Run,
+    is_brief: bool,
+) -> types::Run {
     let active = run.running.values().chain(run.retries.values()).take(SHOWN_MAX);
     let mut attempts: Vec<&Attempt> =
         run.superseded.iter().chain(&run.results).chain(active).collect();
     attempts.retain(|it| !it.is_unstarted());
     attempts.sort_by_key(|it| (it.index, it.number));
+    if is_brief && run.size() > 1 {
+        attempts = latest_failure(run, &attempts).into_iter().collect();
+    }
     let is_masked = context.masks_job(&job.name, &job.spec);
     let arguments = run.arguments.as_deref();
     types::Run {
@@ -94,6 +103,16 @@ pub(crate) fn with_attempts(context: Context<'_>, job: &Job, run: &Run) -> types
         tasks: Some(attempts.into_iter().map(|it| attempt(context, (job, run), it)).collect()),
         ..with_round(run, (usize::MAX, usize::MAX))
     }
+}
+
+/// Returns the attempt that explains a run's state. Tasks that were killed because the run had failed are not its cause.
+fn latest_failure<'a>(run: &Run, attempts: &[&'a Attempt]) -> Option<&'a Attempt> {
+    let failures = attempts.iter().filter_map(|attempt| {
+        let end = attempt.end.as_ref().or(run.gang_end(attempt.index))?;
+        (end.state != TaskState::Finished)
+            .then_some(((end.state != TaskState::Killed, end.at), *attempt))
+    });
+    failures.max_by_key(|(rank, _)| *rank).map(|(_, attempt)| attempt)
 }
 
 pub(crate) fn list(job: &Job, after: u64) -> Runs {
@@ -109,21 +128,21 @@ pub(crate) fn list(job: &Job, after: u64) -> Runs {
     }
 }
 
-pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run) -> RunDetail {
+pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run, is_brief: bool) -> RunDetail {
     let spec = job.spec_of(run);
     let is_member = prefix_of_job(&job.name).is_some_and(|it| context.permissions.is_member_of(it));
     let (reason_code, reason) = reason(context, job, run).unzip();
     let later = run.detailed().filter(|own| {
-        !own.has_succeeded() && own.slot.as_ref().is_some_and(|slot| slot.position > 0)
+        !is_brief && !own.has_succeeded() && own.slot.as_ref().is_some_and(|slot| slot.position > 0)
     });
     let ids = |own: &Attempt| {
         (own.task.to_string(), run.task_id(&job.name, own.index, own.number).to_string())
     };
     RunDetail {
         slots: later.map(ids).collect(),
-        run: with_attempts(context, job, run),
+        run: with_attempts(context, job, run, is_brief),
         job: job.name.to_string(),
-        spec: (is_member || context.may_view(&spec.task))
+        spec: (!is_brief && (is_member || context.may_view(&spec.task)))
             .then(|| JobDefinition::of(&job.name, &context.shown_job(&job.name, spec))),
         reason,
         reason_code,

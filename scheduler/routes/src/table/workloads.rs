@@ -14,7 +14,7 @@ routes! {
     "/api/workloads/";
 
     /// List the services
-    SERVICES = GET "services", () => Services, Member, LARGE, Safe;
+    SERVICES = GET "services" [prefix], () => Services, Member, LARGE, Safe;
     /// Show a service with its instances and versions
     SERVICE = GET "services/{id}", () => Service, Member, LARGE, Safe;
     /// Create or replace services
@@ -109,7 +109,7 @@ routes! {
     /// List all failed indexes of a run
     FAILED_INDEXES = GET "runs/{run}/failed", () => FailedIndexes, Member, LARGE, Safe;
     /// Show a run with its definition
-    RUN = GET "runs/{run}", () => RunDetail, Member, LARGE, Safe;
+    RUN = GET "runs/{run}" [brief], () => RunDetail, Member, LARGE, Safe;
     /// Start a run now
     START_RUN = POST "jobs/{name}/start" [arguments], StartRun => StartedRun, Member, LARGE, Replayed;
     /// Define a job and start a run of it
@@ -122,9 +122,9 @@ routes! {
     STOP_RUN = POST "runs/{run}/stop", () => (), Member, LARGE, Replayed;
 
     /// List the jobs
-    JOBS = GET "jobs", () => Jobs, Member, LARGE, Safe;
+    JOBS = GET "jobs" [prefix], () => Jobs, Member, LARGE, Safe;
     /// Show a job with its runs
-    JOB = GET "jobs/{name}", () => Job, Member, LARGE, Safe;
+    JOB = GET "jobs/{name}" [brief], () => Job, Member, LARGE, Safe;
     /// Create or replace jobs
     DEFINE_JOBS = PUT "jobs" [origin, copyOf], DefineJobs => JobChanges, Member, LARGE, Replayed;
     /// Create or replace one Chronos job or a list

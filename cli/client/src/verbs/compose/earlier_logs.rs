@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 use protocol::v1::Task;
-use protocol::v1::master::call::Type;
 use routes::types::{Service, Version};
 
 use crate::client::Leader;
@@ -15,6 +14,11 @@ use crate::verbs::service::listed_tasks;
 const TASKS_MAX: usize = 10;
 /// The ends of the fields whose change replaces no container.
 const SCALING: [&str; 4] = ["replicas", "instances", "stopped", "stopTimeout"];
+
+/// Returns the start of the ids of a service's tasks.
+fn task_prefix(service: &Service) -> String {
+    format!("{}.instance-", service.summary.id.trim_start_matches('/').replace('/', "_"))
+}
 
 pub(super) struct EarlierTasks {
     per_instance: usize,
@@ -51,14 +55,14 @@ impl EarlierTasks {
         services: &[Service],
     ) -> anyhow::Result<Vec<Listed>> {
         let per_instance = std::mem::replace(&mut self.per_instance, TASKS_MAX);
-        let mut ended =
-            leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().completed_tasks;
+        let prefixes: Vec<_> = services.iter().map(task_prefix).collect();
+        let prefixes: Vec<_> = prefixes.iter().map(String::as_str).collect();
+        let mut ended = leader.tasks_starting_with(&prefixes).await?.completed_tasks;
         ended.sort_by(|one, other| started_at(one).total_cmp(&started_at(other)));
         let mut all = Vec::new();
         for service in services.iter().filter(|it| !it.summary.step) {
             let summary = &service.summary;
-            let prefix =
-                format!("{}.instance-", summary.id.trim_start_matches('/').replace('/', "_"));
+            let prefix = task_prefix(service);
             let (framework, since) =
                 (service.framework_id.as_deref().unwrap_or_default(), updated_at(service));
             let own = ended.iter().filter(|it| {

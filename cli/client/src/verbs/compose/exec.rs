@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use protocol::v1::Task;
-use protocol::v1::master::call::Type;
 use routes::types::InstanceState;
 use serde::Serialize;
 use task_tools::Tool;
@@ -66,7 +65,11 @@ async fn running(
 ) -> anyhow::Result<Vec<Replica>> {
     let deployed = flags.deployed(leader).await?.select(wanted)?;
     let (services, _) = details(leader, &deployed).await?;
-    let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().tasks;
+    let mut ids = Vec::new();
+    for service in &services {
+        ids.extend(service.instances.iter().flat_map(|it| &it.tasks).map(|task| task.id.as_str()));
+    }
+    let tasks = leader.tasks_starting_with(&ids).await?.tasks;
     let mut all = Vec::new();
     for service in &services {
         let name = deployed.names.of_service(&service.summary.id).unwrap_or_default();

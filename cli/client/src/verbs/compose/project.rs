@@ -119,8 +119,12 @@ impl Deployed {
         names: Names,
         declared: Option<BTreeSet<String>>,
     ) -> anyhow::Result<Self> {
-        let Services { mut services } = leader.call(routes::SERVICES).await?;
-        let Jobs { mut jobs } = leader.call(routes::JOBS).await?;
+        let group = names.group();
+        let job_prefix = group.trim_start_matches('/').replace('/', ".");
+        let listing = routes::SERVICES.query("prefix", &group);
+        let Services { mut services } = leader.call(listing).await?;
+        let listing = routes::JOBS.query("prefix", &job_prefix);
+        let Jobs { mut jobs } = leader.call(listing).await?;
         services.retain(|it| names.of_service(&it.id).is_some());
         jobs.retain(|it| names.of_job(&it.name).is_some());
         Ok(Self { names, services, jobs, declared })

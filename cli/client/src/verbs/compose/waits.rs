@@ -7,10 +7,17 @@ use compose::Workload;
 use routes::types::{ServiceState, ServiceSummary, Services};
 
 use super::project::Deployed;
-use crate::client::Leader;
+use crate::client::{Leader, common_prefix};
 use crate::say::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Lists at least the services whose id starts with `prefix`.
+async fn starting_with(leader: &Leader, prefix: &str) -> anyhow::Result<Vec<ServiceSummary>> {
+    let listing = routes::SERVICES.query("prefix", &prefix);
+    let Services { services } = leader.call(listing).await?;
+    Ok(services)
+}
 
 pub(super) async fn wait_until_healthy(
     leader: &Leader,
@@ -18,8 +25,9 @@ pub(super) async fn wait_until_healthy(
     timeout: Duration,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
+    let ids: Vec<_> = wanted.iter().map(|it| it.id.as_str()).collect();
     loop {
-        let Services { services } = leader.call(routes::SERVICES).await?;
+        let services = starting_with(leader, common_prefix(&ids)).await?;
         let mut own = services.iter().filter(|service| wanted.iter().any(|it| it.id == service.id));
         let Some(service) = own.find(|it| it.serving + it.completed < it.desired) else {
             return Ok(());
@@ -41,7 +49,7 @@ pub(super) async fn await_removal(
     for id in ids {
         let mut notice = Some(format!("waiting for the removal of {id}"));
         let is_leaving = |it: &ServiceSummary| it.id == *id && it.state == ServiceState::Removing;
-        while leader.call(routes::SERVICES).await?.services.iter().any(is_leaving) {
+        while starting_with(leader, id).await?.iter().any(is_leaving) {
             if let Some(notice) = notice.take() {
                 say(&notice);
             }

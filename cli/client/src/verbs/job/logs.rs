@@ -7,7 +7,7 @@ use anyhow::ensure;
 use clap::Args;
 use routes::types::{Attempt, Run, RunDetail};
 
-use super::target::{find, read_run, run_id, select, tasks};
+use super::target::{find, read_progress, run_id, select, tasks};
 use super::wait::{OUTAGE_TIMEOUT, POLL_INTERVAL, result};
 use crate::client::Leader;
 use crate::verbs::logs::{Layout, LineFlags, Listed, Reader, TaskOutput};
@@ -72,7 +72,7 @@ impl ShowLogs {
         let (mut logs, mut printed) = (TaskOutput::new(self.tail, true), Printed::default());
         let mut followed = BTreeSet::new();
         loop {
-            let detail = read_run(leader, &self.name, number).await?;
+            let detail = read_progress(leader, &self.name, number).await?;
             let open = self.print_ended(leader, &detail, &mut printed, &followed).await?;
             followed = open.iter().filter(|it| is_running(it)).map(key).collect();
             printed.complete.extend(open.iter().filter(|it| !is_running(it)).map(key));
@@ -102,7 +102,7 @@ impl ShowLogs {
             return reader.print_all(leader).await;
         }
         loop {
-            let run = read_run(leader, &self.name, number).await?.run;
+            let run = read_progress(leader, &self.name, number).await?.run;
             let code = reader.print_all(leader).await?;
             if run.ended_at.is_some() {
                 return Ok(if code == ExitCode::SUCCESS { result(&run) } else { code });

@@ -6,8 +6,9 @@ use std::time::Duration;
 use anyhow::bail;
 use routes::types::{Job, Run, RunCause, RunState};
 
-use super::target::{find_if_any, read_run};
+use super::target::read_progress;
 use crate::client::Leader;
+use crate::resolve::workload::brief_job_if_any;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Jobs are read one by one, so a round that moves on in between can seem to have stopped.
@@ -22,7 +23,7 @@ pub(super) async fn reach(leader: &Leader, job: &Job) -> anyhow::Result<u64> {
     let (mut round, mut due) = (Round::new(), String::new());
     for Job { summary, .. } in pipeline(leader, name).await?.values() {
         if summary.parents.is_empty() && summary.latest_run > 0 {
-            let run = read_run(leader, &summary.name, summary.latest_run).await?.run;
+            let run = read_progress(leader, &summary.name, summary.latest_run).await?.run;
             round.extend(run.round);
             due = due.max(run.due);
         }
@@ -72,7 +73,7 @@ async fn pipeline(leader: &Leader, name: &str) -> anyhow::Result<BTreeMap<String
     let (mut jobs, mut open) = (BTreeMap::new(), vec![name.to_owned()]);
     while let Some(name) = open.pop() {
         if !jobs.contains_key(&name)
-            && let Some(job) = find_if_any(leader, &name).await?
+            && let Some(job) = brief_job_if_any(leader, &name).await?
         {
             open.extend(job.summary.parents.iter().cloned());
             jobs.insert(name, job);

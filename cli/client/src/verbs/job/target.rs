@@ -22,6 +22,15 @@ pub(super) async fn read_run(
     leader.call(routes::RUN.at(&run_id(name, number))).await
 }
 
+/// Reads a run's progress, without its definition. Of an array's attempts, it may have only the latest failure.
+pub(super) async fn read_progress(
+    leader: &Leader,
+    name: &str,
+    number: u64,
+) -> anyhow::Result<RunDetail> {
+    leader.call(routes::RUN.at(&run_id(name, number)).query("brief", &true)).await
+}
+
 /// Returns `number`, or else that of the latest run that has started.
 pub(super) fn select(job: &Job, number: Option<u64>) -> anyhow::Result<u64> {
     let latest = job.summary.runs.iter().max_by_key(|it| (it.started_at.is_some(), it.number));

@@ -8,9 +8,10 @@ use clap::Args;
 use routes::types::{Run, RunDetail, RunState};
 
 use super::logs::print_attempts;
-use super::target::{find, read_run, runs_after, tasks};
+use super::target::{read_progress, runs_after, tasks};
 use crate::client::Leader;
 use crate::exit;
+use crate::resolve::workload::brief_job;
 use crate::say::say;
 use crate::verbs::logs::TaskOutput;
 
@@ -44,7 +45,7 @@ pub(super) struct Wait {
 
 impl Wait {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let job = find(leader, &self.name).await?;
+        let job = brief_job(leader, &self.name).await?;
         let waited = Box::pin(async {
             let mut latest = job.summary.latest_run;
             if self.run.is_none() && !job.summary.parents.is_empty() {
@@ -70,7 +71,7 @@ impl Wait {
 async fn wait_for_all(leader: &Leader, name: &str, latest: u64) -> anyhow::Result<ExitCode> {
     let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let is_active = |it: &Run| it.number <= latest && it.ended_at.is_none();
-    while find(leader, name).await?.summary.runs.iter().any(is_active) {
+    while brief_job(leader, name).await?.summary.runs.iter().any(is_active) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let mut runs = runs_after(leader, name, 0).await?;
@@ -96,7 +97,7 @@ pub(crate) async fn follow(
     let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let (mut logs, mut shown) = (TaskOutput::new(None, true), String::new());
     loop {
-        let detail = read_run(leader, name, number)
+        let detail = read_progress(leader, name, number)
             .await
             .with_context(|| format!("cannot read run {number}"))?;
         if prints && detail.run.size == 1 {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use protocol::v1::master::call::Type;
 use protocol::v1::{Task, TaskState};
 
 use super::printer::{Layout, Printer};
@@ -58,7 +57,8 @@ impl Sandboxes {
         if known.is_empty()
             && tasks.iter().any(|task| task.agent.is_none() && !self.opened.contains_key(&task.id))
         {
-            let all = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+            let ids: Vec<_> = tasks.iter().map(|task| task.id.as_str()).collect();
+            let all = leader.tasks_starting_with(&ids).await?;
             known.extend(all.tasks.into_iter().chain(all.completed_tasks));
         }
         for Listed { id, agent, has_ended } in tasks {

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use protocol::v1::Task;
-use protocol::v1::master::call::Type;
 use routes::types::{InstanceState, Service};
 use task_usage::names::short_name;
 
@@ -74,7 +73,7 @@ impl Choice {
         let id = self
             .choose(service)
             .context("no matching task is running; see `mesolith service show`")?;
-        let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().tasks;
+        let tasks = leader.tasks_starting_with(&[id]).await?.tasks;
         let task = tasks.into_iter().find(|it| {
             it.task_id.value == id && Some(&it.framework_id.value) == service.framework_id.as_ref()
         });
