@@ -8,30 +8,52 @@ from pathlib import Path
 from cluster import kill
 from daemons import wait
 from docker_run.images import build_layer
-from tenants.site import Site, site_of
+from tenants.site import AGENT_PORT, Site, site_of
 
 from scenarios.image_push import save, small_layer
 
-# Prints what an earlier index could have changed, and then does what its value says.
-PROBE = """#!/bin/sh
-echo $MESOLITH_JOB_INDEX $PWD * /* /tmp/* /dev/* /dev/shm/* /dev/mqueue/* /proc/[0-9]* /home/app/*
-stat -c %a / /dev/null /etc/hosts .
-grep -c '' /etc/hosts /etc/resolv.conf /etc/passwd /proc/self/mountinfo
-grep -E '^(Cap|Seccomp|NoNewPrivs)' /proc/self/status
+# Prints what differs between any two indexes, then what an earlier index could have changed, and then does what its value says.
+PROBE = r"""#!/bin/sh
+echo index $HOSTNAME $MESOS_CONTAINER_NAME
+echo $MESOLITH_JOB_INDEX $$ $PWD .* * bin/* /* /tmp/* /dev/* /dev/pts/* /dev/shm/* /dev/mqueue/* /proc/[0-9]* /home/app/*
+stat -c '%n %a %u %g' / /dev /dev/null /dev/zero /dev/pts /dev/pts/ptmx /dev/shm /etc/hosts . bin stdout stderr
+stat -Lc '%a %u' /dev/stdin
+readlink /dev/fd
+grep -c '' /etc/hosts /etc/resolv.conf /etc/passwd /proc/keys /proc/sysvipc/*
+cut -d ' ' -f 5,6 /proc/self/mountinfo | sort
+grep -E '^(Umask|Sig[BI]|Cap|Seccomp|NoNewPrivs)' /proc/self/status
+cat /proc/self/cgroup /proc/self/limits /proc/self/oom_score_adj /proc/sys/net/ipv4/ping_group_range
+ls /proc/self/fd
+ip -o address show lo
 grep -c ':1E61 ' /proc/net/tcp /proc/net/tcp6
-grep -qw $HOSTNAME /etc/hosts && test $(hostname) = $HOSTNAME && echo $HOSTNAME > name
+unshare -U true 2>&1 || chroot / echo chroot
+grep -qw $HOSTNAME /etc/hosts && test $(hostname) = $HOSTNAME && test $(cat /etc/hostname) = $HOSTNAME && echo named
 eval "$MESOLITH_JOB_VALUE"
 """
 ACTIONS = [
-    "touch /file /tmp/file file",
+    "touch /file /tmp/file",
+    "echo result > file",
+    "touch .empty",
+    "mkdir bin/directory",
+    "touch file; rm file",
     "echo user >> /etc/passwd; rm /home/app/seed",
-    "chmod 700 / . /dev/null",
-    "touch /dev/file /dev/shm/file /dev/mqueue/queue",
+    "chmod 700 /",
+    "chmod 700 . bin; chmod 600 stderr",
+    "chmod 600 /dev/zero",
+    "chown 7 /dev/stdin",
+    "chmod 700 /dev/pts/ptmx",
+    "ln -snf /tmp /dev/fd",
+    "touch /dev/file",
+    "touch /dev/shm/file /dev/mqueue/queue; chmod 700 /dev/shm",
     "echo 10.0.0.1 other >> /etc/hosts",
+    "printf X | dd of=/etc/hostname conv=notrunc 2> /dev/null",
     "chmod 600 /etc/hosts",
+    "mount -t tmpfs none /tmp || hostname other || ip address add 10.9.9.9 dev lo || echo denied",
+    "syslogd -n -C16 & until grep -q 1095648583 /proc/sysvipc/shm; do sleep 0.01; done",
     "sleep 100 &",
-    "httpd -p 7777 && wget -qO- 127.0.0.1:7777/bin/probe",
+    "httpd -p 7777 && wget -qO- 127.0.0.1:7777/bin/probe | wc",
     "echo >> bin/probe || echo read-only",
+    r"printf 'no newline \377' >&2",
     "seq 30000 > /dev/stderr",
     "exit 7",
 ]
@@ -43,11 +65,6 @@ def job(site: Site, name: str, *words: str | Path, status: int = 0) -> subproces
 
 def attempts(site: Site, name: str) -> list[dict]:
     return site.ann.workloads("GET", f"runs/zebra.{name}/1/attempts")["attempts"]
-
-
-def containers(site: Site, name: str) -> set[str]:
-    sandboxes = site.directory.glob(f"*/agent/slaves/*/frameworks/*/executors/*~zebra.{name}~*/runs/*-*")
-    return {path.name for path in sandboxes}
 
 
 def results(site: Site) -> None:
@@ -151,32 +168,57 @@ def identity(site: Site) -> None:
     assert "66 of 70 succeeded, 4 failed (indexes 5,19,25,35)" in site.ann.run("job", "wait", "zebra.ids", status=1).stderr
 
 
+def remains(site: Site, sandbox: Path) -> list:
+    """Returns the first line of an index's output, the rest, its errors, and the files that it has left."""
+
+    def read(name: str) -> str:
+        if sandbox.exists():
+            return (sandbox / name).read_text(errors="replace")
+        status, text = site.root.send("GET", f"/files/download?path={sandbox}/{name}", port=AGENT_PORT)
+        assert status == 200, (sandbox, status, text)
+        return text
+
+    files = {str(path.relative_to(sandbox)) for path in sandbox.rglob("*")}
+    return [*read("stdout").split("\n", 1), read("stderr"), files - {"stdout", "stderr", "bin", "bin/probe", ".mesolith-values"}]
+
+
 def equivalence(site: Site, rng: random.Random) -> None:
-    """Random sequences of actions have the same output and exit codes on an agent with slots and on one without."""
+    """Random sequences of actions have the same output, files and exit codes on an agent with slots and on one without."""
     site.hosts.all[1].join(site.hosts.token(), "--agent-flag=--task-slots=false")
     probe, values = site.directory / "probe", site.directory / "values"
     probe.write_text(PROBE)
     probe.chmod(0o755)
-    # No slot opens for the last 33 indexes.
-    actions = rng.sample(ACTIONS + ["true"] * 4, len(ACTIONS) + 4) + ["true"] * 34
+    # A slot shares its mounts from its second index on, and none opens for the last 33 indexes.
+    actions = [step for action in rng.sample(ACTIONS, len(ACTIONS)) for step in ("true", "true", action)]
+    actions += rng.sample(ACTIONS, 6) + ["true"] * 34
     values.write_text("\n".join(actions))
-    seen = []
+    seen, containers = [], []
     for host, parallelism in zip(site.hosts, ("1", "4"), strict=True):
         flags = ["--values", values, f"--file=bin/probe={probe}", f"--constraint=hostname:IS:{host.name}", "--parallelism", parallelism]
         job(site, host.name, *flags, "--", "exec bin/probe", status=1)
-        sandboxes = next(host.work_dir.glob("agent/slaves/*/frameworks/*/executors"))
-        rows, names = [], set()
-        for attempt in attempts(site, host.name):
-            sandbox = sandboxes / attempt["taskId"] / "runs/latest"
-            rows.append([attempt["exitCode"], *((sandbox / name).read_text() for name in ("stdout", "stderr"))])
-            names.add((sandbox / "name").read_text())
-            assert attempt["cpuSeconds"] > 0 and attempt["peakMemoryBytes"] > 0, attempt
-        assert len(names) == len(actions), "two indexes had one host name"
-        assert [row[0] for row in rows] == [7 * (action == "exit 7") for action in actions], rows
+        ended = attempts(site, host.name)
+        assert [attempt["exitCode"] for attempt in ended] == [7 * (action == "exit 7") for action in actions], ended
+        assert all(attempt["cpuSeconds"] > 0 and attempt["peakMemoryBytes"] > 0 for attempt in ended), ended
+        executors = next(host.work_dir.glob("agent/slaves/*/frameworks/*/executors"))
+        rows = [remains(site, executors / attempt["taskId"] / "runs/latest") for attempt in ended]
+        names = [row.pop(0).split() for row in rows]
+        assert len({name for _, name, _ in names}) == len(actions), "two indexes had one host name"
+        containers.append({container for *_, container in names})
         seen.append(rows)
     for index, (in_slot, alone) in enumerate(zip(*seen, strict=True)):
-        assert in_slot == alone, (actions[: index + 1], in_slot, alone)
-    assert len(containers(site, "host1")) < len(containers(site, "host2")) == len(actions)
+        assert in_slot == alone, (index, actions[: index + 1][-4:], in_slot, alone)
+    assert len(containers[0]) < len(containers[1]) == len(actions)
+    assert not list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*~zebra.host1~1.1")), "it has left no file"
+    assert site.ann.run("job", "logs", "zebra.host1", "--index", "1").stdout.partition("\n")[2] == seen[0][1][0]
+    fetched = site.ann.run("job", "fetch", "zebra.host1", "--index", "1", "-o", site.directory / "nothing")
+    assert "copied 0 files from 1 of 1 indexes" in fetched.stderr, fetched
+
+
+def own_addresses(site: Site) -> None:
+    """An index that may configure its network leaves no address to the next one."""
+    script = "ip address show lo | grep -q 10.9.9.9 && exit 1; ip address add 10.9.9.9/32 dev lo"
+    flags = ["--network", "cluster", "--count", "40", "--parallelism", "2", "--retries", "0", "--constraint=hostname:IS:host1"]
+    site.admin.run("job", "run", "addresses", *flags, "--", script)
 
 
 def run(mesolith: str, rng: random.Random) -> None:
@@ -187,3 +229,4 @@ def run(mesolith: str, rng: random.Random) -> None:
         one_image(site)
         identity(site)
         equivalence(site, rng)
+        own_addresses(site)
