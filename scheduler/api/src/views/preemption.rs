@@ -20,7 +20,7 @@ pub(crate) fn victims<'a>(
         evictions.into_iter().flat_map(|it| it.victims.iter().map(move |victim| (it, victim)));
     let rendered = all.map(|(eviction, victim)| Victim {
         at: timestamp(eviction.at),
-        task_id: victim.task.task.to_string(),
+        task_id: victim.task_id(),
         framework_id: cluster
             .frameworks
             .get(&victim.task.framework)

@@ -160,7 +160,8 @@ impl Step<'_> {
         }
         let evictions = select(state, view, id, demand, count);
         let has_found = !evictions.is_empty();
-        for eviction in evictions.into_iter().map(Arc::new) {
+        for eviction in evictions {
+            let eviction = self.with_indexes(eviction);
             let (state, view) = (&self.scheduler.state, self.host.view());
             let agent = view.cluster.agents.get(&eviction.agent).into_iter();
             let offers = agent.flat_map(|it| preemptible_offers(state, view, it));

@@ -5,7 +5,6 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use statemachine::agent::Agent;
 use statemachine::offer::{OfferSpec, OffersMade};
@@ -62,7 +61,8 @@ impl Step<'_> {
         if crate::planted("GuaranteeNotRecalled") {
             return;
         }
-        for eviction in recall(state, view, agenda.offer_ages.overdue).into_iter().map(Arc::new) {
+        for eviction in recall(state, view, agenda.offer_ages.overdue) {
+            let eviction = self.with_indexes(eviction);
             self.record(&Event::TasksPreempted { eviction: eviction.clone() });
             // The allocator offers the freed resources to the guaranteed role first, so it needs no claim.
             self.record(&Event::ClaimReleased { agent: eviction.agent });

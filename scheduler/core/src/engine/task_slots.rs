@@ -1,6 +1,7 @@
 //! Commits indexes to [task slots](task_slots) ahead of time, takes them back, and records their results in batches.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use statemachine::agent::Agent;
 use statemachine::{AgentId, Reason, Status, TaskId, TaskState, Time};
@@ -9,7 +10,7 @@ use task_slots::{Assignment, Next, QUEUED_MAX, Report, SHORT_INDEX, Usage};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Advance, Attempt, Job, JobName, Owner, PREEMPTED, Run, Workload};
+use crate::model::{Advance, Attempt, Eviction, Job, JobName, Owner, PREEMPTED, Run, Workload};
 use crate::placement::maintenance_period;
 
 /// With fewer indexes left to start, a task would rarely run another, and would only end later.
@@ -78,6 +79,17 @@ impl Step<'_> {
             && run.input.is_some()
             && spec.time_limit_ms.is_none_or(|it| it >= shortest_limit_ms)
             && run.unstarted().nth(UNSTARTED_MIN).is_some()
+    }
+
+    /// Notes the current index of each victim that may be a slot.
+    pub(super) fn with_indexes(&self, mut eviction: Eviction) -> Arc<Eviction> {
+        let own = self.scheduler.state.framework.filter(|_| self.host.view().has_level_7());
+        for victim in eviction.victims.iter_mut().filter(|it| Some(it.task.framework) == own) {
+            let latest = self.latest(&victim.task.task);
+            let latest = latest.filter(|it| it.run.count as usize > UNSTARTED_MIN);
+            victim.index = latest.map(|it| it.attempt.index);
+        }
+        Arc::new(eviction)
     }
 
     /// Records the progress of an agent's slots, and sends them their next indexes after this entry's commit.

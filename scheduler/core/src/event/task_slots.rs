@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use statemachine::Time;
+use statemachine::{TaskId, TaskKey, Time};
 
-use crate::model::{Advance, Attempt, AttemptEnd, JobName, Owner, State, TaskSlot};
+use crate::model::{Advance, Attempt, AttemptEnd, Eviction, JobName, Owner, State, TaskSlot};
 
 impl State {
     pub(super) fn advance_slot(
@@ -51,6 +51,28 @@ impl State {
         let index = latest.index;
         run.running.insert(index, Attempt { slot: Some(Arc::new(slot)), ..latest });
         self.owners.insert(advance.task.clone(), Owner::Attempt(name.clone(), number, index));
+        self.follow_victim(&advance.task, index);
         self.count_usage(name, &advance.usage)
+    }
+
+    /// Updates the index in the eviction of a slot, which has continued until the kill reached it.
+    fn follow_victim(&mut self, task: &TaskId, index: u32) -> Option<()> {
+        let key = TaskKey { framework: self.framework?, task: task.clone() };
+        let old = self.victims.get(&key)?.clone();
+        let mut new = Eviction::clone(&old);
+        *new.victims.iter_mut().find(|victim| victim.task == key)?.index.as_mut()? = index;
+        let new = Arc::new(new);
+        let replace = |known: Option<&mut Arc<Eviction>>| {
+            if let Some(known) = known.filter(|known| **known == old) {
+                *known = Arc::clone(&new);
+            }
+        };
+        for victim in &old.victims {
+            replace(self.victims.get_mut(&victim.task));
+        }
+        replace(self.claims.get_mut(&old.agent));
+        let position = self.evictions.iter().position(|known| *known == old)?;
+        replace(self.evictions.get_mut(position));
+        Some(())
     }
 }

@@ -47,6 +47,17 @@ pub struct Victim {
     /// `None` if its priority or a guarantee decided. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ground: Option<Ground>,
+    /// The index that it ran last, if it may be a task slot. Requires feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u32>,
+}
+
+impl Victim {
+    /// Returns the id under which users know the evicted work.
+    pub fn task_id(&self) -> String {
+        let task = &self.task.task;
+        self.index.map_or_else(|| task.to_string(), |index| task_slots::task_of_index(task, index))
+    }
 }
 
 /// Why a task yields to work that does not have a higher priority.

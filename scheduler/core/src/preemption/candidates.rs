@@ -51,6 +51,7 @@ impl Candidate<'_> {
             role: self.role.clone(),
             priority: self.priority,
             ground: self.ground,
+            index: None,
         })
     }
 }

@@ -176,6 +176,7 @@ pub(crate) fn recall(state: &State, view: View<'_>, overdue: Option<OfferId>) ->
                 role: task.role.clone(),
                 priority,
                 ground: Some(Ground::Borrowed),
+                index: None,
             }],
         })
     };
