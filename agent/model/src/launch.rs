@@ -85,6 +85,9 @@ pub enum LaunchFailure {
     /// Its kept writable layer must not grow during a shortage of disk space.
     #[error("{0}")]
     LayerFull(String),
+    /// It belongs to a job, which has to wait for disk space.
+    #[error("Not started: {0}")]
+    DiskFull(String),
     /// The agent cannot run any task at present, for this reason.
     #[error("The agent cannot run tasks: {0}")]
     Unhealthy(String),

@@ -209,6 +209,9 @@ pub enum LaunchError {
         "{0}; provide more space, or delete the container's files with `compose up --force-recreate`"
     )]
     LayerFull(String),
+    /// A job's task has to wait for disk space, for this cause.
+    #[error("{0}")]
+    DiskFull(String),
     #[error("a post-start hook failed: {0}")]
     Hook(String),
     #[error(transparent)]
@@ -245,6 +248,7 @@ impl From<LaunchError> for LaunchFailure {
             }
             LaunchError::SandboxExists => Self::SandboxExists,
             LaunchError::LayerFull(_) => Self::LayerFull(error.to_string()),
+            LaunchError::DiskFull(cause) => Self::DiskFull(cause),
             error => Self::Failed(error_chain(&error)),
         }
     }

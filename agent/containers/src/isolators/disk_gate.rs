@@ -2,12 +2,14 @@
 //! are kept, and new images.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use agent_model::sandbox_layout;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::spec::Spec;
-use agent_sys::du;
+use agent_sys::root::Root;
+use agent_sys::{disk_space, du};
 use task_usage::{Budgets, Layers, prefix_of_task};
 
 use crate::images::pushed::LAYER_PREFIX;
@@ -57,17 +59,27 @@ impl DiskGate {
         layers
     }
 
-    /// Returns why a container must not start. Blocks.
-    pub(super) fn rejection(&self, spec: &Spec) -> Option<String> {
-        let (framework, task) = sandbox_layout::executor_of(&spec.directory)?;
-        let budgets = lock(&self.budgets);
-        if let Some(owner) = budgets.owner_of_results(framework, task)
-            && let Some(cause) = lock(&self.full_results).get(owner)
-        {
+    /// Returns why the task that would get this sandbox has to wait for disk space.
+    pub(crate) fn shortage(&self, sandbox: &Path) -> Option<String> {
+        let (framework, task) = sandbox_layout::executor_of(sandbox)?;
+        let owner = lock(&self.budgets).owner_of_results(framework, task)?;
+        if let Some(cause) = lock(&self.full_results).get(owner) {
             return Some(format!(
                 "{cause}; fetch them and remove their jobs, or provide more space"
             ));
         }
+        // An array can use up the reserve between two scans. A single task may be the one that deletes files.
+        let is_later_index = task.rsplit_once('.').is_some_and(|(_, index)| index != "0");
+        let mut ancestors = sandbox.ancestors().filter(|_| is_later_index);
+        let disk = ancestors.find_map(|directory| Root::open(directory).ok())?;
+        let cause = "the work directory's disk is almost out of space or inodes";
+        disk_space::check(0, disk).is_err().then(|| cause.to_owned())
+    }
+
+    /// Returns why a container's image must not be used. Blocks.
+    pub(super) fn rejection(&self, spec: &Spec) -> Option<String> {
+        let (framework, task) = sandbox_layout::executor_of(&spec.directory)?;
+        let budgets = lock(&self.budgets);
         let namespace = prefix_of_task(task).filter(|_| framework == budgets.framework)?;
         let budget = budgets.disk.get(namespace)?.clone();
         drop(budgets);

@@ -286,6 +286,12 @@ impl Transition<'_> {
                 message: error_chain(error),
                 limitation: None,
             },
+            LaunchFailure::DiskFull(_) => Termination {
+                state: self.lost_state(&key.framework_id),
+                reason: Reason::ContainerLimitationDisk,
+                message: error_chain(error),
+                limitation: None,
+            },
             _ => preemption.unwrap_or_else(|| not_launched(error)),
         };
         match self.state.task_in(key, container_id) {

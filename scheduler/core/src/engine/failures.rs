@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use statemachine::{AgentId, Time};
 
 use crate::event::Event;
-use crate::jobs::launchable;
+use crate::jobs::{disk_pauses, launchable};
 use crate::model::{Attempt, AttemptEnd, Job, State, Verdict, Workload};
 use crate::placement::Avoidance;
 
@@ -47,6 +47,8 @@ struct History {
     evicted_at: Option<Time>,
     wasted_evictions: usize,
     evicts_at: Time,
+    /// When the job may use each agent again that had no disk space for it.
+    full: BTreeMap<AgentId, Time>,
 }
 
 /// The consecutive failures on one agent.
@@ -148,6 +150,13 @@ impl Failures {
     }
 
     fn end_attempt(&mut self, job: &Workload, attempt: &Attempt, end: &AttemptEnd) {
+        if let Some(until) = end.disk_pause_end(attempt.number) {
+            let full = &mut self.0.entry(job.clone()).or_default().full;
+            full.retain(|_, earlier| *earlier > end.at);
+            let known = full.entry(attempt.agent).or_insert(until);
+            *known = until.max(*known);
+            return;
+        }
         let retry_at = match end.verdict {
             _ if end.is_in_doubt => return,
             Verdict::Retry(at) => at,
@@ -179,6 +188,15 @@ impl Failures {
         };
         let failed = history.agents.values().filter(is_recent).map(|it| it.last.agent).collect();
         Avoidance { failed, latest: history.latest, ..Avoidance::default() }
+    }
+
+    /// Returns the agents that had no disk space for a job, each with the end of its pause. The state shows only those
+    /// whose indexes have not started elsewhere.
+    pub(super) fn disk_pauses(&self, job: &Job, now: Time) -> Vec<(AgentId, Time)> {
+        let history = self.0.get(&Workload::Job(job.name.clone()));
+        let remembered = history.into_iter().flat_map(|it| it.full.clone());
+        let shown = job.started().flat_map(|run| disk_pauses(run, now));
+        remembered.filter(|(_, until)| *until > now).chain(shown).collect()
     }
 
     /// Returns the agents that a job does not use even if no other has room, each with the end of its exclusion.

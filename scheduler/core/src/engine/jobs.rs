@@ -19,6 +19,9 @@ use crate::jobs::{
 use crate::model::{Attempt, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::Allocation;
 
+/// `REASON_CONTAINER_LIMITATION_DISK`. With `TASK_DROPPED`, the task has not started.
+const DISK_LIMIT: Reason = Reason(20);
+
 impl Step<'_> {
     pub(super) fn supervise_job(&mut self, name: &JobName) {
         let (id, view) = (Workload::Job(name.clone()), self.host.view());
@@ -31,6 +34,10 @@ impl Step<'_> {
                 self.steer(&id, demand);
                 for (agent, until) in self.scheduler.failures.exclusions(job, view.now) {
                     demand.avoidance.excluded.insert(agent);
+                    wake = Some(wake.map_or(until, |it| it.min(until)));
+                }
+                for (agent, until) in self.scheduler.failures.disk_pauses(job, view.now) {
+                    demand.avoidance.full.insert(agent);
                     wake = Some(wake.map_or(until, |it| it.min(until)));
                 }
             }
@@ -224,6 +231,12 @@ impl Step<'_> {
                 (reported.exit_code, reported.usage, is_in_doubt);
         }
         end.cause = end.cause.filter(|_| view.has_level_7() && status.state != TaskState::Finished);
+        if (status.state, status.reason) == (TaskState::Dropped, Some(DISK_LIMIT))
+            && run.stopping.is_none()
+            && view.has_level_7()
+        {
+            (end.verdict, end.awaits_disk) = (Verdict::Displaced, true);
+        }
         if !spec.policy.is_gang {
             self.record(&Event::AttemptEnded { job: name, run: number, index, task, end });
             return Some(());

@@ -21,7 +21,7 @@ pub(crate) use gang::{gang_attempt, is_complete, is_displaced};
 pub use iso8601::{java_zone, parse_duration_ms, parse_interval};
 pub(crate) use notices::notice;
 pub use plan::{demand, head, launchable};
-pub(crate) use plan::{demand_of, due_retries, next_attempt, plan};
+pub(crate) use plan::{demand_of, disk_pauses, due_retries, next_attempt, plan};
 pub(crate) use start::missing_parameter;
 pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
 pub use strays::blocking_stray;

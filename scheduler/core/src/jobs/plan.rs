@@ -248,6 +248,7 @@ pub(crate) fn demand_of(
     demand.requirements.extend(demand.is_preemptible.then_some(Requirement::IdlePriority));
     demand.require_network(state, &task.template);
     demand.site = crate::volumes::site(state, view, task);
+    demand.avoidance.full.extend(disk_pauses(run, view.now).map(|(agent, _)| agent));
     if !task.needs.constraints.is_empty() || !task.needs.preferences.is_empty() {
         for attempt in job.started().flat_map(|it| it.running.values()) {
             demand.spread.add(view, &task.needs, attempt.agent, false);
@@ -265,7 +266,8 @@ pub(crate) fn next_attempt(
 ) -> Option<(Arc<Run>, Attempt)> {
     let run = head(job, now)?;
     let due = || due_retries(run, now);
-    let elsewhere = due().find(|it| it.agent != agent || it.is_unstarted());
+    let awaits_disk = |it: &Attempt| it.end.as_ref().is_some_and(|end| end.awaits_disk);
+    let elsewhere = due().find(|it| it.agent != agent || it.is_unstarted() || awaits_disk(it));
     let earlier = elsewhere.or_else(|| due().next().filter(|_| run.fresh_count() == 0));
     let index = earlier.map(|it| it.index).or_else(|| run.fresh().next())?;
     Some((run.clone(), attempt_after((job, run), earlier, (index, agent), now)))
@@ -293,6 +295,17 @@ pub(super) fn attempt_after(
         is_evacuated: false,
         slot: None,
     }
+}
+
+/// Iterates over the agents that had no disk space for a run's waiting indexes, each with the end of its pause.
+pub(crate) fn disk_pauses(
+    run: &Run,
+    now: Time,
+) -> impl Iterator<Item = (statemachine::AgentId, Time)> {
+    due_retries(run, now).filter_map(move |attempt| {
+        let until = attempt.end.as_ref()?.disk_pause_end(attempt.number)?;
+        (until > now).then_some((attempt.agent, until))
+    })
 }
 
 /// Iterates over the first retries that are due.

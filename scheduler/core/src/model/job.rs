@@ -303,6 +303,9 @@ pub struct AttemptEnd {
     /// Requires feature level 7, and is omitted after a success. Read it with [`Self::cause`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<EndCause>,
+    /// Whether its agent has not started it, because of a shortage of disk space. Requires feature level 7.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaits_disk: bool,
 }
 
 impl AttemptEnd {
@@ -317,7 +320,15 @@ impl AttemptEnd {
             usage: None,
             is_in_doubt: false,
             cause: None,
+            awaits_disk: false,
         }
+    }
+
+    /// Returns when the job may use the agent again, if that had no disk space for the attempt with this number.
+    pub(crate) fn disk_pause_end(&self, attempt: u32) -> Option<Time> {
+        const FIRST_MS: u64 = 5000;
+        const DOUBLINGS_MAX: u32 = 5;
+        self.awaits_disk.then(|| self.at.after_ms(FIRST_MS << attempt.min(DOUBLINGS_MAX)))
     }
 
     /// Returns the exit code, or 128 plus the number of the fatal signal.

@@ -13,6 +13,8 @@ pub struct Avoidance {
     pub(crate) latest: Option<AgentId>,
     /// The agents that the next launch must not use.
     pub(crate) excluded: BTreeSet<AgentId>,
+    /// The agents that have just had no disk space for the job's results.
+    pub(crate) full: BTreeSet<AgentId>,
     /// The agents that have prepared the update. If there are any, they win a tie with the others.
     pub(crate) prepared: BTreeSet<AgentId>,
 }

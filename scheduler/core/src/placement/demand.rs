@@ -81,6 +81,8 @@ pub enum Obstacle {
     Held,
     /// Its unallocated memory is in use by services, above their reservations.
     Overused,
+    /// It starts no task of the job until it has disk space for the results.
+    DiskFull,
     Maintenance,
     /// It is in another region than the masters, and no constraint names `@region`.
     RemoteRegion,
@@ -216,6 +218,9 @@ impl Demand {
             || self.avoidance.excluded.contains(&agent.id)
         {
             return Err(Obstacle::Inactive);
+        }
+        if self.avoidance.full.contains(&agent.id) {
+            return Err(Obstacle::DiskFull);
         }
         if let Some(lacking) = self.requirements.iter().find(|it| !it.is_met(agent)) {
             return Err(Obstacle::Lacks(*lacking));

@@ -277,6 +277,9 @@ impl fmt::Display for Obstacle {
             Self::Overused => {
                 f.write_str("short of mem, which services use above their reservations")
             }
+            Self::DiskFull => {
+                f.write_str("short of disk space for its results; see `mesolith job attempts`")
+            }
             Self::Maintenance => f.write_str("in or scheduled for maintenance"),
             Self::RemoteRegion => f.write_str("in a remote region"),
             Self::OffNetwork => {

@@ -359,8 +359,19 @@ impl Harness {
         healthy: Option<bool>,
         payload: Bytes,
     ) {
-        let (task, reason) =
-            (&known.key.task, healthy.map(|_| Reason::TASK_HEALTH_CHECK_STATUS_UPDATED));
+        let reason = healthy.map(|_| Reason::TASK_HEALTH_CHECK_STATUS_UPDATED);
+        self.report_reason(known, (state, reason), healthy, payload);
+    }
+
+    /// Like [`Self::report_payload`], with any reason.
+    pub fn report_reason(
+        &mut self,
+        known: &Task,
+        (state, reason): (TaskState, Option<Reason>),
+        healthy: Option<bool>,
+        payload: Bytes,
+    ) {
+        let task = &known.key.task;
         let status = Status {
             source: Source::Executor,
             reason,

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use statemachine::{TaskId, TaskState};
+use bytes::Bytes;
+use statemachine::{Reason, TaskId, TaskState};
 use task_orders::Notice;
 use task_slots::{Accounting, Progress, Report, Usage};
 
 use crate::Event;
 use crate::model::{JobSpec, Run, RunOutcome, Scale, Spec};
+use crate::services::Command;
 use crate::testing::{Harness, job_spec, spec};
 
 /// Starts an array of 100 on an agent with room for one task, and returns that task.
@@ -158,4 +160,42 @@ fn successes_in_a_slot_separate_the_failures_on_its_agent() {
         end(&mut harness, &task, TaskState::Failed, Some(2));
         assert_eq!(harness.job_tasks("a").len(), 2, "the agent is not excluded");
     }
+}
+
+fn reject(harness: &mut Harness, task: &TaskId) {
+    let known = harness.state().task(harness.cluster(), task).expect("a task").clone();
+    harness.report_reason(&known, (TaskState::Dropped, Some(Reason(20))), None, Bytes::new());
+}
+
+#[test]
+fn a_run_waits_for_disk_space_without_a_failure() {
+    let mut harness = Harness::new(&["cpus:1;mem:4096"]);
+    harness.start_job("a", JobSpec { count: 100, parallelism: 100, ..job_spec() });
+    for (attempt, pause_ms) in [(0, 5000), (1, 10_000), (2, 20_000)] {
+        assert_eq!(running(&harness), (0, attempt, vec![]));
+        let task = harness.job_tasks("a").remove(0);
+        reject(&mut harness, &task);
+        harness.pass_ms(pause_ms - 1000);
+        assert!(harness.job_tasks("a").is_empty());
+        harness.restart_scheduler();
+        harness.pass_ms(500);
+        assert!(harness.job_tasks("a").is_empty());
+        harness.pass_ms(500);
+    }
+    assert_eq!((run(&harness).failed, run(&harness).running[&0].failures), (0, 0));
+}
+
+#[test]
+fn an_eviction_names_the_index_that_its_kill_has_reached() {
+    let (mut harness, task) = started(job_spec());
+    let role = harness.state().task(harness.cluster(), &task).expect("a task").role.clone();
+    harness.request(&Command::SetPreemptible { role, priority: Some(0) }).expect("accepted");
+    progress(&mut harness, &task, 0, 0, false);
+    progress(&mut harness, &task, 2, 3, false);
+    harness.deploy("web", Spec { priority: 1, ..spec(1) }, Scale::Count(1));
+    harness.pass_ms(5000);
+    let named = |harness: &Harness| harness.state().evictions[0].victims[0].task_id();
+    assert_eq!(named(&harness), task_slots::task_of_index(&task, 2));
+    end(&mut harness, &task, TaskState::Killed, Some(4));
+    assert_eq!(named(&harness), task_slots::task_of_index(&task, 4));
 }

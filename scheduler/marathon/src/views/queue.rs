@@ -117,7 +117,7 @@ fn reason(
             "UnfulfilledRole"
         }
         Obstacle::Shortage(Shortage::Port(_)) => "InsufficientPorts",
-        Obstacle::Shortage(Shortage::Volume(_)) => "InsufficientDisk",
+        Obstacle::Shortage(Shortage::Volume(_)) | Obstacle::DiskFull => "InsufficientDisk",
         Obstacle::Shortage(Shortage::Amount { name, .. }) => match name {
             Name::Cpus => "InsufficientCpus",
             Name::Mem => "InsufficientMemory",

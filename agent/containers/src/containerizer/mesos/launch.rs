@@ -28,6 +28,10 @@ impl MesosContainerizer {
             tracked.cancelled.clone()
         };
         async move {
+            // Before anything is created for it, which would add to the shortage.
+            if let Some(cause) = parts.isolation.disk_gate.shortage(&container.sandbox) {
+                return Err(LaunchError::DiskFull(cause));
+            }
             let container = tokio::select! {
                 container = parts.complete(container) => container?,
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),

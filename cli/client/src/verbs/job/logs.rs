@@ -163,7 +163,7 @@ fn is_running(attempt: &Attempt) -> bool {
 }
 
 fn has_sandbox(attempt: &Attempt) -> bool {
-    !matches!(attempt.state.as_deref(), Some("TASK_STAGING" | "TASK_ERROR"))
+    !matches!(attempt.state.as_deref(), Some("TASK_STAGING" | "TASK_ERROR" | "TASK_DROPPED"))
 }
 
 /// Prints the new output of these attempts.
