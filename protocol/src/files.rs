@@ -5,7 +5,7 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
@@ -120,7 +120,12 @@ pub fn read(path: &Path, offset: u64, length: Option<u64>) -> Result<Part, FileE
 /// Combines inode number and creation time, because inode numbers are reused.
 fn identity(metadata: &Metadata) -> String {
     let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    format!("{:x}-{:x}", metadata.ino(), created.unwrap_or_default().as_nanos())
+    identity_of(metadata.ino(), created.unwrap_or_default())
+}
+
+/// Returns the value of [`FILE`] for a file that was `created` this long after 1970.
+pub fn identity_of(inode: u64, created: Duration) -> String {
+    format!("{inode:x}-{:x}", created.as_nanos())
 }
 
 /// Opens a regular file and returns its size. Other types are rejected, because a FIFO would block.

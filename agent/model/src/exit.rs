@@ -14,6 +14,9 @@ pub struct Exit {
     /// For a task slot: the position of the index that the other fields are about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u32>,
+    /// For a task slot: why it has closed early or run slowly. The agent logs and removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slot_failure: Option<String>,
     /// For a job's task: its exit code and usage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accounting: Option<Box<task_slots::Accounting>>,

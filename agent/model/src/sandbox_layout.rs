@@ -8,6 +8,11 @@ use crate::keys::ExecutorKey;
 /// Name of the link to an executor's newest sandbox, beside it.
 pub const LATEST: &str = "latest";
 
+/// Name of the directory that has the output of a run's indexes without a sandbox. It takes the place of a container's id.
+pub const ARCHIVE: &str = "archive";
+/// The file in it that grows with each index.
+pub const ARCHIVE_RECORDS: &str = "records";
+
 /// Returns the sandbox of an executor's container, in the layout of Mesos.
 pub fn path(
     work_dir: &Path,

@@ -14,6 +14,7 @@ mod inherited;
 pub mod lease;
 pub mod memory_directory;
 mod meter;
+pub mod output_archive;
 pub mod progress_file;
 mod recording;
 pub mod runtime_directory;

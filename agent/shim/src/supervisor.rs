@@ -117,7 +117,7 @@ impl Supervisor {
         let parent =
             parent.map(|process| process.open().map(|pidfd| Parent { process, pidfd })).transpose();
         let parent = parent.map_err(|_| io::Error::other("the parent container has terminated"))?;
-        let (ends, switchboard) = connect(&self.spec, directory)?;
+        let (ends, switchboard) = connect(&self.spec, directory, None)?;
         // A nested container's spec is derived from its parent's.
         let slot = (self.spec.is_slot && parent.is_none())
             .then(|| Slot::new(&self.spec, directory))
@@ -185,11 +185,14 @@ impl Running {
                 let failure =
                     (killed == Some(KillReason::LeaseEnded)).then(|| LEASE_ENDED.to_owned());
                 let position = self.slot.as_ref().map(|slot| slot.queue.position());
+                let slot_failure =
+                    self.slot.as_mut().and_then(|slot| slot.finish(&self.supervisor.spec));
                 return self.deliver(Exit {
                     status: Some(status),
                     killed,
                     failure,
                     position,
+                    slot_failure,
                     accounting,
                     ..Exit::default()
                 });

@@ -31,6 +31,7 @@ use tokio_util::codec::{BytesCodec, FramedRead};
 
 use super::Api;
 use super::access::Caller;
+use super::archived::{Archived, Vacated};
 use super::reply::{self, Reply};
 use super::request::Query;
 
@@ -148,12 +149,27 @@ fn host_path(work_dir: &Path, agent_id: &str, path: &str) -> Option<PathBuf> {
     Some(agent.join("frameworks").join(framework).join("executors").join(executor).join(rest))
 }
 
-/// Runs blocking `work` on the resolved path, while other async tasks move to another thread.
+/// Reads an archived sandbox, with the authorization of [`resolve`].
+fn unarchive(api: &Api, caller: &Caller, vacated: &Vacated) -> Result<Archived, FileError> {
+    if let Caller::Confined(_, confinement) = caller
+        && !confinement.directories(&api.data.read(), &api.config.work_dir).contains(&vacated.task)
+    {
+        return Err(FileError::NotFound);
+    }
+    let archived = vacated.read()?;
+    let (user, _) = names(archived.header.user, archived.header.group);
+    caller.permit(Action::AccessSandboxes, Some(&user))?;
+    Ok(archived)
+}
+
+/// Runs blocking `work` on the resolved path, or `instead` on what an archive has of it, while other async tasks move to
+/// another thread.
 async fn with<T>(
     api: &Api,
     caller: &Caller,
     path: &str,
     work: impl FnOnce(&Path) -> Result<T, FileError>,
+    instead: impl FnOnce(Archived) -> Result<T, FileError>,
 ) -> Result<T, FileError> {
     let work_dir = &api.config.work_dir;
     let host_path = host_path(work_dir, api.data.read().state.agent_id(), path);
@@ -162,7 +178,15 @@ async fn with<T>(
         block_in_place(|| disk_on_the_way(host_path.as_ref().unwrap_or(work_dir), work_dir))
     };
     let _permit = Queue::Files(disk).permits().acquire_owned().await;
-    block_in_place(|| work(&proc_fd_path(&resolve(api, caller, path, host_path.as_deref())?)))
+    block_in_place(|| {
+        let resolved = resolve(api, caller, path, host_path.as_deref());
+        let result = resolved.and_then(|found| work(&proc_fd_path(&found)));
+        // This is checked last, because a slot may have passed the sandbox to its next index during the work.
+        match host_path.as_deref().and_then(|path| Vacated::of(work_dir, path)) {
+            Some(vacated) => instead(unarchive(api, caller, &vacated)?),
+            None => result,
+        }
+    })
 }
 
 /// Lists a directory by name. The returned paths start with the requested one.
@@ -184,7 +208,10 @@ pub(super) async fn list(
         }
         Ok(all)
     };
-    with(api, caller, path, list).await
+    let list_archived = |sandbox: Archived| {
+        sandbox.list(path.trim_end_matches('/'), &names(sandbox.header.user, sandbox.header.group))
+    };
+    with(api, caller, path, list, list_archived).await
 }
 
 /// Lists a symlink as its target if the caller may access that. Clients descend only into directories, and volumes and
@@ -217,10 +244,16 @@ fn volumes(api: &Api) -> Vec<PathBuf> {
 
 /// Returns the names of a file's user and group, or their ids if they have no names.
 fn owner(metadata: &Metadata) -> (String, String) {
-    let (user, group) = files::numbers(metadata);
-    let named_user = User::from_uid(Uid::from_raw(metadata.uid())).ok().flatten();
-    let named_group = Group::from_gid(Gid::from_raw(metadata.gid())).ok().flatten();
-    (named_user.map_or(user, |it| it.name), named_group.map_or(group, |it| it.name))
+    names(metadata.uid(), metadata.gid())
+}
+
+fn names(user: u32, group: u32) -> (String, String) {
+    let named_user = User::from_uid(Uid::from_raw(user)).ok().flatten();
+    let named_group = Group::from_gid(Gid::from_raw(group)).ok().flatten();
+    (
+        named_user.map_or_else(|| user.to_string(), |it| it.name),
+        named_group.map_or_else(|| group.to_string(), |it| it.name),
+    )
 }
 
 pub(super) async fn read_part(
@@ -230,7 +263,11 @@ pub(super) async fn read_part(
     offset: u64,
     length: Option<u64>,
 ) -> Result<Part, FileError> {
-    with(api, caller, path, |real| files::read(real, offset, length)).await
+    let read_archived = |archived: Archived| {
+        let (copy, file) = archived.open()?;
+        files::read(&proc_fd_path(&copy), offset, length).map(|part| Part { file, ..part })
+    };
+    with(api, caller, path, |real| files::read(real, offset, length), read_archived).await
 }
 
 pub(super) fn error_reply(error: &FileError) -> Reply {
@@ -284,7 +321,8 @@ pub(super) async fn read(api: &Api, caller: &Caller, query: &Query) -> Reply {
         Ok(request) => request,
         Err(rejection) => return reply::bad_request(rejection),
     };
-    match with(api, caller, request.path(), |real| request.read(real)).await {
+    let read_archived = |archived: Archived| request.read(&proc_fd_path(&archived.open()?.0));
+    match with(api, caller, request.path(), |real| request.read(real), read_archived).await {
         Ok(served) => reply::view(&served, query),
         Err(error) => error_reply(&error),
     }
@@ -295,7 +333,8 @@ pub(super) async fn download(api: &Api, caller: &Caller, query: &Query) -> Reply
         Ok(path) => path,
         Err(rejection) => return reply::bad_request(rejection),
     };
-    match with(api, caller, path, files::open).await {
+    let open_archived = |archived: Archived| files::open(&proc_fd_path(&archived.open()?.0));
+    match with(api, caller, path, files::open, open_archived).await {
         Ok((file, size)) => stream(path, file, size),
         Err(error) => error_reply(&error),
     }

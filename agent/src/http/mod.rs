@@ -1,6 +1,7 @@
 //! The agent's HTTP server: executor API, operator API and classic endpoints.
 
 mod access;
+mod archived;
 mod attach;
 mod bodies;
 mod classic;

@@ -16,7 +16,7 @@ use agent_containers::containerizer::{Containerizer, nested_isolated};
 use agent_core::state::Executor;
 use agent_model::container_id;
 use agent_model::error_text::error_chain;
-use agent_model::sandbox_layout::{self, LATEST, STANDALONE};
+use agent_model::sandbox_layout::{self, ARCHIVE_RECORDS, LATEST, STANDALONE};
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::file;
 use agent_sys::remove::remove_within;
@@ -296,8 +296,9 @@ fn set_modified(sandbox: &Path, time: SystemTime) {
 
 /// Returns the time since the last change to a sandbox directory or its output files. Future timestamps are ignored.
 fn age_of(sandbox: &Path) -> Option<Duration> {
-    let files = [sandbox.to_owned(), sandbox.join("stdout"), sandbox.join("stderr")];
-    let changed = files.iter().filter_map(|file| file.symlink_metadata().ok()?.modified().ok());
+    let outputs = ["stdout", "stderr", ARCHIVE_RECORDS].map(|name| sandbox.join(name));
+    let files = outputs.into_iter().chain([sandbox.to_owned()]);
+    let changed = files.filter_map(|file| file.symlink_metadata().ok()?.modified().ok());
     let now = SystemTime::now();
     changed.filter_map(|changed| now.duration_since(changed).ok()).min()
 }

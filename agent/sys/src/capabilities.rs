@@ -4,6 +4,11 @@ use caps::errors::CapsError;
 use caps::{CapSet, Capability, CapsHashSet};
 use serde::{Deserialize, Serialize};
 
+/// The mask of `CAP_NET_ADMIN`.
+pub const NET_ADMIN: u64 = 1 << 12;
+/// The mask of `CAP_SYS_ADMIN`.
+pub const SYS_ADMIN: u64 = 1 << 21;
+
 /// Linux capability sets, as bit masks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {

@@ -42,14 +42,24 @@ fn fork(flags: libc::c_int) -> io::Result<Option<Pid>> {
 /// calls `exec` or returns, which exits with 127. Its changes to memory persist.
 ///
 /// A fork would copy memory that the program does not need, which takes longer than the rest of the setup.
-pub fn spawn_single_threaded(mut work: impl FnMut(Spawned)) -> io::Result<Pid> {
+pub fn spawn_single_threaded(work: impl FnMut(Spawned)) -> io::Result<Pid> {
+    spawn_sharing(CloneFlags::empty(), work)
+}
+
+/// Runs `work` to its end in a process that shares this one's memory and descriptors, but not its namespaces or cgroups.
+pub fn run_single_threaded(mut work: impl FnMut()) -> io::Result<()> {
+    nix::sys::wait::waitpid(spawn_sharing(CloneFlags::CLONE_FILES, |_| work())?, None)?;
+    Ok(())
+}
+
+fn spawn_sharing(shared: CloneFlags, mut work: impl FnMut(Spawned)) -> io::Result<Pid> {
     check_single_threaded()?;
     let mut stack = Stack::map()?;
     let work = Box::new(|| {
         work(Spawned(()));
         127
     });
-    let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
+    let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK | shared;
     // SAFETY: this is the only thread (checked above), and it resumes only when the child no longer uses this memory,
     // so it is as if `work` had been called. The child has its own stack, which outlives it and has a guard.
     unsafe { clone(work, stack.bytes(), flags, Some(libc::SIGCHLD)) }.map_err(Into::into)

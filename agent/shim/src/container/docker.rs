@@ -15,6 +15,9 @@ use super::log_driver::LogDriver;
 use super::mounts::{self, HARDENED, attach};
 use super::program::context;
 
+/// The mount point of POSIX message queues.
+pub(super) const QUEUES: &str = "/dev/mqueue";
+
 /// The part of a spec that gives a container the semantics of `docker run`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -48,9 +51,9 @@ pub struct DeviceNode {
 }
 
 impl DockerSpec {
-    /// Writes the sysctls. The caller must be in the container's namespaces.
-    pub(super) fn apply_sysctls(&self) -> Result<(), String> {
-        self.sysctls.iter().try_for_each(|(file, value)| {
+    /// Writes the sysctls that `is_wanted` selects. The caller must be in the container's namespaces.
+    pub(super) fn apply_sysctls(&self, is_wanted: fn(&Path) -> bool) -> Result<(), String> {
+        self.sysctls.iter().filter(|(file, _)| is_wanted(file)).try_for_each(|(file, value)| {
             kernel_files::write(file, value)
                 .map_err(context(&format!("cannot set sysctl {}", file.display())))
         })
@@ -58,13 +61,7 @@ impl DockerSpec {
 
     /// Completes the root filesystem, before volumes are mounted.
     pub(super) fn populate(&self, root: &Root, is_read_only: bool) -> Result<(), String> {
-        match mounts::new("mqueue", &[], HARDENED) {
-            // The kernel has no POSIX message queues.
-            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => {}
-            queues => queues
-                .and_then(|it| attach(&it, root.make_directory(Path::new("/dev/mqueue"))?))
-                .map_err(context("cannot mount /dev/mqueue"))?,
-        }
+        mount_queues(root)?;
         create_runtime_files(root);
         for device in &self.devices {
             device
@@ -83,6 +80,17 @@ impl DockerSpec {
             create().map_err(context(&format!("cannot create volume {}", path.display())))?;
         }
         Ok(())
+    }
+}
+
+/// Mounts the message queues of this process's IPC namespace.
+pub(super) fn mount_queues(root: &Root) -> Result<(), String> {
+    match mounts::new("mqueue", &[], HARDENED) {
+        // The kernel has no POSIX message queues.
+        Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
+        queues => queues
+            .and_then(|it| attach(&it, root.make_directory(Path::new(QUEUES))?))
+            .map_err(context("cannot mount /dev/mqueue")),
     }
 }
 

@@ -211,7 +211,7 @@ impl ImageRoot {
         sys.and_then(|sys| attach(&sys, at)).map_err(context("cannot mount /sys"))?;
         fill_devices(&root, ends)?;
         if !is_privileged {
-            protect_kernel_files(&root)?;
+            protect_kernel_files(&root, "/")?;
         }
         fill(&root)?;
         // By descriptor, because its path may have been covered.
@@ -391,11 +391,12 @@ fn make_device(directory: &OwnedFd, name: &str, (major, minor): (u64, u64)) -> i
     Ok(fchmodat(directory, name, mode, FchmodatFlags::FollowSymlink)?)
 }
 
-/// Masks host-wide kernel files or makes them read-only, if they exist. Call it before volumes are mounted, which could
-/// put other files at these paths.
-fn protect_kernel_files(root: &Root) -> Result<(), String> {
-    let find = |path: &str| root.find(Path::new(path), OFlag::O_PATH);
-    let null = find("/dev/null").map_err(context("cannot find /dev/null"))?;
+/// Masks the host-wide kernel files below `top` or makes them read-only, if they exist. Call it before volumes are mounted
+/// there, which could put other files at these paths.
+pub(super) fn protect_kernel_files(root: &Root, top: &str) -> Result<(), String> {
+    let open = |path: &str| root.find(Path::new(path), OFlag::O_PATH);
+    let find = |path: &str| if path.starts_with(top) { open(path) } else { Err(Errno::ENOENT) };
+    let null = open("/dev/null").map_err(context("cannot find /dev/null"))?;
     let throttles = (0..).map(|cpu| format!("/sys/devices/system/cpu/cpu{cpu}/thermal_throttle"));
     let throttles: Vec<_> = throttles.take_while(|path| find(path).is_ok()).collect();
     // A clone of the first empty directory is cheaper than another filesystem.

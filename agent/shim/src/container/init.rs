@@ -21,6 +21,15 @@ use super::program::{
 use super::spec::Spec;
 use super::streams::ChildStreams;
 
+/// Moves a container's first process into its cgroups and namespaces, given the program's streams.
+pub(crate) type Enter<'a> = &'a dyn Fn(&ChildStreams) -> Result<(), String>;
+
+/// The [`Enter`] of a container for which nothing is prepared.
+pub(super) fn enter_new(spec: &Spec, ends: &ChildStreams) -> Result<(), String> {
+    enter_cgroups(spec)?;
+    namespaces::enter(spec, ends, None)
+}
+
 /// Makes the next child of this process the init of a new PID namespace.
 pub(crate) fn unshare_pid_namespace() -> nix::Result<()> {
     unshare(CloneFlags::CLONE_NEWPID)
@@ -29,10 +38,16 @@ pub(crate) fn unshare_pid_namespace() -> nix::Result<()> {
 /// Runs the program, writes its raw wait status to `status`, and exits. Errors before the program starts are written to
 /// `failures`.
 #[expect(clippy::exit, reason = "a forked child must not return into the shim's own work")]
-pub(crate) fn run(spec: &Spec, ends: &ChildStreams, failures: OwnedFd, status: OwnedFd) -> ! {
+pub(crate) fn run(
+    spec: &Spec,
+    ends: &ChildStreams,
+    enter: Enter<'_>,
+    failures: OwnedFd,
+    status: OwnedFd,
+) -> ! {
     let kept = [failures.as_raw_fd(), status.as_raw_fd()].into_iter();
     let kept: Vec<_> = kept.chain(ends.descriptors()).collect();
-    let prepared = prepare(spec, ends).and_then(|()| drop_inherited_state(&kept, ends));
+    let prepared = prepare(ends, enter).and_then(|()| drop_inherited_state(&kept, ends));
     match prepared.and_then(|()| spawn(|| become_program(spec, ends, &Invocation::of(spec)?))) {
         Err(failure) => report_and_exit(&failures, &failure),
         Ok(program) => {
@@ -51,11 +66,10 @@ pub(crate) fn run(spec: &Spec, ends: &ChildStreams, failures: OwnedFd, status: O
     }
 }
 
-/// Sets up the init process: its cgroups, session, namespaces and parent-death signal.
-fn prepare(spec: &Spec, ends: &ChildStreams) -> Result<(), String> {
-    enter_cgroups(spec)?;
+/// Sets up the init process: its session, cgroups, namespaces and parent-death signal.
+fn prepare(ends: &ChildStreams, enter: Enter<'_>) -> Result<(), String> {
     setsid().map_err(context("cannot create a session"))?;
-    namespaces::enter(spec, ends, None)?;
+    enter(ends)?;
     set_pdeathsig(Signal::SIGKILL)
         .map_err(context("cannot set the container's parent-death signal"))
 }

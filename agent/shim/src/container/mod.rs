@@ -19,3 +19,4 @@ mod session;
 pub mod spec;
 pub(crate) mod starter;
 pub(crate) mod streams;
+pub(crate) mod template;

@@ -136,7 +136,7 @@ pub(crate) fn enter(
         sethostname(name).map_err(context("cannot set the hostname"))?;
     }
     if let Some(docker) = &spec.docker {
-        docker.apply_sysctls()?;
+        docker.apply_sysctls(|_| true)?;
     }
     // An image covers the host's proc mounts, unless a volume could expose them.
     let may_expose_proc =
@@ -175,7 +175,7 @@ pub(crate) fn enter(
 }
 
 /// Returns the host's outermost proc mounts: `/proc`, and those of any chroots.
-fn find_proc_mounts() -> io::Result<Vec<(PathBuf, OwnedFd)>> {
+pub(super) fn find_proc_mounts() -> io::Result<Vec<(PathBuf, OwnedFd)>> {
     let mounts = mountinfo::all()?.into_iter().filter(|mount| mount.kind == "proc");
     let mut mount_points: Vec<_> = mounts.map(|mount| mount.mount_point).collect();
     mount_points.sort();

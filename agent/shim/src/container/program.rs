@@ -27,10 +27,12 @@ use nix::time::ClockId;
 use nix::unistd::{Gid, Pid, Uid, execve, fchdir, pipe2, setgid, setgroups, setsid, setuid, write};
 
 use super::filesystem::FileSystem;
+use super::init::Enter;
 use super::invocation::{ExecFailure, Invocation, text};
+use super::seccomp::Filter;
 use super::spec::Spec;
 use super::streams::ChildStreams;
-use super::{init, join, namespaces};
+use super::{init, join};
 use crate::cgroups::leaf;
 
 /// Timeout for the `exec`, which other processes of the same user can delay.
@@ -61,21 +63,24 @@ pub(crate) fn start(
         Some(parent) if spec.has_own_pids && shares_pids => {
             join::start_sharing_pids(spec, parent, &ends)
         }
-        _ if spec.has_own_pids && spec.docker.as_ref().is_none_or(|it| it.has_init) => {
-            return start_init(spec, ends);
-        }
-        _ => {
-            if spec.has_own_pids {
-                init::unshare_pid_namespace()?;
-            }
-            let invocation = Invocation::of(spec).map_err(io::Error::other)?;
-            spawn(|| {
-                enter_cgroups(spec)?;
-                namespaces::enter(spec, &ends, None)?;
-                become_program(spec, &ends, &invocation)
-            })
-        }
+        _ => return start_own(spec, ends, &|ends: &ChildStreams| init::enter_new(spec, ends)),
     };
+    started.map(|pid| Started { pid, status: None }).map_err(io::Error::other)
+}
+
+/// Like [`start`], for a container that shares no PID namespace with a parent.
+pub(crate) fn start_own(spec: &Spec, ends: ChildStreams, enter: Enter<'_>) -> io::Result<Started> {
+    if spec.has_own_pids && spec.docker.as_ref().is_none_or(|it| it.has_init) {
+        return start_init(spec, ends, enter);
+    }
+    if spec.has_own_pids {
+        init::unshare_pid_namespace()?;
+    }
+    let invocation = Invocation::of(spec).map_err(io::Error::other)?;
+    let started = spawn(|| {
+        enter(&ends)?;
+        become_program(spec, &ends, &invocation)
+    });
     started.map(|pid| Started { pid, status: None }).map_err(io::Error::other)
 }
 
@@ -98,12 +103,12 @@ pub(crate) fn spawn(work: impl Fn() -> Result<Infallible, String>) -> Result<Pid
 }
 
 /// Starts the init process of a container with a PID namespace.
-fn start_init(spec: &Spec, ends: ChildStreams) -> io::Result<Started> {
+fn start_init(spec: &Spec, ends: ChildStreams, enter: Enter<'_>) -> io::Result<Started> {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC)?;
     let (status, status_writer) = pipe2(OFlag::O_CLOEXEC)?;
     init::unshare_pid_namespace()?;
     let Some(pid) = kernel::fork_single_threaded()? else {
-        init::run(spec, &ends, writer, status_writer);
+        init::run(spec, &ends, enter, writer, status_writer);
     };
     drop((writer, status_writer, ends));
     let mut failure = String::new();
@@ -228,10 +233,10 @@ pub(super) fn drop_privileges_until(spec: &Spec, timeout: Option<Duration>) -> R
     for limit in &spec.limits {
         apply(*limit)?;
     }
-    if let Some(capabilities) = &spec.capabilities {
+    if let Some(capabilities) = spec.capabilities.filter(|_| !spec.is_shim_confined) {
         capabilities.bound().map_err(context("cannot drop capabilities"))?;
     }
-    for filter in spec.seccomp.iter().filter(|_| filters_early(spec)) {
+    for filter in own_filters(spec).filter(|_| filters_early(spec)) {
         filter.apply_privileged().map_err(context("cannot install the seccomp filter"))?;
     }
     if let Some(user) = &spec.user {
@@ -249,6 +254,24 @@ pub(super) fn drop_privileges_until(spec: &Spec, timeout: Option<Duration>) -> R
         set_no_new_privs().map_err(context("cannot set no_new_privs"))?;
     }
     Ok(())
+}
+
+/// Gives this shim the bounding set and the shared seccomp filters of `spec`, so that its programs inherit them. Neither
+/// keeps it from setting up containers, and neither can be undone.
+pub(crate) fn confine_shim(spec: &mut Spec) -> Result<(), String> {
+    if let Some(capabilities) = &spec.capabilities {
+        capabilities.bound().map_err(context("cannot drop capabilities"))?;
+    }
+    for filter in spec.seccomp.iter().take(spec.shared_filters) {
+        filter.apply_privileged().map_err(context("cannot install the seccomp filter"))?;
+    }
+    spec.is_shim_confined = true;
+    Ok(())
+}
+
+/// Iterates over the seccomp filters that a program does not inherit from its shim.
+fn own_filters(spec: &Spec) -> impl Iterator<Item = &Filter> {
+    spec.seccomp.iter().skip(if spec.is_shim_confined { spec.shared_filters } else { 0 })
 }
 
 /// Returns whether seccomp filters are installed before privileges are dropped. Afterwards they imply `no_new_privs`.
@@ -288,7 +311,7 @@ fn switch_to(user: &Credentials) -> nix::Result<()> {
 
 /// Installs the seccomp filters that [`drop_privileges`] has not.
 pub(super) fn apply_late_filters(spec: &Spec) -> Result<(), String> {
-    for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
+    for filter in own_filters(spec).filter(|_| !filters_early(spec)) {
         filter.apply().map_err(context("cannot install the seccomp filter"))?;
     }
     Ok(())

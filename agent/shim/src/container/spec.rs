@@ -122,6 +122,12 @@ pub struct Spec {
     /// Its seccomp filters, of which the strictest result applies.
     #[serde(default)]
     pub seccomp: Vec<Filter>,
+    /// How many of the first filters permit every call of a shim.
+    #[serde(default)]
+    pub shared_filters: usize,
+    /// Whether this process has installed those filters and the bounding set, which its programs inherit.
+    #[serde(skip)]
+    pub is_shim_confined: bool,
     /// The name of the profile that the container requested, if any.
     #[serde(default)]
     pub seccomp_profile: Option<String>,
@@ -200,6 +206,20 @@ impl Spec {
     /// Returns whether the container may become root, even if it starts as another user.
     pub fn has_root_authority(&self) -> bool {
         self.is_root() || self.is_docker_of_root()
+    }
+
+    /// Returns whether one of its processes is root, or could become root through a setuid program.
+    pub fn may_be_root(&self) -> bool {
+        // Outside a DOCKER container, a seccomp filter implies `no_new_privs`.
+        let has_filter = self.docker.is_none() && !self.seccomp.is_empty();
+        self.is_root() || !(self.no_new_privileges || has_filter)
+    }
+
+    /// Returns whether one of its processes has or could gain any of these capabilities.
+    pub fn may_hold(&self, mask: u64) -> bool {
+        let is_root = self.may_be_root();
+        let held = |it: Capabilities| if is_root { it.bounding } else { it.effective };
+        self.capabilities.map_or(is_root, |it| held(it) & mask != 0)
     }
 
     /// Returns the user whose permissions apply to the sources and mount points of volumes; `None` is the agent's.

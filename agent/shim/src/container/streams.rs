@@ -73,24 +73,19 @@ impl ChildStreams {
 
     /// Opens the sandbox's output files by host path. Inside the container, that path may be covered by a mount with
     /// arbitrary symlinks.
-    pub(crate) fn to_files(spec: &Spec) -> Result<Self, String> {
-        let [stdout, stderr] = log::open_both(&spec.directory, spec.user.as_ref())?.map(Into::into);
-        Self::to_open_files(spec, stdout, stderr)
-    }
-
-    pub(crate) fn to_open_files(
-        spec: &Spec,
-        stdout: OwnedFd,
-        stderr: OwnedFd,
-    ) -> Result<Self, String> {
-        Ok(Self { stdin: open_null(spec)?, stdout, stderr, is_terminal: false, terminals: None })
+    pub(crate) fn to_files(spec: &Spec, null: Option<OwnedFd>) -> Result<Self, String> {
+        let [stdout, stderr] =
+            log::open_both(&spec.directory, spec.user.as_ref())?.map(OwnedFd::from);
+        let stdin = null.map_or_else(|| open_null(spec), Ok)?;
+        Ok(Self { stdin, stdout, stderr, is_terminal: false, terminals: None })
     }
 }
 
-/// Opens a terminal of this size, or else pipes.
+/// Opens a terminal of this size, or else pipes. `null` replaces [`open_null`].
 pub(crate) fn open(
     spec: &Spec,
     size: Option<WindowSize>,
+    null: Option<OwnedFd>,
 ) -> Result<(ChildStreams, ShimStreams), String> {
     let (mut ends, shim_ends) = match size {
         Some(size) => open_terminal(spec, size).map_err(context("cannot open a terminal"))?,
@@ -105,7 +100,7 @@ pub(crate) fn open(
     }
     if spec.streams.is_some_and(|streams| streams.has_no_input) {
         // Scripts treat a pipe as a sign that there is input.
-        ends.stdin = open_null(spec)?;
+        ends.stdin = null.map_or_else(|| open_null(spec), Ok)?;
     }
     for file in [Some(&shim_ends.input), Some(&shim_ends.output), shim_ends.error.as_ref()]
         .into_iter()

@@ -1,29 +1,30 @@
 //! Runs further indexes of an array in a container whose own index has succeeded: a [task slot](task_slots).
 //!
-//! They reuse its cgroups and its network namespace. Each gets a new sandbox, writable layer, session keyring and other namespaces.
+//! They reuse its cgroups and its network namespace. Each gets a new session keyring and other namespaces, and a sandbox and
+//! a writable layer that no earlier index has changed.
 
 mod mount_points;
 mod network;
+mod outputs;
 mod residue;
 mod sandbox;
+mod setup;
+mod snapshot;
 
-use std::fs::File;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use agent_model::launch::Process;
 use agent_sys::process::ProcessExt;
-use nix::sched::{CloneFlags, setns};
 use nix::unistd::Pid;
 use task_slots::{Queue, Step, Usage};
 
 use self::network::Network;
 use self::residue::Residue;
 use self::sandbox::Sandboxes;
-use crate::container::program::{self, Started};
+use self::setup::Setup;
+use crate::container::program::Started;
 use crate::container::spec::Spec;
-use crate::container::streams::ChildStreams;
 use crate::inherited::Inherited;
 use crate::meter::cpu_of_children;
 use crate::progress_file::{ProgressFile, Record, monotonic_now};
@@ -42,6 +43,12 @@ pub(crate) struct Slot {
     cpu_before: [Duration; 2],
     /// Exists once the container's own index has succeeded.
     open: Option<Open>,
+    /// Exists from its second index on.
+    setup: Option<Setup>,
+    /// Whether the current sandbox is that of an index which has succeeded.
+    has_succeeded: bool,
+    /// Why an index could not start.
+    failure: Option<String>,
 }
 
 /// What a slot has done after a success.
@@ -70,6 +77,9 @@ impl Slot {
             network: Network::of(spec)?,
             cpu_before: cpu_of_children(),
             open: None,
+            setup: None,
+            has_succeeded: false,
+            failure: None,
         })
     }
 
@@ -85,6 +95,7 @@ impl Slot {
             switchboard.finish();
             let _ = std::fs::remove_file(self.directory.streams());
         }
+        self.has_succeeded = true;
         self.queue.succeeded(monotonic_now());
         if self.open.is_none() && !self.queue.is_closed() {
             self.open = Open::new(spec, &self.directory).ok();
@@ -106,19 +117,47 @@ impl Slot {
                 self.publish();
                 Advance::Wait
             }
-            Step::Start(index) => self.start_index(spec, index).unwrap_or(Advance::Exit),
+            Step::Start(index) => self.start_index(spec, index).unwrap_or_else(|error| {
+                self.failure = Some(format!("cannot start index {index}: {error}"));
+                Advance::Exit
+            }),
         }
     }
 
     fn start_index(&mut self, spec: &mut Spec, index: u32) -> io::Result<Advance> {
         let began = monotonic_now();
-        let [stdout, stderr] = self.prepare(spec, index)?;
-        let (ends, switchboard) = if spec.streams.is_some() {
-            connect(spec, &self.directory)?
-        } else {
-            (ChildStreams::to_open_files(spec, stdout, stderr).map_err(io::Error::other)?, None)
-        };
-        Ok(Advance::Started(self.start(spec, ends, began)?, switchboard.map(Box::new)))
+        self.network.rename(spec)?;
+        if let Some(values) = self.open.as_mut().and_then(|open| open.values.as_mut()) {
+            values.set(spec, index)?;
+        }
+        self.sandboxes.advance(spec, index)?;
+        self.has_succeeded = false;
+        let advance = self.start(spec).inspect_err(|_| self.sandboxes.abandon())?;
+        self.queue.started(began);
+        self.publish();
+        Ok(advance)
+    }
+
+    /// Starts the first queued index, which `spec` describes. After an error, its program has not run.
+    fn start(&mut self, spec: &mut Spec) -> io::Result<Advance> {
+        let open = self.open.as_mut().ok_or(io::ErrorKind::NotFound)?;
+        let setup = self.setup.take().map_or_else(|| Setup::new(spec), Ok)?;
+        let setup = self.setup.insert(setup);
+        setup.renew(spec)?;
+        let (ends, switchboard) = connect(spec, &self.directory, setup.open_null(spec))?;
+        open.progress.announce(self.queue.position() + 1, self.queue.recorded())?;
+        let ([user, system], [user_before, system_before]) = (cpu_of_children(), self.cpu_before);
+        open.earlier_cpu = [user.saturating_sub(user_before), system.saturating_sub(system_before)];
+        Ok(Advance::Started(setup.start(spec, ends)?, switchboard.map(Box::new)))
+    }
+
+    /// Releases the mounts and the sandbox after the last index, and returns why the slot has not worked as intended.
+    pub(crate) fn finish(&mut self, spec: &Spec) -> Option<String> {
+        let slowed = self.setup.take().and_then(|setup| setup.failure);
+        if self.has_succeeded {
+            self.sandboxes.finish(spec);
+        }
+        self.failure.take().or(slowed.map(|cause| format!("cannot share its mounts: {cause}")))
     }
 
     /// Once the slot has closed, makes its `running` index the container's `own` program, which clients can then enter.
@@ -134,35 +173,6 @@ impl Slot {
                 self.directory.write_spec(spec).and_then(|()| self.directory.record_started(own));
             self.publish();
         }
-    }
-
-    /// Changes `spec` to describe an index, and returns its output files.
-    fn prepare(&mut self, spec: &mut Spec, index: u32) -> io::Result<[OwnedFd; 2]> {
-        if let Some(file_system) = &spec.file_system {
-            file_system.discard_changes()?;
-        }
-        self.network.rename(spec)?;
-        if let Some(values) = self.open.as_mut().and_then(|open| open.values.as_mut()) {
-            values.set(spec, index)?;
-        }
-        self.sandboxes.create(spec, index)
-    }
-
-    /// Starts the first queued index, whose preparation `began` then. After an error, its program has not run.
-    fn start(&mut self, spec: &Spec, ends: ChildStreams, began: Duration) -> io::Result<Started> {
-        let open = self.open.as_mut().ok_or(io::ErrorKind::NotFound)?;
-        open.progress.announce(self.queue.position() + 1, self.queue.recorded())?;
-        if spec.has_own_pids {
-            // The previous namespace ended with its init process.
-            setns(File::open("/proc/self/ns/pid")?, CloneFlags::CLONE_NEWPID)?;
-        }
-        program::join_new_keyring();
-        let ([user, system], [user_before, system_before]) = (cpu_of_children(), self.cpu_before);
-        open.earlier_cpu = [user.saturating_sub(user_before), system.saturating_sub(system_before)];
-        let started = program::start(spec, None, ends)?;
-        self.queue.started(began);
-        self.publish();
-        Ok(started)
     }
 
     /// Shows the current state to the agent. If that fails, the slot receives no further index.

@@ -11,13 +11,15 @@ use nix::fcntl::{AtFlags, OFlag, openat};
 use nix::sys::stat::{Mode, mkdirat};
 use nix::unistd::fchownat;
 
+use crate::output_archive::OUTPUTS;
+
 const ENTRIES_MAX: usize = 256;
 
 /// The directories and empty files of a new sandbox, parents first.
 pub(super) struct MountPoints(Vec<(PathBuf, Metadata)>);
 
 impl MountPoints {
-    /// Reads a sandbox before its program starts. Fails if it has anything else, apart from the output files.
+    /// Reads a sandbox in which no program runs. Fails if it has anything else, apart from the output files.
     pub(super) fn of(sandbox: &Path) -> io::Result<Self> {
         let (mut found, mut pending) = (Vec::new(), vec![PathBuf::new()]);
         while let Some(directory) = pending.pop() {
@@ -25,17 +27,24 @@ impl MountPoints {
             for entry in fs::read_dir(proc_fd_path(&opened))? {
                 let entry = entry?;
                 let (path, metadata) = (directory.join(entry.file_name()), entry.metadata()?);
+                if path.to_str().is_some_and(|name| OUTPUTS.contains(&name)) {
+                    continue;
+                }
                 let is_empty_file = metadata.is_file() && metadata.len() == 0;
                 if found.len() == ENTRIES_MAX || !(metadata.is_dir() || is_empty_file) {
                     return Err(io::Error::other("the sandbox is not empty"));
                 }
                 pending.extend(metadata.is_dir().then(|| path.clone()));
-                if !matches!(path.to_str(), Some("stdout" | "stderr")) {
-                    found.push((path, metadata));
-                }
+                found.push((path, metadata));
             }
         }
         Ok(Self(found))
+    }
+
+    /// Returns whether a sandbox has only these, apart from the output files.
+    pub(super) fn are_all_of(&self, sandbox: &Path) -> bool {
+        let is_known = |entry: &(PathBuf, Metadata)| self.0.iter().any(|own| own.0 == entry.0);
+        Self::of(sandbox).is_ok_and(|found| found.0.iter().all(is_known))
     }
 
     /// Creates them in a sandbox that only this process's user can change.

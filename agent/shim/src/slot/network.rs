@@ -1,20 +1,19 @@
 //! Keeps the network of one index from affecting the next: its sockets, its files in `/etc` and its host name.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 
+use nix::fcntl::AT_FDCWD;
 use nix::sched::{CloneFlags, setns};
 
+use super::snapshot::Stamp;
 use crate::container::spec::Spec;
 use crate::counters;
 
 /// The length of a host name that the agent derives from the container's id.
 const HOSTNAME_DIGITS: usize = 12;
-
-/// A file's size and change time.
-type Stamp = (u64, i64, i64);
 
 /// The network of a container before its first index.
 pub(super) struct Network {
@@ -23,7 +22,9 @@ pub(super) struct Network {
     /// The agent may listen in that namespace.
     sockets: Option<u64>,
     /// Such as `/etc/hosts`, which an index may write.
-    files: Vec<(PathBuf, Option<Stamp>)>,
+    files: Vec<Stamp>,
+    /// The position and the text of each of those that contain the host name, once that has changed.
+    named: Option<Vec<(usize, File, String)>>,
     /// Its host name, if that is generated.
     hostname: Option<u64>,
 }
@@ -39,16 +40,17 @@ impl Network {
         Ok(Self {
             sockets: count_sockets(&statistics),
             statistics,
-            files: files.map(|path| (path.clone(), stamp(path))).collect(),
+            files: files.map(|path| Stamp::take(AT_FDCWD, path)).collect::<io::Result<_>>()?,
+            named: None,
             hostname: generated.and_then(|name| u64::from_str_radix(name, 16).ok()),
         })
     }
 
     /// Returns whether the last index has changed no file, and left no TCP socket that still holds its port.
-    pub(super) fn is_unchanged(&self) -> bool {
+    pub(super) fn is_unchanged(&mut self) -> bool {
         self.sockets.is_some()
             && count_sockets(&self.statistics) == self.sockets
-            && self.files.iter().all(|(path, before)| stamp(path) == *before)
+            && self.files.iter_mut().all(|stamp| stamp.is_unchanged(AT_FDCWD))
     }
 
     /// Replaces a generated host name. Programs build unique file names from it and their PID, which is always the same.
@@ -60,19 +62,28 @@ impl Network {
         for (_, value) in spec.environment.iter_mut().filter(|(_, value)| *value == old) {
             value.clone_from(&new);
         }
-        for (path, before) in &mut self.files {
-            let file = File::options().read(true).write(true).open(&*path)?;
-            for (offset, _) in io::read_to_string(&file)?.match_indices(old.as_str()) {
-                file.write_all_at(new.as_bytes(), offset as u64)?;
-            }
-            *before = stamp(path);
+        let named = self.named.take().map_or_else(|| open_containing(&self.files, &old), Ok)?;
+        for (position, file, text) in self.named.insert(named) {
+            // Writing all of it also undoes an edit that has kept the size, within one tick of the ctime's clock.
+            *text = text.replace(&old, &new);
+            file.write_all_at(text.as_bytes(), 0)?;
+            self.files[*position] = Stamp::take(AT_FDCWD, self.files[*position].path())?;
         }
         Ok(())
     }
 }
 
-fn stamp(path: &Path) -> Option<Stamp> {
-    fs::metadata(path).ok().map(|found| (found.len(), found.ctime(), found.ctime_nsec()))
+/// Opens the files that contain a host name, and returns each with its position and text.
+fn open_containing(files: &[Stamp], name: &str) -> io::Result<Vec<(usize, File, String)>> {
+    let mut found = Vec::new();
+    for (position, stamp) in files.iter().enumerate() {
+        let file = File::options().read(true).write(true).open(stamp.path())?;
+        let text = io::read_to_string(&file)?;
+        if text.contains(name) {
+            found.push((position, file, text));
+        }
+    }
+    Ok(found)
 }
 
 /// The files describe the namespace in which they were opened.

@@ -1,7 +1,7 @@
 //! Connects a program's standard streams to its sandbox files, directly or through a switchboard.
 
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 
 use task_logs::api::Stream;
@@ -17,15 +17,17 @@ use crate::runtime_directory::RuntimeDirectory;
 /// The default rotation of a container whose owner receives all output, which may be a whole database.
 const OWNED_ROTATION: Rotation = Rotation { size_bytes: 1 << 20, kept: 1 };
 
-/// Creates the program's standard streams.
+/// Creates the program's standard streams. `null` is an empty input that is open already.
 pub(crate) fn connect(
     spec: &Spec,
     directory: &RuntimeDirectory,
+    null: Option<OwnedFd>,
 ) -> io::Result<(ChildStreams, Option<Switchboard>)> {
     let Some(streams) = spec.streams else {
-        return Ok((ChildStreams::to_files(spec).map_err(io::Error::other)?, None));
+        return Ok((ChildStreams::to_files(spec, null).map_err(io::Error::other)?, None));
     };
-    let (ends, shim_ends) = streams::open(spec, streams.terminal).map_err(io::Error::other)?;
+    let (ends, shim_ends) =
+        streams::open(spec, streams.terminal, null).map_err(io::Error::other)?;
     let driver = spec.docker.as_ref().and_then(|it| it.log_driver.as_ref());
     let log = |stream: Stream, rotation: Option<Rotation>, severity| {
         let rotation = rotation.or(spec.awaits_owner.then_some(OWNED_ROTATION));

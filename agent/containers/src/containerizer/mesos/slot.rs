@@ -1,9 +1,11 @@
 //! Decides whether a container may run further indexes of its array, and keeps their CPU time apart.
 
 use agent_model::launch::IsolateError;
+use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::spec::{Spec, Streams};
 use agent_shim::progress_file::{ProgressFile, monotonic_now};
 use agent_shim::values::Values;
+use agent_sys::capabilities::{NET_ADMIN, SYS_ADMIN};
 use protocol::v1;
 
 use super::Components;
@@ -24,18 +26,27 @@ pub(super) fn set_value(container: &Container, spec: &mut Spec) -> Result<(), La
     })
 }
 
+/// Returns whether an index could change the addresses, routes or sysctls of a network namespace that the next one would share.
+fn may_configure_network(spec: &Spec) -> bool {
+    // Only an image has a read-only `/proc/sys`.
+    let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
+    spec.network.is_some()
+        && (spec.may_hold(NET_ADMIN | SYS_ADMIN) || spec.may_be_root() && !is_image)
+}
+
 impl Components {
     /// Returns whether the shim alone can set up a further index as this container was set up.
     pub(super) fn allows_slot(&self, container: &Container, spec: &Spec) -> bool {
         container.message.may_be_slot
             && container.parent.is_none()
-&& !spec.awaits_owner
+            && !spec.awaits_owner
             && container.command.uris.is_empty()
             && spec.streams.is_none_or(|streams| streams == Streams::OUTPUT)
-&& spec.docker.as_ref().is_none_or(|docker| docker.log_driver.is_none())
-// Further capabilities could change the network namespace or the cgroups.
-&& !spec.is_privileged()
-&& container.docker.security.cap_add == 0
+            && spec.docker.as_ref().is_none_or(|docker| docker.log_driver.is_none())
+            // Further capabilities could change the network namespace or the cgroups.
+            && !spec.is_privileged()
+            && container.docker.security.cap_add == 0
+            && !may_configure_network(spec)
             && spec.file_system.as_ref().is_none_or(|it| it.can_move_bind(&spec.directory))
             && self.isolation.allows_slots
             && self.isolation.isolators.iter().all(|it| it.allows_slots())

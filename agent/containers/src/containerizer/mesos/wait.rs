@@ -51,6 +51,9 @@ impl Components {
             }
         };
         agent_shim::progress_file::complete_exit(&directory, &mut exit);
+        if let Some(cause) = exit.slot_failure.take() {
+            tracing::info!(container_id, "a task slot {cause}");
+        }
         if is_disk_victim(&exit, observed.as_ref()) && self.forced_stops.contains(container_id) {
             let mut victims = self.disk_victims.lock().unwrap_or_else(PoisonError::into_inner);
             victims.push(container_id::outermost(container_id).to_owned());

@@ -1,5 +1,6 @@
 //! Sets up a container's mount namespace: adds its mounts and hides the agent's directories.
 
+mod division;
 mod mount;
 mod renew;
 
@@ -21,6 +22,7 @@ use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::division::Division;
 use super::image_root::{Backend, ImageRoot, make_terminals, mount_terminals};
 use super::mounts::{self, attach};
 use super::program::context;
@@ -323,15 +325,7 @@ impl FileSystem {
                     // A volume may be an ancestor of a hidden directory.
                     make_read_only(&hide(directory, &spec.directory)?)?;
                 }
-                let root = root.with_mounting_user(spec.mounting_user(), &["/dev"]);
-                let root = &root.map_err(context("cannot inspect the image's mounts"))?;
-                let mut own = own.iter().zip(sources);
-                own.try_for_each(|(mount, source)| mount.attach_in(root, source))?;
-                if let Some(directory) = &spec.working_directory {
-                    // Some images name a working directory that they lack.
-                    let created = root.make_directory(directory);
-                    created.map_err(context(&format!("cannot create {}", directory.display())))?;
-                }
+                let root = &Self::attach_in_image(root, own.iter().copied().zip(sources), spec)?;
                 let to_share = to_share.iter().zip(shared);
                 let found =
                     to_share.map(|(mount, source)| mount.mount_point_in(root, Some(source)));
@@ -370,6 +364,23 @@ impl FileSystem {
             seal(kept, &private)?;
         }
         to_share.iter().map(|mount| open(&mount.target)).collect()
+    }
+
+    /// Attaches mounts in an image, and creates the working directory. Returns the root with the mounting user.
+    fn attach_in_image<'a>(
+        root: &Root,
+        mut mounts: impl Iterator<Item = (&'a Mount, Option<OwnedFd>)>,
+        spec: &Spec,
+    ) -> Result<Root, String> {
+        let root = root.with_mounting_user(spec.mounting_user(), &["/dev"]);
+        let root = root.map_err(context("cannot inspect the image's mounts"))?;
+        mounts.try_for_each(|(mount, source)| mount.attach_in(&root, source))?;
+        if let Some(directory) = &spec.working_directory {
+            // Some images name a working directory that they lack.
+            let created = root.make_directory(directory);
+            created.map_err(context(&format!("cannot create {}", directory.display())))?;
+        }
+        Ok(root)
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use agent_config::linux::LinuxFlags;
 use agent_model::launch::IsolateError;
+use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::seccomp::Filter;
 use agent_shim::container::spec::Spec;
 use protocol::v1::SeccompInfo;
@@ -23,12 +24,16 @@ const DEFAULT: &[u8] = include_bytes!("default.json");
 /// Capability sets for which the compiled default profile is cached.
 const CACHED_MAX: usize = 64;
 
+/// Filters, and how many of the first ones a shim can share with its programs.
+type Compiled = (Vec<Filter>, usize);
+
 #[derive(Debug)]
 pub(crate) struct Seccomp {
     /// The directory of named profiles.
     directory: Option<PathBuf>,
     default: Profile,
-    compiled: Mutex<HashMap<u64, Vec<Filter>>>,
+    is_built_in: bool,
+    compiled: Mutex<HashMap<(u64, bool), Compiled>>,
 }
 
 impl Seccomp {
@@ -43,17 +48,22 @@ impl Seccomp {
             None => Profile::parse(DEFAULT)?,
         };
         default.compile(0)?;
-        Ok(Self { directory, default, compiled: Mutex::default() })
+        let is_built_in = flags.seccomp_profile_name.is_none();
+        Ok(Self { directory, default, is_built_in, compiled: Mutex::default() })
     }
 
-    fn compile_default(&self, held: u64) -> Result<Vec<Filter>, String> {
+    fn compile_default(&self, held: u64, is_divided: bool) -> Result<Compiled, String> {
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(filters) = compiled.get(&held) {
+        if let Some(filters) = compiled.get(&(held, is_divided)) {
             return Ok(filters.clone());
         }
-        let filters = self.default.compile(held)?;
+        let filters = if is_divided {
+            self.default.compile_divided(held)?
+        } else {
+            (self.default.compile(held)?, 0)
+        };
         if compiled.len() < CACHED_MAX {
-            compiled.insert(held, filters.clone());
+            compiled.insert((held, is_divided), filters.clone());
         }
         Ok(filters)
     }
@@ -103,13 +113,16 @@ impl Seccomp {
             None if spec.is_root() => u64::MAX,
             None => 0,
         };
+        // Every task of the job gets the same filters, whether or not it becomes a slot. Another profile could deny any call
+        // of a shim.
+        let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
         let filters = match &spec.seccomp_profile {
-            None => self.compile_default(held),
-            Some(name) => {
-                read(self.directory.as_deref(), name).and_then(|profile| profile.compile(held))
-            }
+            None => self.compile_default(held, self.is_built_in && spec.is_job && is_image),
+            Some(name) => read(self.directory.as_deref(), name)
+                .and_then(|profile| profile.compile(held))
+                .map(|filters| (filters, 0)),
         };
-        spec.seccomp = filters.map_err(IsolateError::Refused)?;
+        (spec.seccomp, spec.shared_filters) = filters.map_err(IsolateError::Refused)?;
         Ok(())
     }
 }

@@ -22,6 +22,40 @@ const RULE_KEYS: [&str; 5] = ["names", "name", "args", "includes", "excludes"];
 const ARGUMENT_KEYS: [&str; 1] = ["valueTwo"];
 const SELECTOR_KEYS: [&str; 3] = ["caps", "arches", "minKernel"];
 
+/// The calls that the built-in profile denies, and with which a shim sets up a container.
+const SETUP_CALLS: [&str; 14] = [
+    "chroot",
+    "fsconfig",
+    "fsmount",
+    "fsopen",
+    "keyctl",
+    "mount",
+    "mount_setattr",
+    "move_mount",
+    "open_tree",
+    "pivot_root",
+    "sethostname",
+    "setns",
+    "umount2",
+    "unshare",
+];
+
+/// Selects the calls that a set of filters decides about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Whole,
+    /// The native [`SETUP_CALLS`].
+    Setup,
+    Rest,
+}
+
+impl Part {
+    fn has(self, abi: Abi, name: &str) -> bool {
+        let is_setup = matches!(abi, Abi::Native) && SETUP_CALLS.contains(&name);
+        self == Self::Whole || is_setup == (self == Self::Setup)
+    }
+}
+
 /// A profile in Docker's JSON format.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -132,29 +166,45 @@ impl Profile {
 
     /// Compiles the filters for a container that holds these capabilities.
     pub(super) fn compile(&self, held: u64) -> Result<Vec<Filter>, String> {
+        self.compile_part(held, Part::Whole)
+    }
+
+    /// Like [`Self::compile`] for the built-in profile, but also returns how many of the first filters a shim can install in
+    /// itself. The kernel takes longer to install a filter the more calls it names.
+    pub(super) fn compile_divided(&self, held: u64) -> Result<(Vec<Filter>, usize), String> {
+        let mut filters = self.compile_part(held, Part::Rest)?;
+        let shared = filters.len();
+        filters.extend(self.compile_part(held, Part::Setup)?);
+        Ok((filters, shared))
+    }
+
+    /// Compiles filters that leave all other calls to the default action.
+    fn compile_part(&self, held: u64, part: Part) -> Result<Vec<Filter>, String> {
         let mapped =
             self.arch_map.iter().flatten().flat_map(|it| it.sub_architectures.iter().flatten());
         let has_i386 = cfg!(target_arch = "x86_64")
             && mapped.chain(self.architectures.iter().flatten()).any(|it| it == "SCMP_ARCH_X86");
-        let i386 = has_i386.then(|| self.programs(held, Abi::I386)).transpose()?;
+        let i386 = has_i386.then(|| self.programs(held, Abi::I386, part)).transpose()?;
         let mut i386 = i386.into_iter().flatten();
-        let native = self.programs(held, Abi::Native)?.into_iter();
+        let native = self.programs(held, Abi::Native, part)?.into_iter();
         Ok(native.map(|native| Filter::new(abi::dispatch(native, i386.next()))).collect())
     }
 
     /// Compiles one program per action, in the same order for every ABI.
-    fn programs(&self, held: u64, abi: Abi) -> Result<Vec<BpfProgram>, String> {
+    fn programs(&self, held: u64, abi: Abi, part: Part) -> Result<Vec<BpfProgram>, String> {
         let default = self.default_action.seccomp(self.default_errno_ret);
         let mut named = Calls::default();
         let mut by_action: Vec<(SeccompAction, Calls)> = Vec::new();
         for rule in self.syscalls.iter().flatten().filter(|rule| rule.applies(held)) {
             let action = rule.action.seccomp(rule.errno_ret);
-            if action == default {
+            let listed = || rule.names.iter().chain(&rule.name);
+            let is_foreign = part == Part::Setup && !listed().any(|it| part.has(Abi::Native, it));
+            if action == default || is_foreign {
                 continue;
             }
             let conditions = rule.conditions(abi)?;
             // Unknown names belong to other architectures.
-            let numbers = rule.names.iter().chain(&rule.name);
+            let numbers = listed().filter(|name| part.has(abi, name));
             let mut calls =
                 (action != SeccompAction::Allow).then(|| group(&mut by_action, &action));
             for number in numbers.filter_map(|name| abi.number(name)) {
@@ -402,6 +452,22 @@ mod tests {
         check(&profile(r#""includes":{"minKernel":"4.8"}"#), 0, Ok(1));
         check(&profile(r#""includes":{"minKernel":"999.1"}"#), 0, Ok(0));
         assert!(version("6.18.44-fc") > version("6.2"));
+    }
+
+    #[test]
+    fn the_built_in_profile_divides_into_shared_filters_and_a_single_other() {
+        let profile = Profile::parse(super::super::DEFAULT).expect("valid");
+        assert!(matches!(profile.default_action, Action::Allow), "each part allows the other");
+        for held in [0, u64::MAX] {
+            let (filters, shared) = profile.compile_divided(held).expect("compiled");
+            let whole = profile.compile(held).expect("compiled");
+            assert_eq!((shared, filters.len()), (whole.len(), whole.len() + 1));
+        }
+        for abi in [Abi::Native, Abi::I386] {
+            for name in SETUP_CALLS.into_iter().chain(["bpf"]) {
+                assert_ne!(Part::Setup.has(abi, name), Part::Rest.has(abi, name));
+            }
+        }
     }
 
     #[test]
