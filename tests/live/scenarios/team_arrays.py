@@ -150,6 +150,12 @@ def identity(site: Site) -> None:
         assert json.loads(site.ann.run("task", "show", task, "--json").stdout)["exit_code"] == code
         assert site.ann.run("task", "log", task).stdout == f"{index}\n"
         assert f"status {code}" in site.admin.run("replay", "why", task).stdout
+        for source in ([], [site.host.work_dir / "master"]):
+            shown = site.admin.run("replay", "state", *source, "--task", task).stdout
+            assert task in shown and f"status {code}" in shown, shown
+        tasks = json.loads(site.admin.run("replay", "state", "--task", task, "--json").stdout)["get_state"]["get_tasks"]
+        found = [(own["task_id"]["value"], own["state"]) for listed in tasks.values() for own in listed]
+        assert found == [(task, "TASK_FAILED" if code else "TASK_FINISHED")], found
     assert "status 7" not in site.admin.run("replay", "why", f"{run_id}0").stdout
     assert "AttemptEnded" in site.admin.run("replay", "log", "--task", f"{run_id}5").stdout
     assert site.admin.run("replay", "log", "--task", f"{run_id}2").stdout

@@ -84,8 +84,8 @@ pub(super) struct Log {
 struct Missed;
 
 #[derive(serde::Deserialize)]
-struct Page {
-    items: Vec<Line>,
+pub(super) struct Page {
+    pub(super) items: Vec<Line>,
     next: Option<String>,
     /// Whether the master can filter by service and job.
     #[serde(default)]

@@ -9,6 +9,7 @@ mod printer;
 mod remote;
 mod services;
 mod show;
+mod slot_index;
 mod source;
 mod state;
 mod step;

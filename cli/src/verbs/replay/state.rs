@@ -12,8 +12,10 @@ use protocol::v1::master::Response;
 use protocol::v1::master::response::{GetState, Type};
 use replay::{Fact, Facts, Field, Filter, Journal, Kind, Moment, PastError, Unknown};
 
+use super::log::Page;
 use super::place::Place;
-use super::remote::Remote;
+use super::remote::{PAGE, Remote, moment};
+use super::slot_index::SlotIndex;
 use super::source::Source;
 use super::workloads::{WorkloadFilters, Workloads};
 
@@ -72,13 +74,23 @@ type Rows = BTreeMap<Kind, Vec<Facts>>;
 impl State {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let filter = self.filter();
-        let past = self.past(journal, &filter)?;
+        let mut past = self.past(journal, &filter)?;
+        let mut index = None;
+        if let Some(id) = self.possible_index() {
+            let of_task = |id: &str| Filter::default().with(Field::Task, [id.to_owned()]);
+            let lines =
+                history::search(journal, 0..=Place::of(&past, journal).index, &of_task(id))?;
+            index = SlotIndex::find(id, &lines.collect::<Result<Vec<_>, _>>()?);
+            if let Some(index) = index.as_ref().filter(|_| filter == of_task(id)) {
+                past = self.past(journal, &of_task(&index.slot))?;
+            }
+        }
         let workloads = Workloads(workloads::rows(&past, true));
         if self.json && self.is_unfiltered() {
             return print_json(master::get_state(&past.cluster), &workloads);
         }
         let (rows, place) = (replay::rows(&past.cluster), Place::of(&past, journal));
-        self.output((rows, workloads), &past.cluster.cluster.id, &place, || {
+        self.output((rows, workloads), index.as_ref(), &past.cluster.cluster.id, &place, || {
             Ok(master::get_state(&past.cluster))
         })
     }
@@ -97,19 +109,36 @@ impl State {
                 ItemKind::Scheduler(kind) => workloads.0.entry(kind).or_default().push(row.fields),
             }
         }
+        let mut index = None;
+        if let Some(id) = self.possible_index() {
+            let until = moment(Moment::Index(listing.after.index));
+            let query =
+                [(Field::Task.name(), id.to_owned()), ("to", until), ("limit", PAGE.to_string())];
+            index = SlotIndex::find(id, &remote.get::<Page>("log", &query)?.items);
+        }
         let at = [("at", listing.after.index.to_string())];
-        self.output((rows, workloads), &listing.cluster_id, &listing.after, || {
+        self.output((rows, workloads), index.as_ref(), &listing.cluster_id, &listing.after, || {
             remote.get("get-state", &at)
         })
+    }
+
+    fn possible_index(&self) -> Option<&str> {
+        self.task.as_deref().filter(|id| SlotIndex::is_possible(id))
     }
 
     fn output(
         &self,
         (mut rows, mut workloads): (Rows, Workloads),
+        index: Option<&SlotIndex>,
         cluster: &str,
         place: &Place,
         get_state: impl FnOnce() -> anyhow::Result<GetState>,
     ) -> anyhow::Result<()> {
+        if let (Some(index), Some(tasks)) = (index, rows.get_mut(&Kind::Task)) {
+            for row in tasks {
+                index.rewrite_row(row);
+            }
+        }
         let filter = replace_names(&self.filter(), |field, name| ids_named(&rows, field, name));
         if self.json && self.is_unfiltered() {
             return print_json(get_state()?, &workloads);
@@ -135,6 +164,9 @@ impl State {
         }
         if self.json {
             let mut state = get_state()?;
+            if let Some(index) = index {
+                index.rewrite_state(&mut state);
+            }
             select(&mut state, &rows);
             return print_json(state, &workloads);
         }
