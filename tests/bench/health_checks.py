@@ -6,6 +6,7 @@ files count the checks. A bare spawn is `xargs` running `true`, from the same st
 
 import argparse
 import os
+import re
 import resource
 import shutil
 import statistics
@@ -51,9 +52,10 @@ def use(hosts: Hosts, arguments: argparse.Namespace) -> tuple[float, int]:
         time.sleep(arguments.seconds)
         return (total(cpu_seconds).total() - cpu) * 1000, sum(checks()) - count
     pids = [f"-p{pid}" for pid, command in processes() if pid != 1 and command and not command.startswith(("sleep", "mktemp"))]
-    summary = hosts.directory / "calls"
-    subprocess.run(["timeout", str(arguments.seconds), "strace", "-qqfc", "-Ucalls", "-o", summary, *pids], check=False)
-    return int(summary.read_text().splitlines()[-1].split()[0]), sum(checks()) - count
+    trace = hosts.directory / "trace"
+    # After a gentler signal, strace can wait forever for a process that is in vfork(2).
+    subprocess.run(["timeout", "--foreground", "-sKILL", str(arguments.seconds), "strace", "-qqf", "-o", trace, *pids], check=False)
+    return len(re.findall(rb"^\d+ +\w+\(", trace.read_bytes(), re.MULTILINE)), sum(checks()) - count
 
 
 def measure(hosts: Hosts, arguments: argparse.Namespace) -> float:
