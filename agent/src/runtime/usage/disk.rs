@@ -12,6 +12,7 @@ use agent_model::sandbox_layout;
 use agent_model::volume::Volume;
 use rustix::time::{ClockId, clock_gettime};
 
+use super::idle_cache::IdleCache;
 use super::recorder::Recorder;
 use crate::runtime::event_loop::SharedData;
 
@@ -19,6 +20,8 @@ use crate::runtime::event_loop::SharedData;
 const PAUSE: Duration = Duration::from_secs(5);
 const INTERVAL_MIN: Duration = Duration::from_secs(60);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// How long the size of a container that has not run is kept. Others can write to its volumes.
+const IDLE_INTERVAL: Duration = Duration::from_secs(290);
 /// The scans of a container are spaced by this multiple of their CPU time, times the number of containers. So all scans
 /// together take 0.2 % of a core, and a container with many files delays only its own.
 const SCAN_SPACING: u32 = 500;
@@ -28,6 +31,7 @@ pub(super) struct DiskSampler {
     data: SharedData,
     /// When each container is due, and its last size.
     known: BTreeMap<String, (Instant, Option<u64>)>,
+    idle: IdleCache<u64>,
 }
 
 /// An executor that is due.
@@ -44,19 +48,26 @@ fn cpu_time() -> Duration {
 
 impl DiskSampler {
     pub(super) fn new(recorder: Arc<Recorder>, data: SharedData) -> Self {
-        Self { recorder, data, known: BTreeMap::new() }
+        Self { recorder, data, known: BTreeMap::new(), idle: IdleCache::default() }
     }
 
     /// Measures the executors that are due, and returns the pause until the next round.
     pub(super) fn measure(&mut self) -> Duration {
         let data = self.data.clone();
         let scans = self.plan(&data.read().state);
+        self.idle.expire_after(Instant::now(), IDLE_INTERVAL);
         for Scan { id, containers, directories } in scans {
+            let cpu_ns = self.recorder.meter.cpu_ns(&id);
+            if let Some(bytes) = self.idle.get(&id, cpu_ns) {
+                self.known.insert(id, (Instant::now() + INTERVAL_MIN, Some(bytes)));
+                continue;
+            }
             let began = cpu_time();
             // A walk from the start of a container would stand for its whole first interval.
             let is_first = self.known.get(&id).is_none_or(|(_, bytes)| bytes.is_none());
             let freshness = if is_first { Freshness::Current } else { Freshness::Recent };
             let Some(bytes) = self.scan(&containers, directories, freshness) else { continue };
+            self.idle.insert(&id, cpu_ns, bytes);
             let spacing = SCAN_SPACING * self.known.len() as u32;
             let interval =
                 (cpu_time().saturating_sub(began) * spacing).clamp(INTERVAL_MIN, INTERVAL_MAX);

@@ -22,7 +22,12 @@ struct Entry<T> {
 impl<T: Copy> IdleCache<T> {
     /// Removes old entries, including those of terminated containers. Call it before each round.
     pub(crate) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, entry| now.saturating_duration_since(entry.read_at) < AGE_MAX);
+        self.expire_after(now, AGE_MAX);
+    }
+
+    /// Like [`Self::expire`], with another maximum age.
+    pub(super) fn expire_after(&mut self, now: Instant, age: Duration) {
+        self.0.retain(|_, entry| now.saturating_duration_since(entry.read_at) < age);
     }
 
     pub(crate) fn get(&self, id: &str, cpu_ns: Option<u64>) -> Option<T> {

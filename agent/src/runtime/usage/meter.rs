@@ -59,7 +59,7 @@ impl Meter {
     /// Returns `None` if the container has not started yet, or has been removed.
     pub(super) fn read(&self, target: &Target, idle: &mut IdleCache<Reading>) -> Option<Reading> {
         let id = &target.container_id;
-        let cpu_ns = self.cgroups.as_ref().and_then(|cgroups| cgroups.cpu_ns(id));
+        let cpu_ns = self.cpu_ns(id);
         idle.get_or_read(id, cpu_ns, || self.read_all(target, cpu_ns.map(|it| it / 1_000_000)))
     }
 
@@ -93,6 +93,10 @@ impl Meter {
     /// Returns the CPU time of a container's cgroup.
     pub(crate) fn cpu_ms(&self, id: &str) -> Option<u64> {
         self.cgroups.as_ref()?.cpu_ms(id)
+    }
+
+    pub(super) fn cpu_ns(&self, id: &str) -> Option<u64> {
+        self.cgroups.as_ref()?.cpu_ns(id)
     }
 
     /// Returns the memory that eviction also counts, and the limit or 0.
