@@ -15,7 +15,7 @@ pub struct Config {
     /// This member's node ID, from 1.
     pub node: u64,
     /// Interval between the leader's heartbeats while it serves reads, or a member does not watch it. Otherwise the interval
-    /// is a fifth of the election timeout, up to 500 ms, if that is longer.
+    /// is a third of the election timeout, up to 500 ms, if that is longer.
     pub heartbeat_ms: u64,
     /// A follower starts an election once its leader has been silent for a random time in this range. A leader whose
     /// process has exited is replaced sooner.
@@ -74,7 +74,7 @@ impl Config {
     /// Returns the interval between the heartbeats of a leader that serves no reads, and that all members watch.
     pub(crate) fn idle_heartbeat(&self) -> Duration {
         Duration::from_millis(
-            (self.election_ms.0 / 5).min(IDLE_HEARTBEAT_MS_MAX).max(self.heartbeat_ms),
+            (self.election_ms.0 / 3).min(IDLE_HEARTBEAT_MS_MAX).max(self.heartbeat_ms),
         )
     }
 
