@@ -10,8 +10,9 @@ use statemachine::{Directive, Session, State, Status, TaskKey};
 use crate::leader::ReplyTo;
 use crate::service::master::Master;
 
-/// With more queued requests, acknowledgements are cheaper to send in batches after their commit.
-const QUEUED_MAX: usize = 4;
+/// With more queued requests, acknowledgements are cheaper to send in batches after their commit. The count includes
+/// the leader's open batch, so it must exceed the updates and acknowledgements of a few dozen tasks that start together.
+const QUEUED_MAX: usize = 64;
 
 /// Returns the ticket of an acknowledgement, and the directive to send as soon as it is queued.
 pub(super) fn route(
