@@ -6,6 +6,8 @@
 mod attributes;
 mod creation;
 pub mod files;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,7 +22,7 @@ use crate::credentials::{Pruning, is_credential, with_login};
 use crate::measure::measure;
 use crate::pipe::Pipe;
 use crate::program::{self, Running, Watch};
-use crate::tags::{ALLOCATED_BYTES, BYTES, tag};
+use crate::tags::{ALLOCATED_BYTES, BYTES, SEAL, tag};
 use crate::version::{self, BINARY_LINKS, Requirement};
 
 /// The tags of the cluster's snapshots, which are also the names of their only files.
@@ -76,7 +78,7 @@ pub struct Snapshot {
     /// For volumes, the time from the order to the instant that it shows.
     #[serde(default)]
     pub delay_ms: u64,
-    /// For volumes, the disk space that their files occupy. An agent that does not report it stores no tags either.
+    /// For volumes, the disk space that their files occupy. A snapshot without a description does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allocated_bytes: Option<u64>,
 }
@@ -254,7 +256,9 @@ impl Repository {
         tagged.tags.extend([tag(BYTES, size.bytes), tag(ALLOCATED_BYTES, allocated_bytes)]);
         let flags = parent.map_or(vec!["--force"], |id| vec!["--parent", id, "--ignore-inode"]);
         let (snapshot, new_files) = tagged.store(directory, (&flags, names), watch)?;
-        Ok((Snapshot { allocated_bytes: Some(allocated_bytes), ..snapshot }, new_files))
+        let is_described = self.tags.iter().any(|it| it.starts_with(&tag(SEAL, "")));
+        let allocated_bytes = is_described.then_some(allocated_bytes);
+        Ok((Snapshot { allocated_bytes, ..snapshot }, new_files))
     }
 
     /// Stores the paths in a `list`, each before a zero byte, as the parent of a backup.

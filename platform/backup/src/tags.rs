@@ -13,6 +13,8 @@ pub const BYTES: &str = "bytes";
 pub const ALLOCATED_BYTES: &str = "allocated_bytes";
 /// The time from the order of a backup to the instant that it shows.
 pub const DELAY_MS: &str = "delay_ms";
+/// Authenticates the description of a snapshot. A snapshot without it has no description.
+pub const SEAL: &str = "seal";
 /// The id of another snapshot, which restic stored although its backup failed.
 pub(crate) const INCOMPLETE: &str = "incomplete";
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use backup::listing::Listed;
-use backup::tags::{ALLOCATED_BYTES, BYTES, CLUSTER, DELAY_MS, EPOCH, tag};
+use backup::tags::{ALLOCATED_BYTES, BYTES, CLUSTER, DELAY_MS, EPOCH, SEAL, tag};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use controllers::backups::{Description, Snapshot};
@@ -19,7 +19,6 @@ const SCHEDULED: &str = "scheduled";
 const VOLUME: &str = "volume";
 /// A volume as the catalog has it.
 const RECORD: &str = "record";
-const SEAL: &str = "seal";
 const SEALED: [&str; 6] = [CLUSTER, EPOCH, ORDERED_MS, RELEASE, SCHEDULED, RECORD];
 /// The tags are arguments of restic. A snapshot with more has no description.
 const TAG_BYTES_MAX: usize = 512 << 10;

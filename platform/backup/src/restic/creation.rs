@@ -60,39 +60,3 @@ impl Repository {
         Ok(serde_json::from_str(&program::read(&mut output)?)?)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::io::Write;
-    use std::process::Command;
-
-    use super::*;
-    use crate::restic::Secrets;
-
-    #[test]
-    fn after_an_interrupted_creation_a_repository_has_one_key_or_is_rejected() {
-        if Command::new("restic").arg("version").output().is_err() {
-            io::stderr()
-                .write_all(b"\nSKIPPED creation: restic is not installed\n")
-                .expect("written");
-            return;
-        }
-        let location = tempfile::tempdir().expect("a temporary directory");
-        let secrets = Secrets { key: "a password".into(), ..Secrets::default() };
-        let repository = Repository::of_cluster(&location.path().to_string_lossy(), &secrets);
-        assert!(repository.create().expect("created"));
-        let wrong = Repository { password: "another".into(), ..repository.clone() };
-        assert_eq!(wrong.create().expect_err("rejected").kind(), ErrorKind::PermissionDenied);
-        fs::remove_file(location.path().join("cluster/config")).expect("removed");
-        match repository.create() {
-            Ok(is_new) => {
-                let keys = fs::read_dir(location.path().join("cluster/keys")).expect("listed");
-                assert_eq!((is_new, keys.count()), (true, 1));
-                assert!(!repository.create().expect("opened"));
-            }
-            // Newer releases of restic refuse to add a key.
-            Err(error) => assert!(repository.open().is_err(), "{error}"),
-        }
-    }
-}
