@@ -152,16 +152,57 @@ def check_full_volume(site: Site, name: str, cause: str) -> None:
     project.compose("down", "-v")
 
 
+def waiting_run(site: Site, name: str) -> dict:
+    """Returns a job's first run once an agent has dropped one index twice for lack of disk space. No index has failed."""
+
+    def dropped() -> list[dict]:
+        attempts = site.ann.workloads("GET", f"runs/{name}/1/attempts")["attempts"]
+        return [attempt for attempt in attempts if attempt["state"] == "TASK_DROPPED" and attempt["attempt"] > 0]
+
+    task = wait("a shortage", dropped)[0]["taskId"]
+    assert not list(site.host.work_dir.glob(f"agent/slaves/*/frameworks/*/executors/{task}")), "it got a sandbox"
+    run = site.ann.workloads("GET", f"runs/{name}/1")
+    assert not run["endedAt"] and not run["failed"], run
+    return run
+
+
+def check_inodes(site: Site) -> None:
+    """An array without files takes few inodes. One with many waits before they run out, and continues once there are more."""
+    executors = "agent/slaves/*/frameworks/*/executors/*zebra.{}*"
+    flags = ["--image=plain", "--parallelism=1", "--retries=0", "--mem=32"]
+    site.ann.run("job", "run", "zebra.quiet", *flags, "--count=300", "--detach", "--", "echo $MESOLITH_JOB_INDEX")
+    site.ann.run("job", "wait", "zebra.quiet")
+    # The last 33 indexes may be tasks of their own.
+    assert len(list(site.host.work_dir.glob(executors.format("quiet")))) <= 34
+    assert site.ann.run("job", "logs", "zebra.quiet", "--index=7").stdout == "7\n"
+    site.ann.run("job", "remove", "zebra.quiet")
+    wait("the removal", lambda: not list(site.host.work_dir.glob(executors.format("quiet"))))
+
+    ballast, disk = site.host.work_dir / "inodes", os.statvfs(site.host.work_dir)
+    ballast.mkdir()
+    for number in range(disk.f_favail - disk.f_files // 8):
+        (ballast / str(number)).touch()
+    script = f"cd $MESOS_SANDBOX; seq {disk.f_files // 400} | xargs touch"
+    site.ann.run("job", "run", "zebra.files", *flags, "--count=60", "--detach", "--", script)
+    waiting_run(site, "zebra.files")
+    assert os.statvfs(site.host.work_dir).f_favail > disk.f_files // 25
+    shutil.rmtree(ballast)
+    site.ann.run("job", "wait", "zebra.files")
+    site.ann.run("job", "remove", "zebra.files")
+    wait("the removal", lambda: not list(site.host.work_dir.glob(executors.format("files"))))
+
+
 def check_results(site: Site) -> None:
-    """Short indexes fill the quota. None is evicted, and their results outlast a full host."""
+    """Short indexes fill the quota. None is evicted or fails, and their results outlast a full host."""
 
     def job(*words: str, status: int = 0) -> subprocess.CompletedProcess:
         return site.ann.run("job", *words, status=status, cwd=site.directory)
 
     script = "cd $MESOS_SANDBOX; head -c 2000000 /dev/zero > data; echo done > result; sleep 0.1"
-    job("run", "zebra.sweep", "--image=plain", "--count=100", "--parallelism=1", "--retries=0", "--max-failures=1", "--", script, status=1)
+    job("run", "zebra.sweep", "--image=plain", "--count=100", "--parallelism=1", "--retries=0", "--detach", "--", script)
+    done = waiting_run(site, "zebra.sweep")["succeeded"]
     attempts = job("attempts", "zebra.sweep", "--json").stdout
-    done = site.ann.workloads("GET", "runs/zebra.sweep/1")["succeeded"]
+    job("stop", "zebra.sweep")
     # The logs of earlier services may still take half of the quota.
     assert 20 < done < 100 and "the results of finished tasks" in attempts and "Evicted" not in attempts, attempts[-1000:]
     assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
@@ -272,6 +313,7 @@ def run(mesolith: str, _: random.Random) -> None:
         check_full_layer(site)
         check_shared_directory(site)
         check_logs(site)
+        check_inodes(site)
         set_quota(site, "mem:256;disk:100")
         check_full_volume(site, "volume", "exceeded its quota of disk:100")
         check_results(site)
