@@ -40,6 +40,7 @@ use crate::runtime::health::Health;
 use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::Oversubscription;
 use crate::runtime::recovery_fence::RecoveryFence;
+use crate::runtime::sandboxes::Sandboxes;
 use crate::runtime::session::Session;
 use crate::runtime::{eviction, gc, history_file, info, usage};
 
@@ -144,7 +145,8 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     )?;
     containerizer.watch_disk(min_free.max(reserve.saturating_mul(2)));
     let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
-    let _monitors = eviction::start(&config, cgroups.clone().ok(), monitored);
+    let sandboxes = Sandboxes::new(&config.work_dir, event_loop.data.clone());
+    let _monitors = eviction::start(&config, cgroups.clone().ok(), sandboxes.clone(), monitored);
     let _observer = crate::runtime::host::observe(
         &config,
         &info,
@@ -176,7 +178,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             .with_volumes(volumes)
             .with_leases(leases)
             .guarded_by(access);
-    let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
+    let collected = gc::run(&config, event_loop.data.clone(), sandboxes, api.sandboxes());
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
     let estimates = oversubscription.run(event_loop.data.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");

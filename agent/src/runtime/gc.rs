@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -25,6 +24,7 @@ use task_usage::is_job_task;
 use tokio::time::sleep;
 
 use super::event_loop::SharedData;
+use super::sandboxes::{Sandbox, Sandboxes, entries};
 
 /// Time limit for removing one sandbox. The next scan continues the removal.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
@@ -39,7 +39,12 @@ pub(crate) struct Counts {
 }
 
 /// Scans for old sandboxes periodically. Never returns.
-pub(crate) async fn run(config: &Flags, data: SharedData, counts: Arc<Counts>) {
+pub(crate) async fn run(
+    config: &Flags,
+    data: SharedData,
+    sandboxes: Sandboxes,
+    counts: Arc<Counts>,
+) {
     let with_clients = config.gc.gc_non_executor_container_sandboxes;
     loop {
         sleep(config.gc.disk_watch_interval).await;
@@ -49,7 +54,7 @@ pub(crate) async fn run(config: &Flags, data: SharedData, counts: Arc<Counts>) {
         let results_age =
             if config.options.eviction.is_enabled() { config.gc.gc_delay } else { age };
         let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());
-        let (counts, data) = (Arc::clone(&counts), data.clone());
+        let (counts, data, sandboxes) = (Arc::clone(&counts), data.clone(), sandboxes.clone());
         let scan = move || {
             let nested = if with_clients { nested(&data) } else { Vec::new() };
             let mut count = collect_nested(&runtime_dir, nested, age, &counts);
@@ -57,7 +62,7 @@ pub(crate) async fn run(config: &Flags, data: SharedData, counts: Arc<Counts>) {
                 count += collect_of_groups(&work_dir, &data, age, &counts);
             }
             Ok(count
-                + collect(&work_dir, || used(&data, with_clients), (age, results_age), &counts)?)
+                + collect(&sandboxes, || used(&data, with_clients), (age, results_age), &counts)?)
         };
         match tokio::task::spawn_blocking(scan).await {
             Ok(Ok(0)) => {}
@@ -203,6 +208,20 @@ fn is_old(sandbox: &Path, age: Duration) -> bool {
     old.is_some_and(|old| old >= age)
 }
 
+/// Returns whether a listed sandbox has reached the age. Only one that has by its last known change is read again.
+fn has_expired(sandbox: &Sandbox, age: Duration) -> bool {
+    let mut changed_at = sandbox.changed_at();
+    if changed_at.and_then(|time| time.elapsed().ok()).is_some_and(|old| old < age) {
+        return false;
+    }
+    let old = age_of(&sandbox.path);
+    if old.is_none() && sandbox.verify() {
+        touch(&sandbox.path);
+    }
+    *changed_at = old.and_then(|old| SystemTime::now().checked_sub(old));
+    old.is_some_and(|old| old >= age)
+}
+
 /// Removes a sandbox and returns whether that succeeded. A remainder stays old.
 fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
     let Err(error) = remove_within(sandbox, REMOVAL_LIMIT) else { return true };
@@ -215,70 +234,38 @@ fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
 /// Removes the sandboxes that are not `used` and older than `age`, or `results_age` for a job's, and returns their
 /// number. A failed removal is retried in the next scan.
 fn collect(
-    work_dir: &Path,
+    sandboxes: &Sandboxes,
     used: impl Fn() -> BTreeSet<String>,
     (age, results_age): (Duration, Duration),
     counts: &Counts,
 ) -> io::Result<u64> {
     let (mut pending, mut count) = (0, 0);
-    // slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>
-    let runs = ["slaves", "*", "frameworks", "*", "executors", "*", "runs"];
-    let mut found = descend(work_dir, &runs)?;
-    found.push(work_dir.join(STANDALONE));
-    let found = found.into_iter().map(|runs| Ok((entries(&runs)?, runs)));
-    let found = found.collect::<io::Result<Vec<_>>>()?;
+    let listing = sandboxes.list()?;
     // Read after the listing, since a container is in the state before it has a sandbox.
     let at_first = used();
-    for (sandboxes, runs) in found {
+    for sandbox in &listing.sandboxes {
+        let (Some(runs), Some(name)) = (sandbox.path.parent(), sandbox.path.file_name()) else {
+            continue;
+        };
+        let name = name.to_string_lossy();
         // Only clients choose and reuse ids.
-        let is_clients = runs.ends_with(STANDALONE);
-        let is_relaunched = |id: &str| is_clients && used().contains(id);
-        let is_job = sandbox_layout::executor_of(&runs).is_some_and(|(_, id)| is_job_task(id));
-        let age = if is_job { results_age } else { age };
-        for sandbox in sandboxes {
-            let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
-            if name == LATEST && !is_clients {
-                continue;
-            }
-            if at_first.contains(&*name) {
-                touch(&sandbox);
-            } else if !is_old(&sandbox, age) {
-                pending += 1;
-            } else if !is_relaunched(&name) {
-                count += u64::from(remove_old(&sandbox, counts));
-            }
+        let is_relaunched = || runs.ends_with(STANDALONE) && used().contains(&*name);
+        let is_job = sandbox_layout::executor_of(runs).is_some_and(|(_, id)| is_job_task(id));
+        if at_first.contains(&*name) {
+            touch(&sandbox.path);
+        } else if !has_expired(sandbox, if is_job { results_age } else { age }) {
+            pending += u64::from(sandbox.is_present());
+        } else if !is_relaunched() {
+            count += u64::from(sandbox.delete(|path| remove_old(path, counts)) == Some(true));
+            remove_if_empty(runs);
         }
-        remove_if_empty(&runs);
+    }
+    for runs in &listing.vacant {
+        remove_if_empty(runs);
     }
     counts.pending.store(pending, Ordering::Relaxed);
     counts.succeeded.fetch_add(count, Ordering::Relaxed);
     Ok(count)
-}
-
-/// Expands a path below `root` in which `*` matches every name.
-pub(super) fn descend(root: &Path, path: &[&str]) -> io::Result<Vec<PathBuf>> {
-    let mut level = vec![root.to_owned()];
-    for part in path {
-        let mut next = Vec::new();
-        for directory in level {
-            if *part == "*" {
-                next.extend(entries(&directory)?);
-            } else {
-                next.push(directory.join(part));
-            }
-        }
-        level = next;
-    }
-    Ok(level)
-}
-
-fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    match fs::read_dir(directory) {
-        Ok(entries) => entries.map(|entry| entry.map(|entry| entry.path())).collect(),
-        // The path may be a stray file.
-        Err(error) if [NotFound, NotADirectory].contains(&error.kind()) => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
 }
 
 /// Refreshes a running container's sandbox, so that its age counts from the termination. On failure it is only removed
@@ -319,6 +306,23 @@ mod tests {
 
     use super::*;
 
+    fn sandboxes_in(work_dir: &Path) -> Sandboxes {
+        Sandboxes::new(work_dir, SharedData::default())
+    }
+
+    #[test]
+    fn a_sandbox_is_read_again_only_when_it_is_due() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let (sandbox, hour) = (Sandbox::new(work.path().to_owned()), Duration::from_secs(3600));
+        set_modified(work.path(), SystemTime::now() - 2 * hour);
+        assert!(!has_expired(&sandbox, 3 * hour));
+        set_modified(work.path(), UNIX_EPOCH);
+        assert!(!has_expired(&sandbox, 3 * hour), "it was not read");
+        touch(work.path());
+        assert!(!has_expired(&sandbox, hour), "it has changed since");
+        assert!(has_expired(&sandbox, Duration::ZERO));
+    }
+
     #[test]
     fn a_full_disk_shortens_the_age() {
         let week = Duration::from_secs(7 * 86_400);
@@ -337,7 +341,8 @@ mod tests {
             set_modified(sandbox, UNIX_EPOCH);
         }
         let ages = (Duration::ZERO, Duration::MAX);
-        collect(work.path(), BTreeSet::new, ages, &Counts::default()).expect("collected");
+        collect(&sandboxes_in(work.path()), BTreeSet::new, ages, &Counts::default())
+            .expect("collected");
         assert_eq!(sandboxes.map(|sandbox| sandbox.exists()), [true, false]);
     }
 
@@ -349,7 +354,8 @@ mod tests {
         set_modified(&own, UNIX_EPOCH);
         let is_relaunched = std::cell::Cell::new(false);
         let used = || is_relaunched.replace(true).then(|| "again".to_owned()).into_iter().collect();
-        collect(work.path(), used, Default::default(), &Counts::default()).expect("collected");
+        collect(&sandboxes_in(work.path()), used, Default::default(), &Counts::default())
+            .expect("collected");
         assert!(own.exists());
     }
 
@@ -400,10 +406,10 @@ mod tests {
         }
         fs::write(work.path().join("slaves/notes.txt"), "").expect("written");
         std::os::unix::fs::symlink("silent", runs.join(LATEST)).expect("linked");
-        let counts = Counts::default();
+        let (sandboxes, counts) = (sandboxes_in(work.path()), Counts::default());
         let collect = |used: &[&str], age| {
             let used = || used.iter().map(|name| (*name).to_owned()).collect();
-            let count = collect(work.path(), used, (age, age), &counts).expect("collected");
+            let count = collect(&sandboxes, used, (age, age), &counts).expect("collected");
             (count, counts.pending.load(Ordering::Relaxed))
         };
         assert_eq!(collect(&["silent"], 3 * hour), (0, 2), "two are terminated but too young");

@@ -22,6 +22,7 @@ mod periodic;
 pub(crate) mod recovery_fence;
 mod removed_jobs;
 mod replicas;
+pub(crate) mod sandboxes;
 pub(crate) mod session;
 pub(crate) mod sizes;
 mod slots;

@@ -5,6 +5,7 @@ import io
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -224,6 +225,25 @@ def check_results(site: Site) -> None:
     wait("the removal", lambda: not list(site.host.work_dir.glob("agent/slaves/*/frameworks/*/executors/*zebra.sweep*")))
 
 
+def check_neighbor_with_many_files(site: Site) -> None:
+    """A quota stops its writer in time, although another namespace has a volume whose scan is slow."""
+    site.admin.run("namespace", "create", "blog", "--quota", "disk:1000")
+    volume = site.host.work_dir / "agent/volumes/roles/blog/links"
+    volume.mkdir(parents=True)
+    for directory in (volume / str(number) for number in range(20)):
+        directory.mkdir()
+        (directory / "file").touch()
+        for number in range(10_000):
+            os.link(directory / "file", directory / str(number))
+    set_quota(site, "disk:20")
+    script = "for i in $(seq 100); do dd if=/dev/zero bs=1M count=1 >> /big 2> /dev/null; sleep 0.2; done"
+    for _ in range(3):
+        cause = site.ann.run("job", "run", "zebra.steady", "--image=plain", "--retries=0", "--", script, status=137).stderr
+        assert int(re.search(r"quota of disk:20, and this task used (\d+)MB", cause)[1]) < 50, cause
+        site.ann.run("job", "remove", "zebra.steady")
+    shutil.rmtree(volume)
+
+
 def check_shared_directory(site: Site) -> None:
     """Its writer is evicted, and not the other team's job, which has files but reserves no disk space."""
     data = site.host.work_dir / "shared"
@@ -337,3 +357,5 @@ def run_long(mesolith: str, rng: random.Random) -> None:
         set_quota(site, f"mem:200;disk:{pushed + 50}")
         script = f"head -c 35000000 /dev/zero > $MESOS_SANDBOX/big; {IDLE}"
         Project(site, "disk", script, **everywhere).check_evicted("namespace 'zebra' exceeded its quota of disk:")
+    with small_site(mesolith, 1) as site:
+        check_neighbor_with_many_files(site)

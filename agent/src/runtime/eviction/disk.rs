@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_config::Flags;
@@ -10,10 +11,13 @@ use agent_containers::containerizer::Containerizer;
 use agent_model::exit::LimitedResource;
 use nix::sys::statvfs::statvfs;
 use task_slots::{Assignment, Next};
-use task_usage::{Budgets, Report, Usage, heaviest, is_job_task, prefix_of_task};
+use task_usage::{Budget, Budgets, Usage, heaviest, is_job_task, prefix_of_task};
 
-use super::disk_scan::{DiskUser, Inventory, Kind, Sandboxes, name_of};
+use super::census::{Census, docker_volumes, name_of};
+use super::disk_outcomes::{Outcome, Outcomes, Scope};
+use super::disk_scan::{DiskUser, Inventory, Kind, SizedSandboxes};
 use super::results;
+use super::walks::SPACING;
 use super::workloads::{Workload, Workloads};
 use crate::runtime::logs;
 
@@ -25,13 +29,8 @@ const EXCESS_MIN_DIVISOR: u64 = 16;
 const LAST_RESORT_DIVISOR: u64 = 4;
 /// With less than this part of the reserve free, writers are stopped even if other files began the shortage.
 const CRITICAL_DIVISOR: u64 = 2;
-/// The pauses allow for a writer of a megabyte per millisecond.
-const PAUSE_MS: (u64, u64) = (250, 5000);
-const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between scans while the free space and the budgets stay the same.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-/// While the host has space, scans are spaced by this multiple of their duration.
-const SCAN_SPACING: u32 = 20;
 /// Under a quota, data weighs by its growth in the last one or two of these periods.
 const GROWTH_PERIOD: Duration = Duration::from_secs(60);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,10 +71,39 @@ fn is_new(directory: &Path) -> bool {
     created.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < GROWTH_PERIOD))
 }
 
+/// The work directory's disk.
+#[derive(Clone)]
+pub(super) struct Disk {
+    work_dir: PathBuf,
+    docker_volumes: PathBuf,
+    pub(super) reserve_mb: u64,
+}
+
+impl Disk {
+    pub(super) fn of(config: &Flags) -> Self {
+        let (work_dir, reserve_mb) = (config.work_dir.clone(), reserve_bytes(config) >> 20);
+        Self { work_dir, docker_volumes: docker_volumes(config), reserve_mb }
+    }
+
+    pub(super) fn free_mb(&self) -> u64 {
+        space(&self.work_dir).map_or(u64::MAX, |(_, free)| free >> 20)
+    }
+}
+
+/// The free space and the budgets at one check.
+pub(super) struct Reading {
+    pub(super) free_mb: u64,
+    /// This agent's number.
+    pub(super) agent: String,
+    pub(super) budgets: Budgets,
+}
+
+/// Enforces the quota of one namespace, or the host's reserve.
 pub(super) struct DiskMonitor {
+    disk: Disk,
     workloads: Workloads,
     inventory: Inventory,
-    reserve_mb: u64,
+    outcomes: Arc<Outcomes>,
     /// The megabytes of each [`DiskUser::data`] before the host's shortage.
     baselines: BTreeMap<PathBuf, u64>,
     /// When the current period of each of them began, and its megabytes at the start of the previous one and of this one.
@@ -87,18 +115,20 @@ pub(super) struct DiskMonitor {
 
 struct LastScan {
     ended_at: Instant,
-    duration: Duration,
-    free_mb: u64,
-    budgets: Budgets,
-    was_short: bool,
-    full_results: BTreeMap<String, String>,
+    /// Its duration without the walks, which have schedules of their own.
+    overhead: Duration,
+    /// The duration that the next scan is spaced by.
+    cost: Duration,
+    reading: Arc<Reading>,
+    /// Whether it has found a shortage, or has reused sizes from before a change.
+    needs_another: bool,
 }
 
 /// What one scan has decided.
 #[derive(Default)]
 struct Relief<'a> {
     evicted: Vec<&'a Workload>,
-    deleted: Vec<&'a Path>,
+    has_deleted: bool,
     /// The tasks that must start no further index.
     slots: Vec<&'a Workload>,
     full_volumes: BTreeMap<PathBuf, String>,
@@ -106,161 +136,159 @@ struct Relief<'a> {
     is_needed: bool,
 }
 
+fn total_bytes(users: &[DiskUser]) -> u64 {
+    users.iter().map(|user| user.bytes).fold(0, u64::saturating_add)
+}
+
 impl DiskMonitor {
-    pub(super) fn new(config: &Flags, workloads: Workloads) -> Self {
-        let (inventory, reserve_mb) = (Inventory::new(config), reserve_bytes(config) >> 20);
+    pub(super) fn new(
+        scope: Scope,
+        disk: Disk,
+        workloads: Workloads,
+        outcomes: Arc<Outcomes>,
+    ) -> Self {
         Self {
+            // The monitors of quotas have measured their users before the host became short of space.
+            baselines: if scope.is_none() { outcomes.sizes() } else { BTreeMap::new() },
+            inventory: Inventory::new(scope, disk.work_dir.clone(), disk.docker_volumes.clone()),
+            disk,
             workloads,
-            inventory,
-            reserve_mb,
-            baselines: BTreeMap::new(),
+            outcomes,
             periods: BTreeMap::new(),
             last: None,
             outside_mb: None,
         }
     }
 
-    fn free_mb(&self) -> u64 {
-        space(&self.inventory.work_dir).map_or(u64::MAX, |(_, free)| free >> 20)
+    pub(super) fn is_due(&self, now: &Reading) -> bool {
+        self.last.as_ref().is_none_or(|last| {
+            let before = &last.reading;
+            let has_changed = || {
+                last.needs_another || before.free_mb != now.free_mb || before.budgets != now.budgets
+            };
+            let is_urgent = self.inventory.scope.is_none()
+                && now.free_mb < self.disk.reserve_mb.min(before.free_mb);
+            let age = last.ended_at.elapsed();
+            age >= last.cost * if is_urgent { 1 } else { SPACING }
+                && (age >= IDLE_INTERVAL || has_changed())
+        })
     }
 
-    /// Checks once, and returns the pause until the next check.
-    pub(super) fn check(&mut self) -> Duration {
-        let (free_mb, (agent, budgets)) = (self.free_mb(), self.workloads.budgets());
-        let spare_mb = free_mb.saturating_sub(2 * self.reserve_mb);
-        let pause = Duration::from_millis(spare_mb.clamp(PAUSE_MS.0, PAUSE_MS.1));
-        self.workloads.containerizer.disk_gate().set_budgets(&budgets);
-        if spare_mb > 0 {
-            self.workloads.feed.report(|all| &mut all.disk_shortage, &String::new());
+    /// Measures the users of its scope, and relieves a shortage. Blocks.
+    pub(super) fn scan(&mut self, reading: &Arc<Reading>, census: &Census) {
+        let (began, scope) = (Instant::now(), self.inventory.scope.clone());
+        let Reading { free_mb, agent, budgets } = &**reading;
+        let quota = scope.as_deref().and_then(|name| Some((name, budgets.disk.get(name)?)));
+        self.inventory.walks.begin_scan(*free_mb);
+        // No user is stopped for the sizes of earlier scans.
+        self.inventory.walks.is_exact = scope.is_none() && *free_mb < self.disk.reserve_mb;
+        let mut users = self.inventory.scan(&self.workloads, census, budgets);
+        if quota.is_some_and(|(_, budget)| budget.deficit(agent, total_bytes(&users) >> 20) > 0) {
+            self.inventory.walks.is_exact = true;
+            users = self.inventory.scan(&self.workloads, census, budgets);
         }
-        if spare_mb > 0 && budgets.disk.is_empty() {
-            self.workloads.containerizer.disk_gate().set_full_results(BTreeMap::new());
-            (self.last, self.baselines) = (None, BTreeMap::new());
-            self.inventory.host_paths.clear();
-            self.workloads.containerizer.set_full_volumes(BTreeMap::new());
-            self.workloads.feed.report(|all| &mut all.disk, &Report::new());
-            return pause;
-        }
-        let is_due = self.last.as_ref().is_none_or(|last| {
-            let has_changed = last.was_short || last.free_mb != free_mb || last.budgets != budgets;
-            let spacing =
-                if free_mb < self.reserve_mb.min(last.free_mb) { 1 } else { SCAN_SPACING };
-            let age = last.ended_at.elapsed();
-            age >= last.duration * spacing && (has_changed || age >= IDLE_INTERVAL)
-        });
-        if is_due {
-            let began = Instant::now();
-            let users = self.inventory.scan(&mut self.workloads, &budgets, spare_mb == 0);
-            let (duration, ended_at, mut relief) =
-                (began.elapsed(), Instant::now(), Relief::default());
-            if spare_mb == 0 {
-                self.warn(&users);
-            }
-            self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
-            self.relieve_host(&users, free_mb, &mut relief);
+        let is_behind = self.inventory.walks.end_scan() || census.is_behind;
+        let (duration, ended_at) = (began.elapsed(), Instant::now());
+        let (mut relief, mut usage) = (Relief::default(), Usage::default());
+        if let Some(quota) = quota {
+            usage = self.enforce_quota(&users, agent, quota, &mut relief);
+        } else {
+            self.warn(&users);
+            self.relieve_host(&users, *free_mb, &mut relief);
             self.stop_largest_results(&users, &mut relief);
-            self.inventory.note_deleted(&relief.deleted);
-            self.workloads.containerizer.set_full_volumes(relief.full_volumes);
-            for (owner, cause) in &relief.full_results {
-                if self.last.as_ref().and_then(|last| last.full_results.get(owner)) != Some(cause) {
-                    tracing::warn!(owner, "rejecting further tasks of jobs: {cause}");
-                }
-            }
-            self.workloads.containerizer.disk_gate().set_full_results(relief.full_results.clone());
-            self.close_slots(&relief.slots);
-            self.workloads.await_removal(&relief.evicted, REMOVAL_TIMEOUT);
-            self.last = Some(LastScan {
-                ended_at,
-                duration,
-                free_mb,
-                budgets,
-                was_short: relief.is_needed,
-                full_results: relief.full_results,
-            });
         }
-        pause.min(QUOTA_INTERVAL)
+        let Relief { evicted, has_deleted, slots, full_volumes, full_results, is_needed } = relief;
+        let sizes =
+            users.iter().filter_map(|it| Some((it.data.clone()?, it.bytes >> 20))).collect();
+        self.outcomes.set(&scope, Outcome { full_volumes, full_results, usage, sizes });
+        self.close_slots(&slots);
+        self.workloads.await_removal(&evicted, REMOVAL_TIMEOUT);
+        let overhead = duration.saturating_sub(self.inventory.walks.spent);
+        let cost = if self.inventory.walks.is_exact && evicted.is_empty() && !has_deleted {
+            // While a shortage lasts, each scan walks all trees.
+            duration
+        } else {
+            // One slow scan, such as the first with a large image, causes no long pause.
+            self.last.as_ref().map_or(Duration::ZERO, |last| last.overhead.min(overhead))
+        };
+        let (reading, needs_another) = (Arc::clone(reading), is_needed || is_behind);
+        self.last = Some(LastScan { ended_at, overhead, cost, reading, needs_another });
     }
 
     /// Reports that the disk is almost full, and what fills it.
     fn warn(&mut self, users: &[DiskUser]) {
-        let own = users.iter().map(|user| user.bytes).fold(0, u64::saturating_add);
-        let used =
-            space(&self.inventory.work_dir).map_or(0, |(size, free)| size.saturating_sub(free));
+        let own = total_bytes(users);
+        let used = space(&self.disk.work_dir).map_or(0, |(size, free)| size.saturating_sub(free));
         self.outside_mb = (used / 2 > own).then(|| (used - own) >> 20);
         let owner = if self.outside_mb.is_some() {
             "files outside tasks and volumes"
         } else {
             "tasks and volumes"
         };
-        let cause = if lacks_inodes(&self.inventory.work_dir) {
+        let cause = if lacks_inodes(&self.disk.work_dir) {
             format!(
                 "the work directory's disk is almost out of inodes, and {owner} use most of them"
             )
         } else {
             format!(
                 "less than {}MB of the work directory's disk is free, and {owner} use most of it; eviction begins below {}MB",
-                2 * self.reserve_mb,
-                self.reserve_mb
+                2 * self.disk.reserve_mb,
+                self.disk.reserve_mb
             )
         };
         self.workloads.feed.report(|all| &mut all.disk_shortage, &cause);
     }
 
-    fn enforce_quotas<'a>(
+    /// Returns the usage to report.
+    fn enforce_quota<'a>(
         &mut self,
         users: &'a [DiskUser],
-        (agent, budgets): (&str, &Budgets),
+        agent: &str,
+        (namespace, budget): (&str, &Budget),
         relief: &mut Relief<'a>,
-    ) {
-        let (mut report, periods) = (Report::new(), std::mem::take(&mut self.periods));
+    ) -> Usage {
+        let periods = std::mem::take(&mut self.periods);
         // The team's large database must not give way to its runaway writer.
         let weight = |user: &DiskUser| {
             let Some(path) = &user.data else { return user.excess_mb() };
             let settled = periods.get(path).map_or(0, |period| period.1);
             user.excess_mb().min((user.bytes >> 20).saturating_sub(settled))
         };
-        for (namespace, budget) in &budgets.disk {
-            let own = || users.iter().filter(|user| user.namespace.as_ref() == Some(namespace));
-            let used = own().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
-            let mut remaining: Vec<&DiskUser> = own().collect();
-            let mut deficit = budget.deficit(agent, used);
-            for user in own() {
-                let Some(path) = &user.data else { continue };
-                let (now, size) = (Instant::now(), user.bytes >> 20);
-                let (began, earlier, later) = periods.get(path).copied().unwrap_or((now, 0, size));
-                let is_over = deficit == 0 && began.elapsed() >= GROWTH_PERIOD;
-                let period = if is_over {
-                    (now, later, size)
-                } else {
-                    (began, earlier.min(size), later.min(size))
-                };
-                self.periods.insert(path.clone(), period);
-            }
-            let shortage =
-                format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
-            let freed = shorten_logs(own(), deficit, &shortage);
-            deficit = deficit.saturating_sub(freed >> 20);
-            for victim in heaviest(own().map(|user| (weight(user), user)), deficit) {
-                self.stop(victim, own(), (&shortage, deficit), relief);
-                deficit = deficit.saturating_sub(weight(victim));
-                // Otherwise the leader could choose another agent for the same shortage.
-                remaining.retain(|user| user.data.is_some() || !std::ptr::eq(*user, victim));
-            }
-            let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add);
-            let used = used.saturating_sub(freed) >> 20;
-            let mut usage = Usage::new(used, remaining.into_iter().map(weight));
-            usage.layers = self.inventory.layers.remove(namespace).unwrap_or_default();
-            if usage != Usage::default() {
-                report.insert(namespace.clone(), usage);
-            }
+        let mut remaining: Vec<&DiskUser> = users.iter().collect();
+        let mut deficit = budget.deficit(agent, total_bytes(users) >> 20);
+        for user in users {
+            let Some(path) = &user.data else { continue };
+            let (now, size) = (Instant::now(), user.bytes >> 20);
+            let (began, earlier, later) = periods.get(path).copied().unwrap_or((now, 0, size));
+            let is_over = deficit == 0 && began.elapsed() >= GROWTH_PERIOD;
+            let period = if is_over {
+                (now, later, size)
+            } else {
+                (began, earlier.min(size), later.min(size))
+            };
+            self.periods.insert(path.clone(), period);
         }
-        self.workloads.feed.report(|all| &mut all.disk, &report);
+        let shortage =
+            format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
+        let freed = shorten_logs(users.iter(), deficit, &shortage);
+        deficit = deficit.saturating_sub(freed >> 20);
+        for victim in heaviest(users.iter().map(|user| (weight(user), user)), deficit) {
+            self.stop(victim, users.iter(), (&shortage, deficit), relief);
+            deficit = deficit.saturating_sub(weight(victim));
+            // Otherwise the leader could choose another agent for the same shortage.
+            remaining.retain(|user| user.data.is_some() || !std::ptr::eq(*user, victim));
+        }
+        let used = remaining.iter().map(|user| user.bytes).fold(0, u64::saturating_add);
+        let used = used.saturating_sub(freed) >> 20;
+        let mut usage = Usage::new(used, remaining.into_iter().map(weight));
+        usage.layers = std::mem::take(&mut self.inventory.layers);
+        usage
     }
 
     /// Relieves a shortage that lasted from before the scan, when `free_mb` were free, until now.
     fn relieve_host<'a>(&mut self, users: &'a [DiskUser], free_mb: u64, relief: &mut Relief<'a>) {
-        let now_mb = self.free_mb();
-        let mut deficit = self.reserve_mb.saturating_sub(free_mb.max(now_mb));
+        let now_mb = self.disk.free_mb();
+        let mut deficit = self.disk.reserve_mb.saturating_sub(free_mb.max(now_mb));
         let (before, mut suspects) = (std::mem::take(&mut self.baselines), Vec::new());
         for user in users {
             let mut excess = user.excess_mb();
@@ -268,22 +296,24 @@ impl DiskMonitor {
                 let used = user.bytes >> 20;
                 // A new container can fill the disk before its first scan.
                 let is_sudden = matches!(user.kind, Kind::Running(..))
-                    && used >= self.reserve_mb
+                    && used >= self.disk.reserve_mb
                     && is_new(path);
                 let earlier = before.get(path).copied().or(is_sudden.then_some(0));
                 // A host path has no size to stay within, so it also weighs by its growth before the shortage.
                 let baseline = earlier
-                    .filter(|_| now_mb < self.reserve_mb || matches!(user.kind, Kind::HostPath(_)))
+                    .filter(|_| {
+                        now_mb < self.disk.reserve_mb || matches!(user.kind, Kind::HostPath(_))
+                    })
                     .map_or(used, |earlier| used.min(earlier));
                 self.baselines.insert(path.clone(), baseline);
                 excess = excess.min(used - baseline);
             }
-            if excess >= self.reserve_mb / EXCESS_MIN_DIVISOR {
+            if excess >= self.disk.reserve_mb / EXCESS_MIN_DIVISOR {
                 suspects.push((excess, (excess, user)));
             }
         }
         let is_futile = suspects.iter().map(|suspect| suspect.0).sum::<u64>() < deficit;
-        if is_futile && now_mb >= self.reserve_mb / CRITICAL_DIVISOR {
+        if is_futile && now_mb >= self.disk.reserve_mb / CRITICAL_DIVISOR {
             suspects
                 .retain(|(_, (_, user))| matches!(user.kind, Kind::Logs(_) | Kind::Terminated(_)));
         }
@@ -295,14 +325,15 @@ impl DiskMonitor {
 
     /// Stops the jobs of the owners that have the most results, if the host is almost full and nothing else has given way.
     fn stop_largest_results<'a>(&self, users: &'a [DiskUser], relief: &mut Relief<'a>) {
-        if !relief.evicted.is_empty() || !relief.deleted.is_empty() {
+        if !relief.evicted.is_empty() || relief.has_deleted {
             return;
         }
-        let deficit = (self.reserve_mb / LAST_RESORT_DIVISOR).saturating_sub(self.free_mb());
+        let deficit =
+            (self.disk.reserve_mb / LAST_RESORT_DIVISOR).saturating_sub(self.disk.free_mb());
         let results = users.iter().filter(|user| matches!(user.kind, Kind::Results(..)));
         let suspects = results
             .map(|user| (user.excess_mb(), user))
-            .filter(|(used, _)| *used >= self.reserve_mb / EXCESS_MIN_DIVISOR);
+            .filter(|(used, _)| *used >= self.disk.reserve_mb / EXCESS_MIN_DIVISOR);
         for victim in heaviest(suspects, deficit) {
             self.stop(victim, users.iter(), (HOST_SHORTAGE, deficit), relief);
         }
@@ -322,7 +353,7 @@ impl DiskMonitor {
     fn circumstances(&self) -> String {
         let describe = |used| format!(", while files outside tasks and volumes used {used}MB");
         let mut text = self.outside_mb.map(describe).unwrap_or_default();
-        if lacks_inodes(&self.inventory.work_dir) {
+        if lacks_inodes(&self.disk.work_dir) {
             text.push_str(" (the disk lacks inodes, so each file counts as its share of the size)");
         }
         text
@@ -413,24 +444,24 @@ fn shorten_logs<'a>(
     users.map(shorten).sum()
 }
 
-fn delete_largest<'a>(
-    sandboxes: &'a Sandboxes,
+fn delete_largest(
+    sandboxes: &SizedSandboxes,
     (cause, deficit_mb): (&str, u64),
-    relief: &mut Relief<'a>,
+    relief: &mut Relief<'_>,
 ) {
-    let all = sandboxes.iter().map(|(bytes, path)| (*bytes, path));
+    let all = sandboxes.iter().map(|(bytes, sandbox)| (*bytes, sandbox));
     let largest = heaviest(all, deficit_mb.saturating_mul(1 << 20));
     tracing::warn!(
         count = largest.len(),
         "removing the largest sandboxes of terminated tasks: {cause}"
     );
     relief.is_needed = true;
-    for path in largest {
-        match results::delete(path, cause, REMOVAL_TIMEOUT) {
-            Ok(()) => relief.deleted.push(path),
-            Err(error) => {
-                tracing::warn!(sandbox = %path.display(), %error, "cannot remove sandbox");
+    for sandbox in largest {
+        match sandbox.delete(|path| results::delete(path, cause, REMOVAL_TIMEOUT)) {
+            Some(Err(error)) => {
+                tracing::warn!(sandbox = %sandbox.path.display(), %error, "cannot remove sandbox");
             }
+            _ => relief.has_deleted = true,
         }
     }
 }

@@ -4,26 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
 
-use agent_config::Flags;
-use agent_containers::containerizer::Containerizer;
 use agent_containers::isolators::Freshness;
 use agent_containers::replicas::ReplicaFiles;
-use agent_containers::storage::volume_paths::VolumePath;
-use agent_model::allocation::scalar;
-use agent_model::container_id;
-use agent_model::layout::WORKLOAD_LOGS;
-use agent_model::sandbox_layout::{self, LATEST};
-use agent_model::volume::{ROLES, Volume};
+use agent_model::sandbox_layout;
+use agent_model::volume::ROLES;
 use agent_sys::mountinfo;
-use protocol::v1;
-use task_logs::layout::{Log, namespace_of};
+use task_logs::layout::Log;
 use task_logs::retention;
 use task_usage::{Budgets, Layers, prefix_of_task};
 
+use super::census::{Census, container_of, name_of};
+use super::disk_outcomes::Scope;
 use super::results::{is_tombstone, take_newest};
+use super::walks::Walks;
 use super::workloads::{Workload, Workloads};
-use crate::runtime::gc;
+use crate::runtime::sandboxes::Sandbox;
 
 /// What a tree counts for that is too deep to be measured.
 const UNMEASURABLE_BYTES: u64 = 1 << 40;
@@ -32,7 +30,6 @@ const UNMEASURABLE_BYTES: u64 = 1 << 40;
 #[derive(Debug)]
 pub(super) struct DiskUser {
     pub(super) kind: Kind,
-    pub(super) namespace: Option<String>,
     pub(super) bytes: u64,
     pub(super) reserved_mb: u64,
     /// The directory of a volume, host path or replica's writable layer, or a name for results. Such a user weighs only by its growth.
@@ -51,13 +48,13 @@ pub(super) enum Kind {
     /// The logs of a namespace's services and jobs.
     Logs(Vec<Log>),
     /// The other sandboxes of a namespace's terminated containers.
-    Terminated(Sandboxes),
+    Terminated(SizedSandboxes),
     /// The sandboxes of the terminated tasks and finished indexes of one [owner](Budgets::owner_of_results)'s jobs.
     Results(String),
 }
 
 /// Sandboxes with their bytes.
-pub(super) type Sandboxes = Vec<(u64, PathBuf)>;
+pub(super) type SizedSandboxes = Vec<(u64, Arc<Sandbox>)>;
 
 impl DiskUser {
     pub(super) fn excess_mb(&self) -> u64 {
@@ -65,146 +62,148 @@ impl DiskUser {
     }
 }
 
+/// Measures the users of one namespace, or all users for the host.
 pub(super) struct Inventory {
-    pub(super) work_dir: PathBuf,
+    pub(super) scope: Scope,
+    work_dir: PathBuf,
     docker_volumes: PathBuf,
-    /// The sandboxes of terminated containers do not change, and are measured once. Each has its bytes, and whether it
-    /// has no results although it may be a job's.
-    terminated: BTreeMap<PathBuf, (u64, bool)>,
-    /// The containers that were evicted for disk space. Their last sandboxes have no results.
-    evicted: BTreeSet<String>,
-    /// The layers from registries that each namespace used during the last scan.
-    pub(super) layers: BTreeMap<String, Layers>,
+    pub(super) walks: Walks,
+    /// The layers from registries that its workloads used during the last scan.
+    pub(super) layers: Layers,
     /// The writable host paths that were seen since the host became short of space. They stay after their writers end.
-    pub(super) host_paths: BTreeSet<PathBuf>,
+    host_paths: BTreeSet<PathBuf>,
 }
 
 impl Inventory {
-    pub(super) fn new(config: &Flags) -> Self {
-        let docker_volumes = config.work_dir.join(&config.docker.docker_volume_dir);
-        Self {
-            work_dir: config.work_dir.clone(),
-            docker_volumes,
-            terminated: BTreeMap::new(),
-            evicted: BTreeSet::new(),
-            layers: BTreeMap::new(),
-            host_paths: BTreeSet::new(),
-        }
+    pub(super) fn new(scope: Scope, work_dir: PathBuf, docker_volumes: PathBuf) -> Self {
+        let (walks, layers, host_paths) = (Walks::default(), Layers::new(), BTreeSet::new());
+        Self { scope, work_dir, docker_volumes, walks, layers, host_paths }
     }
 
-    /// Notes the sandboxes that were deleted after a scan.
-    pub(super) fn note_deleted(&mut self, deleted: &[&Path]) {
-        for sandbox in deleted {
-            self.terminated.remove(*sandbox);
-        }
+    fn covers(&self, namespace: Option<&str>) -> bool {
+        self.scope.is_none() || self.scope.as_deref() == namespace
     }
 
-    /// Measures the namespaces that have a budget, or with `is_complete` all users.
+    /// Selects the groups of the scope.
+    fn own<'a, T>(
+        &self,
+        groups: &'a BTreeMap<Option<String>, Vec<T>>,
+    ) -> Vec<(&'a Option<String>, &'a Vec<T>)> {
+        groups.iter().filter(|(namespace, _)| self.covers(namespace.as_deref())).collect()
+    }
+
+    /// Returns the users, and walks the trees that are due.
     pub(super) fn scan(
         &mut self,
-        workloads: &mut Workloads,
+        workloads: &Workloads,
+        census: &Census,
         budgets: &Budgets,
-        is_complete: bool,
     ) -> Vec<DiskUser> {
-        let is_wanted = |namespace: Option<&str>| {
-            is_complete || namespace.is_some_and(|it| budgets.disk.contains_key(it))
-        };
-        let pattern = ["slaves", "*", "frameworks", "*", "executors", "*", "runs", "*"];
-        let mut sandboxes = BTreeMap::<String, Vec<PathBuf>>::new();
-        for path in gc::descend(&self.work_dir, &pattern).unwrap_or_default() {
-            let id = container_id::outermost(name_of(&path, 0)).to_owned();
-            sandboxes.entry(id).or_default().push(path);
+        let mut sandboxes = BTreeMap::<&str, Vec<Arc<Sandbox>>>::new();
+        let listed = self.own(&census.directories.sandboxes).into_iter().flat_map(|(_, all)| all);
+        for sandbox in listed {
+            if sandbox.is_present() && (!self.walks.is_exact || sandbox.verify()) {
+                sandboxes.entry(container_of(sandbox)).or_default().push(Arc::clone(sandbox));
+            }
         }
-        sandboxes.remove(LATEST);
         self.layers.clear();
-        self.evicted.retain(|id| sandboxes.contains_key(id));
-        let mut finished = Vec::new();
-        let (mut users, mut replicas) = (Vec::new(), workloads.containerizer.replicas().files());
-        // Listed after the sandboxes, since a container is in the state before it has one.
-        for workload in workloads.list(budgets) {
-            let own = sandboxes.remove(&workload.id);
-            let mut own = own
-                .unwrap_or_else(|| vec![sandbox_layout::standalone(&self.work_dir, &workload.id)]);
+        let (mut users, mut finished) = (Vec::new(), Vec::new());
+        let mut replicas: Vec<&ReplicaFiles> = census.replicas.iter().collect();
+        for workload in &census.workloads {
+            let mut own = sandboxes.remove(workload.id.as_str()).unwrap_or_default();
             let position =
                 replicas.iter().position(|it| it.container_id.as_ref() == Some(&workload.id));
             let replica = position.map(|position| replicas.swap_remove(position));
-            if is_wanted(workload.namespace.as_deref()) {
-                let current = take_newest(&mut own, |path| self.terminated.contains_key(path));
-                finished.extend(own.into_iter().map(|path| (path, false)));
-                users.push(running((workloads, &mut self.layers), workload, current, replica));
+            if self.covers(workload.namespace.as_deref()) {
+                let current = take_newest(&mut own, |it| it.size.get().is_some());
+                let mut current: Vec<_> = current.iter().map(|it| it.path.clone()).collect();
+                if current.is_empty() && own.is_empty() {
+                    let first = census.first_sandboxes.get(&workload.id).cloned();
+                    let standalone = || sandbox_layout::standalone(&self.work_dir, &workload.id);
+                    current.push(first.unwrap_or_else(standalone));
+                }
+                finished.extend(own.into_iter().map(|it| (it, false)));
+                users.push(self.running(workloads, workload, current, replica));
             }
         }
-        for ReplicaFiles { layer, role, .. } in replicas {
-            if is_wanted(Some(&role)) {
-                users.push(DiskUser {
-                    bytes: measure(workloads, vec![layer.clone()], &[]),
-                    data: Some(layer.clone()),
-                    kind: Kind::Layer(layer),
-                    namespace: Some(role),
-                    reserved_mb: 0,
-                });
+        for replica in replicas {
+            if self.covers(Some(&replica.role)) {
+                users.push(self.data(workloads, Kind::Layer, &replica.layer, 0));
             }
         }
-        self.evicted.extend(workloads.containerizer.take_disk_victims());
         for (id, mut own) in sandboxes {
-            if self.evicted.contains(&id) {
-                finished
-                    .extend(take_newest(&mut own, |_| false).into_iter().map(|path| (path, true)));
+            if census.evicted.contains(id) {
+                finished.extend(take_newest(&mut own, |_| false).into_iter().map(|it| (it, true)));
             }
-            finished.extend(own.into_iter().map(|path| (path, false)));
+            finished.extend(own.into_iter().map(|it| (it, false)));
         }
-        users.extend(self.group_terminated(workloads, finished, budgets, is_wanted));
-        for (path, namespace, reserved_mb) in self.volumes(workloads) {
-            if is_wanted(namespace.as_deref()) {
-                users.push(DiskUser {
-                    bytes: measure(workloads, vec![path.clone()], &[]),
-                    data: Some(path.clone()),
-                    kind: Kind::Volume(path),
-                    namespace,
-                    reserved_mb,
-                });
+        users.extend(self.group_terminated(workloads, finished, budgets));
+        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        let volumes = self.own(&census.directories.volumes).into_iter().flat_map(|(_, all)| all);
+        for (path, reserved_mb) in volumes {
+            if device(path) == device(&self.work_dir) {
+                users.push(self.data(workloads, Kind::Volume, path, *reserved_mb));
             }
         }
-        users.extend(self.measure_logs(budgets, is_wanted));
-        let host_paths = self.measure_host_paths(workloads, &users, is_complete);
-        users.extend(host_paths);
+        for (namespace, logs) in self.own(&census.directories.logs) {
+            let tree = PathBuf::from(format!("logs:{}", namespace.as_deref().unwrap_or("/")));
+            let bytes = self.walks.measure(&tree, || logs.iter().map(retention::size).sum());
+            users.push(DiskUser {
+                kind: Kind::Logs(logs.clone()),
+                bytes,
+                reserved_mb: 0,
+                data: None,
+            });
+        }
+        if self.scope.is_none() {
+            for path in self.measurable_host_paths(&users) {
+                users.push(self.data(workloads, Kind::HostPath, &path, 0));
+            }
+        }
         users
     }
 
-    fn measure_logs(
-        &self,
-        budgets: &Budgets,
-        is_wanted: impl Fn(Option<&str>) -> bool,
-    ) -> Vec<DiskUser> {
-        let mut groups = BTreeMap::<Option<String>, Vec<Log>>::new();
-        for log in Log::all(&self.work_dir.join(WORKLOAD_LOGS)).unwrap_or_default() {
-            let namespace =
-                namespace_of(&log.workload).filter(|_| log.belongs_to(&budgets.framework));
-            if is_wanted(namespace) {
-                groups.entry(namespace.map(str::to_owned)).or_default().push(log);
-            }
-        }
-        let users = groups.into_iter().map(|(namespace, logs)| DiskUser {
-            namespace,
-            bytes: logs.iter().map(retention::size).sum(),
-            reserved_mb: 0,
-            data: None,
-            kind: Kind::Logs(logs),
-        });
-        users.collect()
-    }
-
-    /// Measures the host paths on this disk that services and jobs can write to, if the host `is_short` of space.
-    fn measure_host_paths(
+    /// Measures a directory that weighs by its growth.
+    fn data(
         &mut self,
         workloads: &Workloads,
-        users: &[DiskUser],
-        is_short: bool,
-    ) -> Vec<DiskUser> {
-        if !is_short {
-            self.host_paths.clear();
-            return Vec::new();
+        kind: fn(PathBuf) -> Kind,
+        path: &Path,
+        reserved_mb: u64,
+    ) -> DiskUser {
+        let bytes = self.walks.measure(path, || measure(workloads, vec![path.to_owned()], &[]));
+        DiskUser { kind: kind(path.to_owned()), bytes, reserved_mb, data: Some(path.to_owned()) }
+    }
+
+    fn running(
+        &mut self,
+        workloads: &Workloads,
+        workload: &Workload,
+        mut directories: Vec<PathBuf>,
+        replica: Option<&ReplicaFiles>,
+    ) -> DiskUser {
+        let mut mounts = Vec::new();
+        for footprint in
+            workload.containers.iter().filter_map(|id| workloads.containerizer.footprint(id))
+        {
+            directories.extend(footprint.layers);
+            mounts.extend(footprint.mounts);
+            self.layers.extend(footprint.pulled);
         }
+        let data = replica.map(|it| it.layer.clone());
+        // The spec of a container that became a replica while it ran has the former paths.
+        if let Some(replica) = replica {
+            directories.push(replica.layer.clone());
+            mounts.push(replica.volumes.clone());
+        }
+        let walk = || measure(workloads, directories, &workload.containers);
+        let bytes = self.walks.measure(Path::new(&workload.id), walk);
+        let reserved_mb = workload.reserved("disk");
+        DiskUser { kind: Kind::Running(workload.clone(), mounts), bytes, reserved_mb, data }
+    }
+
+    /// Lists the host paths on this disk that services and jobs can write to.
+    fn measurable_host_paths(&mut self, users: &[DiskUser]) -> Vec<PathBuf> {
         let resolved = fs::canonicalize(&self.work_dir).unwrap_or_else(|_| self.work_dir.clone());
         let own = [&self.work_dir, &resolved, &self.docker_volumes];
         let is_foreign = |path: &&PathBuf| {
@@ -216,7 +215,7 @@ impl Inventory {
         let device = |path: &Path| mountinfo::mount_at(path, &table).map(|it| it.device.clone());
         let Some(disk) = device(&resolved) else { return Vec::new() };
         for user in users {
-            // A user has a namespace only in a cluster with quotas.
+            // A workload has a namespace only in a cluster with quotas.
             if let Kind::Running(workload, mounts) = &user.kind
                 && prefix_of_task(&workload.name).is_some()
             {
@@ -230,45 +229,30 @@ impl Inventory {
             device(path).as_ref() == Some(&disk)
                 && !inner.iter().any(|other| other != path && other.starts_with(path))
         });
-        let users = measurable.map(|path| DiskUser {
-            bytes: measure(workloads, vec![path.clone()], &[]),
-            data: Some(path.clone()),
-            kind: Kind::HostPath(path.clone()),
-            namespace: None,
-            reserved_mb: 0,
-        });
-        users.collect()
+        measurable.cloned().collect()
     }
 
-    /// Measures sandboxes that no longer change, each with whether its task was evicted, and groups them into users.
+    /// Groups sandboxes that no longer change, each with whether its task was evicted, into users. Each is measured once.
     fn group_terminated(
         &mut self,
         workloads: &Workloads,
-        sandboxes: Vec<(PathBuf, bool)>,
+        sandboxes: Vec<(Arc<Sandbox>, bool)>,
         budgets: &Budgets,
-        is_wanted: impl Fn(Option<&str>) -> bool,
     ) -> Vec<DiskUser> {
-        let known = std::mem::take(&mut self.terminated);
-        let mut groups = BTreeMap::<(Option<String>, Option<String>), Sandboxes>::new();
-        for (path, was_evicted) in sandboxes {
-            let (framework, task) = (name_of(&path, 4), name_of(&path, 2));
+        let mut groups = BTreeMap::<(Option<String>, Option<String>), SizedSandboxes>::new();
+        for (sandbox, was_evicted) in sandboxes {
+            let (path, began) = (&sandbox.path, sandbox.size.get().is_none().then(Instant::now));
+            let (bytes, is_void) = *sandbox.size.get_or_init(|| {
+                (measure(workloads, vec![path.clone()], &[]), was_evicted || is_tombstone(path))
+            });
+            self.walks.spent += began.map(|it| it.elapsed()).unwrap_or_default();
+            let (framework, task) = (name_of(path, 4), name_of(path, 2));
             let namespace = prefix_of_task(task).filter(|_| framework == budgets.framework);
-            if is_wanted(namespace) {
-                let measured = || {
-                    (
-                        measure(workloads, vec![path.clone()], &[]),
-                        was_evicted || is_tombstone(&path),
-                    )
-                };
-                let (bytes, is_void) = known.get(&path).copied().unwrap_or_else(measured);
-                let owner = budgets.owner_of_results(framework, task).filter(|_| !is_void);
-                let key = (namespace.map(str::to_owned), owner.map(str::to_owned));
-                groups.entry(key).or_default().push((bytes, path.clone()));
-                self.terminated.insert(path, (bytes, is_void));
-            }
+            let owner = budgets.owner_of_results(framework, task).filter(|_| !is_void);
+            let key = (namespace.map(str::to_owned), owner.map(str::to_owned));
+            groups.entry(key).or_default().push((bytes, sandbox));
         }
-        let users = groups.into_iter().map(|((namespace, owner), own)| DiskUser {
-            namespace,
+        let users = groups.into_iter().map(|((_, owner), own)| DiskUser {
             bytes: own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add),
             reserved_mb: 0,
             data: owner.as_ref().map(|owner| PathBuf::from(format!("results:{owner}"))),
@@ -279,67 +263,9 @@ impl Inventory {
         });
         users.collect()
     }
-
-    /// Lists the directories of the volumes on this disk, with their namespaces and sizes.
-    fn volumes(&self, workloads: &Workloads) -> Vec<(PathBuf, Option<String>, u64)> {
-        let total = workloads.data.read().state.total.clone();
-        let (mut sizes, mut all) = (BTreeMap::new(), Vec::new());
-        for resource in &total {
-            let resource: &v1::Resource = resource;
-            if let Some(volume) = Volume::of(resource).filter(|it| it.disk.is_work_dirs()) {
-                let size = scalar(std::slice::from_ref(resource), "disk").ceil() as u64;
-                sizes.insert(volume.directory(&self.work_dir), size);
-            }
-        }
-        // An anonymous volume has a directory before it is a resource.
-        for path in gc::descend(&self.work_dir, &[ROLES, "*", "*"]).unwrap_or_default() {
-            let (role, size) =
-                (name_of(&path, 1).to_owned(), sizes.get(&path).copied().unwrap_or(0));
-            all.push((path, Some(role), size));
-        }
-        for path in gc::descend(&self.docker_volumes, &["*"]).unwrap_or_default() {
-            let namespace = name_of(&path, 0).split_once('_').map(|(prefix, _)| prefix.to_owned());
-            all.push((path, namespace, 0));
-        }
-        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
-        all.retain(|(path, ..)| device(path) == device(&self.work_dir));
-        all
-    }
-}
-
-fn running(
-    (workloads, layers): (&Workloads, &mut BTreeMap<String, Layers>),
-    workload: Workload,
-    mut directories: Vec<PathBuf>,
-    replica: Option<ReplicaFiles>,
-) -> DiskUser {
-    let mut mounts = Vec::new();
-    for footprint in
-        workload.containers.iter().filter_map(|id| workloads.containerizer.footprint(id))
-    {
-        directories.extend(footprint.layers);
-        mounts.extend(footprint.mounts);
-        if let Some(namespace) = &workload.namespace {
-            layers.entry(namespace.clone()).or_default().extend(footprint.pulled);
-        }
-    }
-    let data = replica.as_ref().map(|it| it.layer.clone());
-    // The spec of a container that became a replica while it ran has the former paths.
-    if let Some(replica) = replica {
-        directories.push(replica.layer);
-        mounts.push(replica.volumes);
-    }
-    let bytes = measure(workloads, directories, &workload.containers);
-    let (namespace, reserved_mb) = (workload.namespace.clone(), workload.reserved("disk"));
-    DiskUser { kind: Kind::Running(workload, mounts), namespace, bytes, reserved_mb, data }
 }
 
 fn measure(workloads: &Workloads, directories: Vec<PathBuf>, containers: &[String]) -> u64 {
     let usage = workloads.containerizer.disk_usage(directories, containers, Freshness::Current);
     if usage.is_complete { usage.bytes } else { UNMEASURABLE_BYTES }
-}
-
-/// Returns the component of a path that is `up` levels above the last.
-pub(super) fn name_of(path: &Path, up: usize) -> &str {
-    path.iter().nth_back(up).and_then(std::ffi::OsStr::to_str).unwrap_or_default()
 }

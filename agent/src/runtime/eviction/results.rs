@@ -3,24 +3,27 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_model::sandbox_layout::{LATEST, executor_of};
 use agent_sys::remove::remove_within;
 use task_usage::{TOMBSTONE, is_job_task};
 
+use crate::runtime::sandboxes::Sandbox;
+
 /// Removes and returns the newest of a container's sandboxes. A slot has one for each index.
 pub(super) fn take_newest(
-    sandboxes: &mut Vec<PathBuf>,
-    is_known_old: impl Fn(&Path) -> bool,
-) -> Vec<PathBuf> {
+    sandboxes: &mut Vec<Arc<Sandbox>>,
+    is_known_old: impl Fn(&Sandbox) -> bool,
+) -> Vec<Arc<Sandbox>> {
     if sandboxes.len() < 2 {
         return std::mem::take(sandboxes);
     }
     // Nothing changes the link, unlike the directories. One that is missing is about to be created.
-    let created = |sandbox: &PathBuf| {
-        let link = || sandbox.with_file_name(LATEST).symlink_metadata();
+    let created = |sandbox: &Sandbox| {
+        let link = || sandbox.path.with_file_name(LATEST).symlink_metadata();
         (!is_known_old(sandbox))
             .then(|| link().map_or((i64::MAX, 0), |link| (link.mtime(), link.mtime_nsec())))
     };
@@ -58,6 +61,8 @@ pub(super) fn delete(sandbox: &Path, cause: &str, timeout: Duration) -> io::Resu
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use nix::fcntl::AT_FDCWD;
     use nix::sys::stat::{UtimensatFlags, utimensat};
     use nix::sys::time::TimeSpec;
@@ -80,9 +85,10 @@ mod tests {
         let [first, running, second] = [(7, 1), (8, 3), (9, 2)]
             .map(|(index, seconds)| create(work.path(), &format!("ct~1~0~a~1.{index}"), seconds));
         delete(&first, "a test", Duration::MAX).expect("deleted");
-        let mut all = vec![first.clone(), running.clone(), second.clone()];
-        assert_eq!(take_newest(&mut all, |_| false), [running]);
-        assert_eq!(all, [first, second]);
+        let mut all = [&first, &running, &second].map(|it| Sandbox::new(it.clone())).to_vec();
+        let paths = |all: &[Arc<Sandbox>]| all.iter().map(|it| it.path.clone()).collect::<Vec<_>>();
+        assert_eq!(paths(&take_newest(&mut all, |_| false)), [running]);
+        assert_eq!(paths(&all), [first, second]);
     }
 
     #[test]
