@@ -12,12 +12,13 @@ use std::path::Path;
 use agent_core::state::event::Event;
 use agent_core::state::{Executor, State};
 use agent_model::keys::{ExecutorKey, TaskKey};
+use durable_file::record;
 use protocol::v1::task_status::Source;
 
 /// Beyond this size, responses wait for the commit until the file can be emptied.
 const BYTES_MAX: usize = 4 << 20;
 
-/// A sequence of records: length, CRC-32, and `MessagePack` of the batch's first checkpoint key and its updates.
+/// A sequence of [records](record), each with `MessagePack` of a batch's first checkpoint key and its updates.
 #[derive(Debug)]
 pub(super) struct PendingUpdates {
     file: File,
@@ -34,8 +35,8 @@ impl PendingUpdates {
             File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut content = Vec::new();
         file.read_to_end(&mut content)?;
-        let mut rest = content.as_slice();
-        let records = std::iter::from_fn(|| read_record(&mut rest));
+        let records = record::bodies(&content)
+            .map_while(|body| rmp_serde::from_slice::<(u64, Vec<Event>)>(body).ok());
         let events = records.filter(|(key, _)| *key >= next).flat_map(|(_, events)| events);
         Ok((Self { file, bytes: content.len(), missed: None }, events.collect()))
     }
@@ -75,8 +76,7 @@ impl PendingUpdates {
 
     fn write(&mut self, key: u64, updates: &[&Event]) -> io::Result<()> {
         let body = rmp_serde::to_vec_named(&(key, updates)).map_err(io::Error::other)?;
-        let head = [body.len() as u32, crc32fast::hash(&body)].map(u32::to_le_bytes);
-        let record = [head.as_flattened(), &body].concat();
+        let record = record::encode(&body);
         self.bytes += record.len();
         self.file.write_all(&record)
     }
@@ -95,15 +95,6 @@ fn is_from_executor(event: &Event, state: &State) -> bool {
     let key = ExecutorKey { framework_id: framework_id.clone(), executor_id: id.value.clone() };
     status.source() == Source::Executor
         && state.executors.get(&key).is_some_and(Executor::is_custom)
-}
-
-/// Returns `None` at the end of the file and at a torn record.
-fn read_record(rest: &mut &[u8]) -> Option<(u64, Vec<Event>)> {
-    let mut number = || Some(u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?));
-    let (length, checksum) = (number()?, number()?);
-    let body =
-        rest.split_off(..length as usize).filter(|body| crc32fast::hash(body) == checksum)?;
-    rmp_serde::from_slice(body).ok()
 }
 
 #[cfg(test)]

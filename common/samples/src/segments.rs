@@ -1,6 +1,6 @@
 //! A directory of append-only files of frames, with a size limit. A file is named after the start of its first frame.
 //!
-//! A record is its length, its CRC-32 and a [`Record`] in `MessagePack`. Readers stop at a torn record, and writers never
+//! Each [record](durable_file::record) is a [`Record`] in `MessagePack`. Readers stop at a torn record, and writers never
 //! continue a file after an error or a restart, so nothing needs `fsync` or repair.
 
 use std::collections::BTreeMap;
@@ -83,8 +83,7 @@ impl Segments {
         }
         let record = Record { start: frame.start, end: frame.end, keys, rows };
         let body = rmp_serde::to_vec(&record).map_err(io::Error::other)?;
-        let head = [body.len() as u32, crc32fast::hash(&body)].map(u32::to_le_bytes).concat();
-        let bytes = [head, body].concat();
+        let bytes = durable_file::record::encode(&body);
         open.file.write_all(&bytes)?;
         open.bytes += bytes.len() as u64;
         Ok(open)
@@ -123,23 +122,14 @@ pub(crate) fn read<T>(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         bytes => bytes?,
     };
-    let (mut rest, mut keys) = (bytes.as_slice(), Vec::new());
-    while let Some((record, tail)) = decode(rest) {
+    let (bodies, mut keys) = (durable_file::record::bodies(&bytes), Vec::new());
+    for record in bodies.map_while(|body| rmp_serde::from_slice::<Record>(body).ok()) {
         keys.extend(record.keys.into_iter().map(&select));
         for (position, totals) in &record.rows {
             if let Some(Some(key)) = keys.get(*position) {
                 visit((record.start, record.end), key, totals);
             }
         }
-        rest = tail;
     }
     Ok(())
-}
-
-fn decode(bytes: &[u8]) -> Option<(Record, &[u8])> {
-    let (length, rest) = bytes.split_first_chunk()?;
-    let (checksum, rest) = rest.split_first_chunk()?;
-    let (body, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    let body = Some(body).filter(|it| crc32fast::hash(it) == u32::from_le_bytes(*checksum))?;
-    Some((rmp_serde::from_slice(body).ok()?, rest))
 }

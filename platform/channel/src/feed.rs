@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use backup::orders::Orders;
+use durable_file::ChangeLog;
 use network::feed::{Reporter, View};
 use tokio::sync::watch;
 
 use crate::compat;
 use crate::message::Update;
 use crate::reports::Reports;
+use crate::stored_view::StoredView;
 
 /// Writes of the file are spaced by this multiple of the time that the last one took.
 const WRITE_SPACING: u32 = 10;
@@ -38,7 +40,10 @@ impl Feed {
         });
         let feed = Self { view: watch::Sender::new(loaded), ..Self::default() };
         let saving = save(feed.subscribe(), path);
-        feed.view.send_if_modified(|view| compat::feed::remove_orders(&mut view.table));
+        // The first write also replaces the changes that a crash has left with a snapshot.
+        feed.view.send_if_modified(|view| {
+            compat::feed::remove_orders(&mut view.table) || !view.table.is_empty()
+        });
         (feed, saving)
     }
 
@@ -113,13 +118,19 @@ impl Reporter for Feed {
 }
 
 async fn save(mut views: watch::Receiver<View>, path: PathBuf) {
+    let mut file = ChangeLog::new(path.clone());
     while views.changed().await.is_ok() {
         let (view, own, began) = (views.borrow_and_update().clone(), path.clone(), Instant::now());
-        // An agent of a cluster that uses no feature of the feed has no file.
-        let write =
-            move || if view.table.is_empty() && !own.exists() { Ok(()) } else { view.save(&own) };
+        let write = move || {
+            // An agent of a cluster that uses no feature of the feed has no file.
+            let is_unused = view.table.is_empty() && !own.exists();
+            (if is_unused { Ok(()) } else { file.store(StoredView(view)) }, file)
+        };
+        // Joining fails only at shutdown.
+        let Ok((result, returned)) = tokio::task::spawn_blocking(write).await else { break };
+        file = returned;
         let mut pause = WRITE_RETRY_DELAY;
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+        if let Err(error) = result {
             tracing::warn!(%error, ?path, "cannot write the view; names and routes stay as they are");
             views.mark_changed();
         } else {

@@ -13,6 +13,7 @@ mod message;
 mod proto;
 mod reports;
 pub mod rpc;
+mod stored_view;
 #[cfg(test)]
 mod tests;
 

@@ -82,7 +82,7 @@ class Site:
         wait("the shipping problem", lambda: "refused" in cli("log-shipping", check=False).stdout)
 
     def stored_feeds(self) -> list[str]:
-        return [(host.work_dir / "agent/feed.json").read_text() for host in self.agents]
+        return [(host.work_dir / "agent/feed.json").read_text(errors="replace") for host in self.agents]
 
     def check_volumes(self, stores_orders: bool) -> None:
         hosts, held = self.hosts, self.hosts.directory / "held/volumes"

@@ -1,6 +1,7 @@
 //! The agent's background work on the [logs of workloads](task_logs): retention, and shipping.
 
 mod formats;
+mod positions;
 mod shipping;
 mod transport;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use agent_channel::Feed;
-use durable_file::Writer;
+use durable_file::ChangeLog;
 use network::feed::View;
 use task_logs::api::{Query, Receiver, SHIPPING_KEY, Stream};
 use task_logs::read::{Excerpt, Positions, Request};
@@ -13,10 +13,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::formats::Line;
+use super::positions::{FILE, ShippedPositions};
 use super::transport::{Delivery, Transport};
 
-/// Has the [`Receiver::since`] and the positions that were sent for it.
-const POSITIONS_FILE: &str = "shipped.json";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(15);
 const READ_BYTES: usize = 1 << 20;
@@ -34,7 +33,7 @@ pub(super) async fn run(root: PathBuf, hostname: String, feed: Feed) {
         let shipping = async {
             let Some(receiver) = &receiver else { return std::future::pending().await };
             let transport = Transport::new(receiver, &hostname);
-            Shipper { transport, feed: &feed, problem: None, loss: None }
+            Shipper { transport, feed: &feed, problem: None, loss: None, file: None }
                 .run(&root, receiver)
                 .await;
         };
@@ -52,12 +51,14 @@ struct Shipper<'a> {
     /// The last report, which is empty if all is well.
     problem: Option<String>,
     loss: Option<(Instant, String)>,
+    /// The writer of the positions, from the first write on.
+    file: Option<ChangeLog<ShippedPositions>>,
 }
 
 impl Shipper<'_> {
     async fn run(mut self, root: &Path, receiver: &Receiver) {
-        let saved = tokio::fs::read(root.join(POSITIONS_FILE)).await.unwrap_or_default();
-        let saved = serde_json::from_slice::<(u64, Positions)>(&saved).ok();
+        let saved = tokio::fs::read(root.join(FILE)).await.unwrap_or_default();
+        let saved = ShippedPositions::decode(&saved).filter(|it| it.since == Some(receiver.since));
         let mut request = Request {
             framework: receiver.framework.clone(),
             query: Query {
@@ -66,7 +67,7 @@ impl Shipper<'_> {
                 since: Some(receiver.since),
                 ..Query::default()
             },
-            positions: saved.filter(|(since, _)| *since == receiver.since).unwrap_or_default().1,
+            positions: saved.map(|it| it.positions).unwrap_or_default(),
             bytes_max: READ_BYTES,
             ..Request::default()
         };
@@ -89,10 +90,12 @@ impl Shipper<'_> {
         self.send_all(&excerpts).await;
         let positions: Positions = excerpts.iter().map(|it| (it.log.clone(), it.end)).collect();
         if positions != request.positions {
-            request.positions = positions;
-            let content = serde_json::to_vec(&(request.query.since, &request.positions))?;
-            let path = root.join(POSITIONS_FILE);
-            spawn_blocking(move || Writer::volatile().replace(&path, &content)).await??;
+            request.positions.clone_from(&positions);
+            let shipped = ShippedPositions { since: request.query.since, positions };
+            let mut file = self.file.take().unwrap_or_else(|| ChangeLog::new(root.join(FILE)));
+            let (result, file) = spawn_blocking(move || (file.store(shipped), file)).await?;
+            self.file = Some(file);
+            result?;
         }
         Ok(excerpts.iter().any(|excerpt| excerpt.paused_at.is_some()))
     }

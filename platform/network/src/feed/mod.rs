@@ -3,6 +3,7 @@
 //! The leader sends a snapshot and then changes. It keeps no queue: each message is the difference between the table
 //! that an agent received last and the current one. The crate `agent-channel` carries the messages.
 
+mod file;
 mod reporter;
 mod table;
 #[cfg(test)]

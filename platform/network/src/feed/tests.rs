@@ -21,8 +21,4 @@ fn changes_and_snapshots_reproduce_the_table() {
     agent.apply(leader.change_since(Some(&sent)));
     assert_eq!(agent, leader);
     assert_eq!(agent.table.keys("a/29").count(), 11);
-
-    let directory = tempfile::tempdir().expect("a directory");
-    agent.save(&directory.path().join(FILE)).expect("saved");
-    assert_eq!(View::load(&directory.path().join(FILE)).expect("loaded"), leader);
 }

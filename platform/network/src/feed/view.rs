@@ -1,11 +1,7 @@
-//! An agent's copy of the table, its file, and the messages that update it.
+//! An agent's copy of the table, and the messages that update it.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
-use std::path::Path;
 
-use durable_file::Writer;
 use serde::{Deserialize, Serialize};
 
 use super::table::{Json, Table};
@@ -40,16 +36,6 @@ pub struct Change {
 }
 
 impl View {
-    /// Reads the file that [`Self::save`] wrote.
-    pub fn load(path: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(path)?)?)
-    }
-
-    /// Replaces a file that only its owner can read.
-    pub fn save(&self, path: &Path) -> io::Result<()> {
-        Writer::volatile().private().replace(path, &serde_json::to_vec(self)?)
-    }
-
     /// Returns the change that turns `sent` into this view. Without `sent`, it is a snapshot.
     pub fn change_since(&self, sent: Option<&Self>) -> Change {
         let snapshot_for = sent.is_none().then(|| self.agent.clone());

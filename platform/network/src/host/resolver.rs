@@ -39,8 +39,8 @@ pub enum Reply {
 pub struct Resolver {
     work_dir: PathBuf,
     directory: Directory,
-    /// The inode and modification time of the file that was read.
-    version: Option<(u64, i64, i64)>,
+    /// The inode, size and modification time of the file that was read.
+    version: Option<(u64, u64, i64, i64)>,
     next_read: Instant,
     lookups: Lookups,
 }
@@ -60,7 +60,8 @@ impl Resolver {
     /// Reads the view again if it has changed. An unreadable file keeps the previous one.
     pub(super) fn refresh(&mut self) -> &Directory {
         let (path, began) = (self.work_dir.join(feed::FILE), Instant::now());
-        let version = fs::metadata(&path).ok().map(|it| (it.ino(), it.mtime(), it.mtime_nsec()));
+        let version =
+            fs::metadata(&path).ok().map(|it| (it.ino(), it.size(), it.mtime(), it.mtime_nsec()));
         if version != self.version
             && began >= self.next_read
             && let Ok(view) = View::load(&path)
