@@ -2,6 +2,7 @@
 //!
 //! A new or removed executor changes the modification time of its framework's directory. An existing executor gains sandboxes only
 //! while it is in the agent's state, and loses them through [`Sandbox::delete`].
+//! A run's archive grows only while one of its tasks is there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use agent_model::keys::ExecutorKey;
-use agent_model::sandbox_layout::{self, LATEST, STANDALONE};
+use agent_model::sandbox_layout::{self, ARCHIVE, LATEST, STANDALONE};
+use agent_shim::output_archive;
 
 use super::event_loop::SharedData;
 
@@ -149,18 +151,24 @@ impl Sandboxes {
         Ok(listing)
     }
 
-    /// Returns the `runs` directories of the executors that were in the state since a container completed, unless the history no
-    /// longer has that container. Also returns the container that has completed last.
+    /// Returns the `runs` directories of the executors that were in the state since a container completed, and of their archives,
+    /// unless the history no longer has that container. Also returns the container that has completed last.
     fn active_since(&self, completed: Option<&str>) -> (Option<BTreeSet<PathBuf>>, Option<String>) {
         let data = self.data.read();
         let (state, history) = (&data.state, &data.history.executors);
         let position =
             history.iter().rposition(|it| Some(it.executor.container_id.as_str()) == completed);
         let first = position.map(|it| it + 1).or(history.is_empty().then_some(0));
-        let runs = |key: &ExecutorKey| sandbox_layout::runs(&self.work_dir, state.agent_id(), key);
+        let runs = |key: &ExecutorKey| {
+            let (work_dir, agent) = (&self.work_dir, state.agent_id());
+            let executors = sandbox_layout::executors(work_dir, agent, &key.framework_id);
+            let archive = output_archive::locate(&executors, &key.executor_id);
+            let of_archive = archive.and_then(|(path, _)| path.parent().map(Path::to_path_buf));
+            of_archive.into_iter().chain([sandbox_layout::runs(work_dir, agent, key)])
+        };
         let active = first.map(|first| {
             let keys = history.range(first..).map(|it| &it.key).chain(state.executors.keys());
-            keys.map(runs).collect()
+            keys.flat_map(runs).collect()
         });
         (active, history.back().map(|it| it.executor.container_id.clone()))
     }
@@ -200,6 +208,8 @@ fn relist(directory: &Path, sandboxes: &mut Vec<Arc<Sandbox>>) -> io::Result<boo
     let count = sandboxes.len();
     // Before the listing, which must see the result of their deletion.
     sandboxes.retain(|it| it.phase() != Phase::Deleted);
+    // An archive is listed as a new sandbox, because its size may be outdated.
+    sandboxes.retain(|it| !it.path.ends_with(ARCHIVE) || !it.is_present());
     let mut found: BTreeSet<PathBuf> = entries(directory)?.into_iter().collect();
     // A client can give its container that name.
     if !directory.ends_with(STANDALONE) {
@@ -300,6 +310,21 @@ mod tests {
         assert!(Arc::ptr_eq(&first.sandboxes[0], &sandboxes.list()?.sandboxes[0]));
         fs::remove_dir_all(executors.join("y"))?;
         assert_eq!(names(&sandboxes), "125");
+        Ok(())
+    }
+
+    #[test]
+    fn an_archive_is_measured_again_after_a_task_of_its_run() -> io::Result<()> {
+        let work = tempfile::tempdir()?;
+        let executors = sandbox_layout::executors(work.path(), "a", "f");
+        fs::create_dir_all(output_archive::locate(&executors, "run.0").expect("an archive").0)?;
+        let mut sandboxes = Sandboxes::new(work.path(), data(&[]));
+        let completed = [("run.0", "1"), ("other.0", "2"), ("run.5", "3")];
+        for (count, expected) in [(1, 1), (2, 1), (3, 3)] {
+            sandboxes.data = data(&completed[..count]);
+            let listing = sandboxes.list()?;
+            assert_eq!(listing.sandboxes[0].size.get_or_init(|| (count as u64, false)).0, expected);
+        }
         Ok(())
     }
 
