@@ -152,7 +152,7 @@ def exceeded_quota(application: Application, _: Random, __: Users) -> Iterator[C
 def failed_parent(application: Application, rng: Random, _: Users) -> Iterator[Cause]:
     jobs = [f"{application.namespace}.{name}" for name in ["extract", "clean", "report"][:rng.choice([2, 3])]]
     for parent, job in zip([None, *jobs], jobs, strict=False):
-        flags, command = ([f"--after={parent}"], "true") if parent else (["--no-start"], "echo 'Error: no rows'; exit 9")
+        flags, command = ([f"--after={parent}"], "true") if parent else (["--no-start", "--retries=0"], "echo 'Error: no rows'; exit 9")
         application.run(OWNER, "job", "run", job, "--image=plain", "--cpus=0.1", "--mem=32", *flags, "--", command)
     application.run(OWNER, "job", "start", jobs[0], check=False)
     yield Cause(jobs[0], ("exited",), text="no rows", question=jobs[-1])

@@ -90,12 +90,15 @@ def blames_bystander(report: dict) -> bool:
 
 
 def ask(application: Application, cause: Cause, rng: Random) -> tuple[dict, str]:
-    """Returns the report that a member or an administrator gets, also as text."""
+    """Returns the report that a member or an administrator gets, also as text if that will be printed."""
     person = rng.choice([OWNER, VIEWER, ADMINISTRATOR])
     name = cause.question or rng.choice([application.id("web"), f"{application.namespace}/shop"])
     report = json.loads(application.run(person, "why", name, "--json"))
     names = {each["name"] for cause in report["causes"] for each in [cause, *cause.get("consequences", [])] if each["object"] != "host"}
     assert all(name.lstrip("/").startswith((f"{application.namespace}/", f"{application.namespace}.")) for name in names), names
+    is_right = report["causes"] and cause.is_named_by(report["causes"][0]) and not blames_bystander(report)
+    if is_right and "INCIDENT_REPORTS" not in os.environ:
+        return report, ""
     return report, f"{person}$ mesolith why {name}\n{application.run(person, 'why', name)}"
 
 
