@@ -49,7 +49,9 @@ impl Engine {
         request.authorize()?;
         let attempt = || match request.endpoint.as_str() {
             "why-not" => offer_reasons::answer(&self.store, request, inputs),
-            "incidents" => encode(&self.ask(request, inputs.context.now, incidents::incidents)?),
+            "incidents" => {
+                encode(&self.ask(request, (inputs.context.now, u64::MAX), incidents::incidents)?)
+            }
             _ => self.dispatch(request),
         };
         self.reopening(attempt)
@@ -94,32 +96,39 @@ impl Engine {
         request: &Request,
         live: &Live<'_>,
     ) -> Result<(Report, Replayed), Error> {
-        self.ask(request, live.context.now, |journal, newest, question| {
+        self.ask(request, (live.context.now, u64::MAX), |journal, newest, question| {
             incidents::list(journal, newest, question, live)
         })
     }
 
     /// Adds the root causes to a report of the same request.
     pub fn explain(&self, request: &Request, listed: &(Report, Replayed)) -> Result<Report, Error> {
-        self.ask(request, Time(listed.0.until), |journal, newest, question| {
-            incidents::explain(journal, newest, question, listed.clone())
-        })
+        // The open journal suffices. Another would copy and index its tail again.
+        self.ask(
+            request,
+            (Time(listed.0.until), listed.0.entries.1),
+            |journal, newest, question| {
+                incidents::explain(journal, newest, question, listed.clone())
+            },
+        )
     }
 
+    /// Reads a journal that has the entry `last`, or the newest one if that is earlier.
     fn ask<T>(
         &self,
         request: &Request,
-        now: Time,
+        (now, last): (Time, u64),
         read: impl Fn(&Journal, &States, &Question) -> Result<T, WhyError>,
     ) -> Result<T, Error> {
         request.authorize()?;
         let attempt = || -> Result<T, Error> {
             let newest = self.store.source.newest();
-            let (journal, _) = self.store.journal(Moment::Index(newest.index))?;
+            let (journal, committed) = self.store.journal(Moment::Index(last.min(newest.index)))?;
+            let committed = committed.min(newest.index);
             let until = match request.moment("at")? {
                 Moment::Time(time) => time,
-                Moment::Index(index) => time_of(&journal, index.min(newest.index))?,
-                Moment::Now => time_of(&journal, newest.index)?.max(now),
+                Moment::Index(index) => time_of(&journal, index.min(committed))?,
+                Moment::Now => time_of(&journal, committed)?.max(now),
             };
             let start =
                 until.0.saturating_sub(request.parse("period")?.unwrap_or(PERIOD_DEFAULT_MS));
