@@ -21,14 +21,17 @@ use query::incidents::{Incident, Live, Report};
 use query::{Engine, Request};
 use scheduler_api::permissions::is_administrator;
 use statemachine::Context;
+use tokio::time::{Instant, timeout_at};
 
 use super::reads;
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::caller;
 use crate::service::master::Master;
 
-/// The time for each of the two rounds that read evidence from agents, and the number of incidents that they read at once.
-const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(12);
+/// When the two rounds that read evidence from agents end, from the request's arrival on. The CLI waits for 30 seconds.
+const INCIDENTS_DEADLINE: Duration = Duration::from_secs(16);
+const CAUSES_DEADLINE: Duration = Duration::from_secs(26);
+/// The number of incidents whose evidence is read at once.
 const CONCURRENT_INCIDENTS: usize = 4;
 const LATE: &str = "the agents did not return all evidence in time";
 
@@ -37,6 +40,7 @@ pub(super) async fn handle(
     parts: &Parts,
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
+    let arrival = Instant::now();
     let (now, permissions) = (master.now(), caller::permissions(master, parts));
     let context =
         Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
@@ -53,7 +57,7 @@ pub(super) async fn handle(
         master.queries.run(request.clone(), read).await.ok_or_else(reads::busy)??;
     let has_evidence = request.get("evidence") != Some("false");
     if has_evidence {
-        add_evidence(master, parts, &mut report).await;
+        add_evidence(master, parts, &mut report, arrival + INCIDENTS_DEADLINE).await;
     }
     if has_evidence && report.until >= now.0 && report.host.is_none() {
         report = waiting::add(master, permissions, report).await.ok_or_else(reads::busy)?;
@@ -64,7 +68,7 @@ pub(super) async fn handle(
     if has_evidence {
         let reads =
             report.causes.iter_mut().map(|root| complete_cause(master, parts, root).boxed());
-        let is_complete = read_all(reads.collect()).await;
+        let is_complete = read_all(reads.collect(), arrival + CAUSES_DEADLINE).await;
         report.warnings.extend((!is_complete).then(|| LATE.to_owned()));
         report.warnings.dedup();
     }
@@ -81,13 +85,16 @@ fn may_read_commands(request: &Request, workload: &str) -> bool {
 }
 
 /// Returns whether all reads have ended in time.
-async fn read_all(reads: Vec<BoxFuture<'_, ()>>) -> bool {
+async fn read_all(reads: Vec<BoxFuture<'_, ()>>, deadline: Instant) -> bool {
     let all = futures::stream::iter(reads).buffer_unordered(CONCURRENT_INCIDENTS).count().boxed();
-    tokio::time::timeout(EVIDENCE_TIMEOUT, all).await.is_ok()
+    timeout_at(deadline, all).await.is_ok()
 }
 
-async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report) {
-    usage::discover(master, parts, report).await;
+async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report, deadline: Instant) {
+    if !read_all(vec![usage::discover(master, parts, report).boxed()], deadline).await {
+        report.warnings.push(LATE.into());
+        return;
+    }
     report.incidents.sort_by_key(|it| it.last);
     let mut related = vec![Vec::new(); report.incidents.len()];
     let mut outages = vec![Vec::<Incident>::new(); report.incidents.len()];
@@ -105,7 +112,7 @@ async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report) 
         };
         reads.push(read.boxed());
     }
-    if !read_all(reads).await {
+    if !read_all(reads, deadline).await {
         report.warnings.push(LATE.into());
     }
     report.incidents.extend(outages.into_iter().flatten());
