@@ -161,6 +161,7 @@ from scenarios import (
     usage,
     vanished_scheduler,
     volume_archives,
+    volume_disk,
     volume_failover,
     webhooks,
     what_if,
@@ -335,7 +336,7 @@ SHORT += ["rollouts"]
 # These are slow, or need root or software that CI does not install. They run only when named, as in the qualification.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
-ON_REQUEST |= {"shared-hosts": shared_hosts.run}
+ON_REQUEST |= {"shared-hosts": shared_hosts.run, "volume-disk": volume_disk.run}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"eviction-long": eviction.run_long, "protection-long": protection.run_long}
 ON_REQUEST |= {"colocation-latency": colocation.run_latency, "colocation-experiment": colocation.run_experiment}

@@ -102,7 +102,7 @@ def rows(seed: int) -> list[Row]:
         live("failover", "volume-failover", "volume-failover-partitions"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
-        live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "why"),
+        live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "volume-disk", "why"),
         live("notifications", "outages", "alertmanager"),
         live("incidents", "incidents", "incidents-quiet"),
         live("benchmarks", "compose-benchmark", "nodes-benchmark", "usage-benchmark"),
