@@ -21,10 +21,11 @@ pub(super) fn take_newest(
     if sandboxes.len() < 2 {
         return std::mem::take(sandboxes);
     }
-    // Nothing changes the link, unlike the directories. One that is missing is about to be created.
+    // Nothing changes the link, unlike the directories. One that is missing is about to be created, unless the slot has
+    // renamed the sandbox for its next index.
     let created = |sandbox: &Sandbox| {
         let link = || sandbox.path.with_file_name(LATEST).symlink_metadata();
-        (!is_known_old(sandbox))
+        (!is_known_old(sandbox) && sandbox.path.exists())
             .then(|| link().map_or((i64::MAX, 0), |link| (link.mtime(), link.mtime_nsec())))
     };
     let all: Vec<_> = sandboxes.drain(..).map(|sandbox| (created(&sandbox), sandbox)).collect();
@@ -89,6 +90,16 @@ mod tests {
         let paths = |all: &[Arc<Sandbox>]| all.iter().map(|it| it.path.clone()).collect::<Vec<_>>();
         assert_eq!(paths(&take_newest(&mut all, |_| false)), [running]);
         assert_eq!(paths(&all), [first, second]);
+    }
+
+    #[test]
+    fn a_sandbox_is_not_the_running_one_under_its_former_name() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let running = create(work.path(), "ct~1~0~a~1.8", 1);
+        let former = work.path().join("slaves/a/frameworks/f/executors/ct~1~0~a~1.7/runs/c");
+        let mut all = vec![Sandbox::new(former), Sandbox::new(running.clone())];
+        let newest = take_newest(&mut all, |_| false);
+        assert_eq!(newest.iter().map(|it| it.path.clone()).collect::<Vec<_>>(), [running]);
     }
 
     #[test]
