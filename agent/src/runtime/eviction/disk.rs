@@ -88,6 +88,15 @@ impl Disk {
     pub(super) fn free_mb(&self) -> u64 {
         space(&self.work_dir).map_or(u64::MAX, |(_, free)| free >> 20)
     }
+
+    /// Returns the share of the size that the free inodes stand for. Empty files use it up long before [`space`] shows that.
+    pub(super) fn free_inodes_mb(&self) -> u64 {
+        let disk = statvfs(&self.work_dir).ok().filter(|disk| disk.files() > 0);
+        disk.map_or(u64::MAX, |disk| {
+            let share = disk.blocks().saturating_mul(disk.fragment_size()) / disk.files();
+            share.saturating_mul(disk.files_available()) >> 20
+        })
+    }
 }
 
 /// The free space and the budgets at one check.

@@ -41,7 +41,9 @@ impl DiskMonitors {
     pub(super) fn check(&mut self) -> Duration {
         let (free_mb, (agent, budgets)) = (self.disk.free_mb(), self.workloads.budgets());
         let spare_mb = free_mb.saturating_sub(2 * self.disk.reserve_mb);
-        let pause = Duration::from_millis(spare_mb.clamp(PAUSE_MS.0, PAUSE_MS.1));
+        let spare_inodes_mb = self.disk.free_inodes_mb().saturating_sub(2 * self.disk.reserve_mb);
+        let pause =
+            Duration::from_millis(spare_mb.min(spare_inodes_mb).clamp(PAUSE_MS.0, PAUSE_MS.1));
         self.workloads.containerizer.disk_gate().set_budgets(&budgets);
         if spare_mb > 0 {
             self.workloads.feed.report(|all| &mut all.disk_shortage, &String::new());
