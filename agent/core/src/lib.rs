@@ -1,6 +1,7 @@
 //! The agent's state machine: turns inputs into checkpoint events and effects. No I/O, clock or randomness.
 
 pub mod decide;
+pub mod deferral;
 pub mod history;
 pub mod idle_cpus;
 pub mod outlet;

@@ -5,9 +5,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use agent_core::decide::live::LiveState;
-use agent_core::decide::{
-    Deferral, Effect, ExecutorResponse, Input, Settings, StopReason, Transition,
-};
+use agent_core::decide::{Effect, ExecutorResponse, Input, Settings, StopReason, Transition};
+use agent_core::deferral::Deferral;
 use agent_core::history::History;
 use agent_core::state::State;
 use protocol_server::security::Security;

@@ -12,10 +12,10 @@ const LAYERS: &[(&str, &str)] = &[
         "agent/containers",
         "download launcher storage fetcher images replicas volume_archive container checks isolators containerizer",
     ),
-    ("agent/core", "idle_cpus outlet state history decide"),
+    ("agent/core", "idle_cpus outlet state history decide deferral"),
     (
         "agent/shim",
-        "allocator huge_pages lease cgroups container executable memory_directory runtime_directory channel \
+        "allocator huge_pages lease output_archive cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited counters meter recording values switchboard slot exec_in_container fork_server supervisor entry",
     ),
     ("common/samples", "api recommendation frame table segments store"),

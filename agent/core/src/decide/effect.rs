@@ -30,7 +30,7 @@ pub enum StopReason {
 }
 
 /// An action that is executed once all earlier events are durable. Only one that watches a container may precede
-/// [deferred](super::Deferral) events.
+/// deferred events.
 #[derive(Debug)]
 pub enum Effect {
     /// Send to the leader. Dropped while disconnected.

@@ -8,7 +8,6 @@ mod call;
 mod check;
 mod client_container;
 mod container;
-mod deferral;
 mod discard;
 mod effect;
 mod executor_children;
@@ -56,7 +55,6 @@ use uuid::Uuid;
 
 pub use self::call::{ExecutorCall, ExecutorRequest, ExecutorResponse};
 pub use self::client_container::{ContainerCall, ContainerResponse};
-pub use self::deferral::Deferral;
 pub use self::effect::{Effect, StopReason};
 pub use self::input::{Correction, Input, Shortage};
 use self::live::LiveState;

@@ -12,7 +12,8 @@ use protocol::v1;
 
 use super::{FRAMEWORK, settings};
 use crate::decide::live::LiveState;
-use crate::decide::{ContainerResponse, Deferral, Effect, Input, Settings, Transition};
+use crate::decide::{ContainerResponse, Effect, Input, Settings, Transition};
+use crate::deferral::Deferral;
 use crate::state::State;
 use crate::state::apply::apply;
 use crate::state::event::Event;

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::Effect;
+use crate::decide::Effect;
 use crate::state::event::Event;
 
 /// How long events wait for others, with which they share a commit.
