@@ -99,20 +99,21 @@ def locked_table(application: Application, _: Random, __: Users) -> contextlib.A
 
 
 @contextlib.contextmanager
-def bad_release(application: Application, rng: Random, variable: str, value: str) -> Iterator[Cause]:
+def bad_release(application: Application, rng: Random, variable: str, value: str, question: str = "") -> Iterator[Cause]:
     target = rng.choice([name for name in application.needs if name != "db"])
     variables = application.services[target]["environment"]
     good, variables[variable] = variables[variable], value
     # A release whose check fails waits for its deadline.
     with contextlib.suppress(subprocess.TimeoutExpired):
         application.release(CULPRIT, "--no-deps", target, check=False, timeout=45)
-    yield Cause(principal=CULPRIT, text=f"{application.id(target)} was updated")
+    yield Cause(principal=CULPRIT, text=f"{application.id(target)} was updated", question=question)
     variables[variable] = good
     application.release(OWNER, "--interrupt", "--no-deps", target, check=False)
 
 
 def crashing_release(application: Application, rng: Random, _: Users) -> contextlib.AbstractContextManager[Cause]:
-    return bad_release(application, rng, *rng.choice([("MODE", "fast"), ("PASSWORD", "mistyped")]))
+    """The old version keeps serving, so the other services have nothing to explain."""
+    return bad_release(application, rng, *rng.choice([("MODE", "fast"), ("PASSWORD", "mistyped")]), f"{application.namespace}/shop")
 
 
 def missing_table(application: Application, rng: Random, _: Users) -> contextlib.AbstractContextManager[Cause]:
@@ -156,8 +157,6 @@ def failed_parent(application: Application, rng: Random, _: Users) -> Iterator[C
         application.run(OWNER, "job", "run", job, "--image=plain", "--cpus=0.1", "--mem=32", *flags, "--", command)
     application.run(OWNER, "job", "start", jobs[0], check=False)
     yield Cause(jobs[0], ("exited",), text="no rows", question=jobs[-1])
-    for job in reversed(jobs):
-        application.run(OWNER, "job", "remove", job)
 
 
 @contextlib.contextmanager
