@@ -15,11 +15,11 @@ use backup::orders;
 use backup::restic::{Repository, Snapshot};
 use tokio::sync::Semaphore;
 
-use super::host::{HOST_PATHS, Host, RECORDS, SPARSE_FILES, component};
+use super::host::{HOST_PATHS, Host, RECORDS, SHIFTED_FILES, SPARSE_FILES, component};
 use super::kept::{self, CONFLICTS, Departure, REPLACED};
 use super::rsync::Pass;
 use super::work::Work;
-use super::{allocation, changes, rsync, users};
+use super::{allocation, changes, rsync, shifts, users};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -124,8 +124,13 @@ pub(super) fn restore(
         let renamed = fs::rename(extracted.join(component(saved)?), arrival.volume(&volume.id)?);
         renamed.map_err(|error| io::Error::other(format!("the backup lacks {saved}: {error}")))?;
         optional(fs::rename(extracted.join(RECORDS).join(saved), arrival.record(&volume.id)?))?;
-        let sparse = optional(fs::read(extracted.join(RECORDS).join(SPARSE_FILES).join(saved)))?;
-        allocation::fill_holes(&arrival.volume(&volume.id)?, &sparse.unwrap_or_default())?;
+        let list = |kind: &str| {
+            let read = fs::read(extracted.join(RECORDS).join(kind).join(saved));
+            optional(read).map(Option::unwrap_or_default)
+        };
+        let data = arrival.volume(&volume.id)?;
+        allocation::fill_holes(&data, &list(SPARSE_FILES)?)?;
+        shifts::undo(&data, &list(SHIFTED_FILES)?)?;
     }
     arrival.seal()
 }

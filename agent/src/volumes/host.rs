@@ -23,6 +23,8 @@ use crate::runtime::event_loop::SharedData;
 pub(super) const RECORDS: &str = ".merges";
 /// The directory, in a backup's [`RECORDS`], with the lists of sparse files.
 pub(super) const SPARSE_FILES: &str = ".sparse";
+/// The directory, in a backup's [`RECORDS`], with the lists of [original times](super::shifts).
+pub(super) const SHIFTED_FILES: &str = ".times";
 /// The directory, in a backup's [`RECORDS`], with a file for each volume that stands for a host path, which contains that path.
 pub(super) const HOST_PATHS: &str = ".paths";
 const TRASH: &str = ".trash";
@@ -185,7 +187,7 @@ fn spare_bytes(volumes: &Path, work_dir: &Path, reserved: u64) -> io::Result<u64
 /// Rejects an id that is not a single path component.
 pub(super) fn component(id: &str) -> io::Result<&str> {
     let is_name = agent_model::container_id::is_name(id)
-        && ![RECORDS, SPARSE_FILES, HOST_PATHS].contains(&id);
+        && ![RECORDS, SPARSE_FILES, SHIFTED_FILES, HOST_PATHS].contains(&id);
     is_name.then_some(id).ok_or_else(|| io::Error::other(format!("{id:?} is not a valid name")))
 }
 

@@ -15,6 +15,8 @@ use agent_sys::mountinfo;
 use serde::{Deserialize, Serialize};
 
 use super::changes;
+use super::host::{RECORDS, SHIFTED_FILES};
+use super::shifts::{self, Modified};
 
 /// The filesystems whose ctime shows every change.
 const RELIABLE: [&str; 6] = ["btrfs", "ext3", "ext4", "f2fs", "xfs", "zfs"];
@@ -26,8 +28,6 @@ const NANOS_PER_SEC: i64 = 1_000_000_000;
 pub(super) type Hash = (u64, u64);
 /// The stamps of the settled files, by their paths.
 pub(super) type Stamps = BTreeMap<Hash, Hash>;
-/// Seconds and nanoseconds.
-type Modified = (i64, i64);
 
 /// A regular file in a snapshot.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -169,38 +169,24 @@ impl Manifest {
         self.files.get(&key).filter(|it| stamp.is_some() && it.stamp == stamp)
     }
 
-    /// Sets the times in some directories of a copy so that restic reads exactly the files that this snapshot lacks. Returns the
-    /// copy's manifest, and the number of its paths that are new.
+    /// Sets the times in a copy of volumes so that restic reads exactly the files that this snapshot lacks, and records
+    /// the original times. Returns the copy's manifest, and the number of its paths that are new.
     pub(super) fn prepare(
         &self,
-        (copy, names): (&Path, &[&str]),
+        (copy, ids): (&Path, &[&str]),
         stamps: &Stamps,
     ) -> io::Result<(Self, u64)> {
-        let mut forbidden = BTreeMap::<u64, (PathBuf, Vec<Modified>)>::new();
-        for name in names.iter().filter(|_| self.snapshot.is_some()) {
-            let root = copy.join(name);
-            changes::files(&root, (i64::MAX, true), |path, it, _| {
-                let key = key(name, path);
-                if let Some(entry) = self.reused(key, stamps.get(&key).copied()) {
-                    let is_set = entry.modified == modified(it)
-                        || try_time(&root.join(path), entry.modified)?;
-                    return (is_set && entry.bytes == it.len()).then_some(()).ok_or_else(|| {
-                        io::Error::other("an unchanged file differs from its previous backup")
-                    });
-                }
-                let known = self.files.get(&key).filter(|entry| entry.bytes == it.len());
-                let time = known.map(|entry| entry.modified);
-                for time in time.into_iter().chain(self.is_base.then(|| modified(it))) {
-                    let new = || (root.join(path), Vec::new());
-                    forbidden.entry(it.ino()).or_insert_with(new).1.push(time);
-                }
-                Ok(())
-            })?;
-        }
-        forbidden.values().try_for_each(|(path, times)| avoid(path, times))?;
         let (mut next, mut new_files) = (Self { boot: boot()?, ..Self::default() }, 0);
-        for name in names {
-            changes::files(&copy.join(name), (i64::MAX, true), |path, metadata, _| {
+        let lists = copy.join(RECORDS).join(SHIFTED_FILES);
+        // The records are last, because the lists are among them.
+        for name in ids.iter().chain([&RECORDS]) {
+            let root = copy.join(name);
+            let shifted = self.shift_times((name, &root), stamps)?;
+            if !shifted.is_empty() && *name != RECORDS {
+                fs::create_dir_all(&lists)?;
+                fs::write(lists.join(name), shifted)?;
+            }
+            changes::files(&root, (i64::MAX, true), |path, metadata, _| {
                 let key = key(name, path);
                 let stamp = stamps.get(&key).copied();
                 next.insert(&Found { path, metadata, key, stamp, is_changed: false });
@@ -210,6 +196,40 @@ impl Manifest {
         }
         Ok((next, new_files))
     }
+
+    /// Gives each unchanged file of a volume's copy its time in this snapshot, and each other file a different one. Returns the
+    /// list of the original times.
+    fn shift_times(&self, (id, root): (&str, &Path), stamps: &Stamps) -> io::Result<Vec<u8>> {
+        let mut list = Vec::new();
+        if self.snapshot.is_none() {
+            return Ok(list);
+        }
+        let mut forbidden = BTreeMap::<u64, (PathBuf, Modified, Vec<Modified>)>::new();
+        changes::files(root, (i64::MAX, true), |path, it, _| {
+            let (key, own) = (key(id, path), modified(it));
+            if let Some(entry) = self.reused(key, stamps.get(&key).copied()) {
+                if entry.modified != own {
+                    shifts::append(&mut list, path, own);
+                }
+                let is_set = entry.modified == own || try_time(&root.join(path), entry.modified)?;
+                return (is_set && entry.bytes == it.len()).then_some(()).ok_or_else(|| {
+                    io::Error::other("an unchanged file differs from its previous backup")
+                });
+            }
+            let known = self.files.get(&key).filter(|entry| entry.bytes == it.len());
+            let time = known.map(|entry| entry.modified);
+            for time in time.into_iter().chain(self.is_base.then_some(own)) {
+                let new = || (path.to_owned(), own, Vec::new());
+                forbidden.entry(it.ino()).or_insert_with(new).2.push(time);
+            }
+            Ok(())
+        })?;
+        for (path, own, times) in forbidden.values().filter(|it| it.2.contains(&it.1)) {
+            shifts::append(&mut list, path, *own);
+            avoid(&root.join(path), *own, times)?;
+        }
+        Ok(list)
+    }
 }
 
 /// Sets the modification time of a file, and returns whether its filesystem stores it exactly.
@@ -218,16 +238,15 @@ fn try_time(path: &Path, time: Modified) -> io::Result<bool> {
     Ok(modified(&path.symlink_metadata()?) == time)
 }
 
-/// Advances the modification time of a file as little as possible, until it is none of some `times`.
-fn avoid(path: &Path, times: &[Modified]) -> io::Result<()> {
-    let own = modified(&path.symlink_metadata()?);
+/// Advances a file's `own` modification time as little as possible, until it is none of some `times`.
+fn avoid(path: &Path, own: Modified, times: &[Modified]) -> io::Result<()> {
     for step in [1, NANOS_PER_SEC] {
         let mut time = own;
         while times.contains(&time) {
             let nanos = time.1 + step;
             time = (time.0.wrapping_add(nanos / NANOS_PER_SEC), nanos % NANOS_PER_SEC);
         }
-        if time == own || try_time(path, time)? {
+        if try_time(path, time)? {
             return Ok(());
         }
     }

@@ -11,6 +11,7 @@ mod kept;
 mod manifest;
 mod pause;
 mod rsync;
+mod shifts;
 mod snapshot;
 pub(crate) mod source;
 mod staging;

@@ -48,9 +48,8 @@ pub(super) fn back_up(
     let (began, mut repository) = (Instant::now(), host.open(repository)?);
     work.say("opening the repository");
     let volumes = wanted.iter().map(|it| host.find_complete(it)).collect::<io::Result<Vec<_>>>()?;
-    let mut names = wanted.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
-    let manifest = host.create(MANIFESTS)?.join(names.iter().min().unwrap_or(&RECORDS));
-    names.push(RECORDS);
+    let ids = wanted.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
+    let manifest = host.create(MANIFESTS)?.join(ids.iter().min().unwrap_or(&RECORDS));
     let new_stage = |parent: Manifest| {
         let target = host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()));
         target.map(|target| Stage::new((host, work), volumes.clone(), target, parent))
@@ -83,7 +82,7 @@ pub(super) fn back_up(
     repository.tags.push(tag(DELAY_MS, delay_ms));
     work.say(format!("storing {}MB", changes::bytes(&stage.target)? >> 20));
     // After a failure, the next backup relies on nothing.
-    let (stored, mut next) = store(&stage, (&repository, &names), &taken)
+    let (stored, mut next) = store(&stage, (&repository, &ids), &taken)
         .inspect_err(|_| drop(work.check().and_then(|()| fs::remove_file(&manifest))))?;
     next.snapshot = Some(stored.id.clone());
     keep(host, &next, &manifest);
@@ -194,15 +193,16 @@ fn link(links: &Path, volumes: &[(Volume, PathBuf)]) -> io::Result<()> {
 /// Stores the stage, and returns its snapshot and its manifest.
 fn store(
     stage: &Stage<'_>,
-    (repository, names): (&Repository, &[&str]),
+    (repository, ids): (&Repository, &[&str]),
     taken: &Taken,
 ) -> io::Result<(Snapshot, Manifest)> {
-    let (next, expected) = stage.parent.prepare((&stage.target, names), &taken.stamps)?;
+    let (next, expected) = stage.parent.prepare((&stage.target, ids), &taken.stamps)?;
+    let names = [ids, &[RECORDS]].concat();
     // While a reflink exists, even an overwrite needs space, so the copy must not outlast that space.
     let mut watch = || stage.work.check().and_then(|()| stage.host.check_space(0));
     let parent = stage.parent.snapshot.as_deref();
     let (snapshot, new_files) =
-        repository.backup(&stage.target, names, (parent, taken.allocated_bytes), &mut watch)?;
+        repository.backup(&stage.target, &names, (parent, taken.allocated_bytes), &mut watch)?;
     // restic reads the placeholders without an error if it cannot load a part of the parent.
     if parent.is_some() && new_files > expected {
         repository.mark_incomplete(&snapshot.id, &mut || stage.work.check())?;

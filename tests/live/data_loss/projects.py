@@ -71,7 +71,7 @@ class Projects:
 
 
 def describe(root: Path) -> dict[str, tuple]:
-    """Describes a tree. A backup can advance the time of a changed file by a nanosecond."""
+    """Describes a tree. In what restic alone extracts, the time of a changed file can be a nanosecond late."""
 
     def facts(path: Path) -> tuple:
         it = path.lstat()
