@@ -16,11 +16,8 @@ use crate::jobs::{
     Command, Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter,
     next_attempt, plan, strays,
 };
-use crate::model::{Attempt, EndCause, JobName, Owner, Verdict, Workload};
+use crate::model::{Attempt, DISK_LIMIT, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::Allocation;
-
-/// `REASON_CONTAINER_LIMITATION_DISK`. With `TASK_DROPPED`, the task has not started.
-const DISK_LIMIT: Reason = Reason(20);
 
 impl Step<'_> {
     pub(super) fn supervise_job(&mut self, name: &JobName) {

@@ -5,6 +5,8 @@ use statemachine::{Reason, Source, Status, TaskState};
 
 /// `REASON_CONTAINER_LIMITATION_MEMORY`.
 const MEMORY_LIMIT: Reason = Reason(8);
+/// `REASON_CONTAINER_LIMITATION_DISK`. With `TASK_DROPPED`, the task has not started.
+pub const DISK_LIMIT: Reason = Reason(20);
 /// `REASON_AGENT_RESTARTED`.
 const AGENT_RESTARTED: Reason = Reason(12);
 

@@ -41,7 +41,7 @@ mod volume_record;
 
 pub use crashes::Crashes;
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
-pub use end_cause::EndCause;
+pub use end_cause::{DISK_LIMIT, EndCause};
 pub use eviction::{EVICTIONS_MAX, Eviction, Ground, PREEMPTED, Victim, Workload};
 pub use exits::{Archived, Exits};
 pub use fault::Fault;

@@ -1,19 +1,20 @@
 //! Traces a problem to an absent host, a failing dependency or planned work.
 
+mod hosts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use platform_state::webhooks::Member;
 use scheduler_core::model::{EndCause, Instance, Path, Service, StopCause, Trigger};
-use scheduler_core::placement::Site;
 use scheduler_core::services::{DataHold, Hold, Status, status};
 use scheduler_core::{State, View};
 use statemachine::agent::DrainState;
-use statemachine::{AgentId, Reason, Time};
+use statemachine::{AgentId, Time};
 
+use self::hosts::{awaited_agents, tied_agents};
 use super::rules::{Rule, subject};
-use crate::conditions::findings::Verdict;
 use crate::conditions::survey::Survey;
 
 /// How long an instance may take to start or to stop for planned work.
@@ -24,8 +25,6 @@ const WITHHELD_MS: u64 = 600_000;
 const FAILURE_MS: u64 = 600_000;
 /// How long the loss of a host explains new failures of the requests that other instances serve.
 const REROUTING_MS: u64 = 60_000;
-/// `REASON_CONTAINER_LIMITATION_DISK`.
-const DISK_LIMIT: Reason = Reason(20);
 /// The length of a chain of dependencies that is followed.
 const DEPTH_MAX: usize = 16;
 /// This many failed requests after planned work are a new problem.
@@ -254,64 +253,6 @@ impl<'a> Causes<'a> {
         Some(())
     }
 
-    /// Returns the key of a host's problem that has evidently caused a service's problem with this code.
-    fn host_fault(&self, service: &'a Service, own: &Standing, code: Code) -> Option<Arc<str>> {
-        let find = |fault: Code, agent: AgentId| {
-            let key = fault.key(self.host_of(agent)?);
-            let is_open = self.state.platform.conditions.open.contains_key(&key);
-            (is_open || self.survey.is_present(&key)).then_some(key)
-        };
-        // A service that was evicted or replaced has no instance left on that host.
-        let failure = service.last_failure.as_ref().filter(|_| own.has_failed);
-        let lost = failure.filter(|it| it.cause() == EndCause::Lost).map(|it| it.agent);
-        let evicted = failure.filter(|it| it.reason == Some(DISK_LIMIT)).map(|it| it.agent);
-        let absence = lost.and_then(|agent| {
-            // The former agent of a host that has returned stays unreachable.
-            let is_absent = self.host_of(agent).is_some_and(|host| self.absent.contains(host));
-            find(Code::AGENT_DISCONNECTED, agent)
-                .or_else(|| find(Code::AGENT_UNREACHABLE, agent).filter(|_| is_absent))
-        });
-        // Missing instances do not fail the requests that the others serve.
-        let is_shortage = code != Code::REQUESTS_FAILING || !own.serves;
-        let mut needed = own.awaited.iter().copied().chain(evicted).filter(|_| is_shortage);
-        absence
-            .or_else(|| needed.find_map(|agent| find(Code::AGENT_UNHEALTHY, agent)))
-            .or_else(|| self.broken_link(service))
-    }
-
-    /// Returns the key of a broken link that separates an instance from all those of a dependency, also further down the chain.
-    fn broken_link(&self, service: &'a Service) -> Option<Arc<str>> {
-        let hosts = |own: &Service| -> BTreeSet<&'a Arc<str>> {
-            let failed = own.last_failure.as_ref().filter(|_| own.instances.is_empty());
-            let agents = own.instances.values().map(|it| it.agent).chain(failed.map(|it| it.agent));
-            agents.filter_map(|agent| self.host_of(agent)).collect()
-        };
-        let link = |from: &Arc<str>, to: &Arc<str>| {
-            let key = Code::LINK_FAILING.key(from);
-            let is_broken = matches!(self.survey.verdict(&key), Some(Verdict::Present(it)) if it.peers.contains(to));
-            is_broken.then_some(key)
-        };
-        let (mut chain, mut next) = (vec![service], 0);
-        while let Some(client) = chain.get(next).copied() {
-            for server in dependencies(client).filter_map(|id| self.state.services.get(&id)) {
-                let targets = hosts(server);
-                for from in hosts(client) {
-                    let links = targets.iter().map(|to| link(from, to).or_else(|| link(to, from)));
-                    if let Some(key) =
-                        links.collect::<Option<Vec<_>>>().and_then(|mut all| all.pop())
-                    {
-                        return Some(key);
-                    }
-                }
-                if chain.len() < DEPTH_MAX && chain.iter().all(|known| known.id != server.id) {
-                    chain.push(&**server);
-                }
-            }
-            next += 1;
-        }
-        None
-    }
-
     /// Returns whether a service's requests began to fail long after a host had lost contact.
     fn began_long_after(&self, id: &Path, host: &str) -> bool {
         let start = |key: Arc<str>| {
@@ -452,38 +393,6 @@ fn dependencies(service: &Service) -> impl Iterator<Item = Path> {
     let awaited = service.current.spec.lifecycle.waits_for.iter();
     let siblings = awaited.filter_map(|it| service.id.parent()?.join(&it.service).ok());
     siblings.chain(service.current.spec.dependencies.iter().cloned())
-}
-
-/// Lists the agents that have the instances of a service, or the data that it waits for.
-fn tied_agents(service: &Service, status: &Status) -> BTreeSet<AgentId> {
-    service.instances.values().map(|it| it.agent).chain(data_agents(status)).collect()
-}
-
-/// Lists the agents that a service waits for: those with its data, and the one that it failed on if no other can take it.
-fn awaited_agents(service: &Service, status: &Status, has_failed: bool) -> BTreeSet<AgentId> {
-    let pinned = status.demand.iter().flat_map(|demand| &demand.pinned).map(|it| it.agent);
-    let failure = service.last_failure.as_ref().filter(|_| has_failed && status.demand.is_some());
-    data_agents(status).into_iter().chain(pinned).chain(failure.map(|it| it.agent)).collect()
-}
-
-/// Lists the agents that have the data that a service waits for.
-fn data_agents(status: &Status) -> BTreeSet<AgentId> {
-    let mut agents = BTreeSet::<AgentId>::new();
-    if let Some(demand) = &status.demand {
-        agents.extend(&demand.homes);
-        if let Some(Site::Agent { agent, .. }) = &demand.site {
-            agents.insert(*agent);
-        }
-    }
-    if let Some(Hold::Data(
-        DataHold::Replica { agent, .. }
-        | DataHold::Writer { agent, .. }
-        | DataHold::Home(Some(agent)),
-    )) = status.hold
-    {
-        agents.insert(agent);
-    }
-    agents
 }
 
 /// Returns whether an instance is starting, or is stopping because of a request.
