@@ -88,7 +88,7 @@ impl CensusTaker {
 
     pub(super) fn take(&mut self, workloads: &mut Workloads, budgets: &Budgets) -> Census {
         let began = Instant::now();
-        let is_behind = began < self.due_at && self.source.1 == budgets.framework;
+        let is_behind = self.may_reuse_directories(budgets);
         if !is_behind {
             self.directories = Arc::new(Directories {
                 sandboxes: self.list_sandboxes(budgets),
@@ -100,7 +100,10 @@ impl CensusTaker {
         let replicas = workloads.containerizer.replicas().files();
         // Listed after the sandboxes, since a container is in the state before it has one.
         let running = workloads.list(budgets);
-        self.evicted.extend(workloads.containerizer.take_disk_victims());
+        self.add_evicted(workloads.containerizer.take_disk_victims());
+        if is_behind && !self.may_reuse_directories(budgets) {
+            return self.take(workloads, budgets);
+        }
         Census {
             workloads: running,
             first_sandboxes: self.first_sandboxes(workloads),
@@ -109,6 +112,19 @@ impl CensusTaker {
             directories: Arc::clone(&self.directories),
             is_behind,
         }
+    }
+
+    fn may_reuse_directories(&self, budgets: &Budgets) -> bool {
+        Instant::now() < self.due_at && self.source.1 == budgets.framework
+    }
+
+    /// Records evicted containers, and expires the listing. In an earlier one, the last sandbox of a slot can be that of an
+    /// index which has succeeded.
+    fn add_evicted(&mut self, containers: Vec<String>) {
+        if !containers.is_empty() {
+            self.due_at = Instant::now();
+        }
+        self.evicted.extend(containers);
     }
 
     fn first_sandboxes(&self, workloads: &Workloads) -> BTreeMap<String, PathBuf> {
@@ -183,4 +199,28 @@ pub(super) fn container_of(sandbox: &Sandbox) -> &str {
 /// Returns the component of a path that is `up` levels above the last.
 pub(super) fn name_of(path: &Path, up: usize) -> &str {
     path.iter().nth_back(up).and_then(std::ffi::OsStr::to_str).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::event_loop::SharedData;
+
+    #[test]
+    fn a_listing_from_before_an_eviction_is_not_reused() {
+        let budgets = Budgets::default();
+        let mut taker = CensusTaker {
+            work_dir: PathBuf::new(),
+            docker_volumes: PathBuf::new(),
+            sandboxes: Sandboxes::new(Path::new(""), SharedData::default()),
+            source: (Arc::default(), budgets.framework.clone()),
+            directories: Arc::default(),
+            due_at: Instant::now() + Duration::from_secs(3600),
+            evicted: BTreeSet::new(),
+        };
+        taker.add_evicted(Vec::new());
+        assert!(taker.may_reuse_directories(&budgets));
+        taker.add_evicted(vec!["slot".to_owned()]);
+        assert!(!taker.may_reuse_directories(&budgets) && taker.evicted.contains("slot"));
+    }
 }
