@@ -221,7 +221,10 @@ pub(crate) fn can_stay(state: &State, dropped: &Service, definitions: &[Definiti
             _ => old.excludes(new),
         }
     };
+    // It has nothing to keep running, and the removal of its prerequisite would start it.
+    let is_waiting = dropped.is_new() && dropped.prerequisites().next().is_some();
     !old.spec.lifecycle.step
+        && !is_waiting
         && !definitions.iter().any(is_hindered)
         && !crate::planted("DroppedServiceStopsFirst")
 }

@@ -231,6 +231,27 @@ fn a_failed_return_to_the_stable_definition_reverts_the_update_that_it_supersede
 }
 
 #[test]
+fn a_service_that_is_dropped_with_its_failed_step_never_starts() {
+    let (mut harness, mut step, mut web) = (deployed(site(1)), worker(1), worker(1));
+    (step.lifecycle.step, step.lifecycle.restart) = (true, Restart::Never);
+    step.update.rolls_back = false;
+    web.lifecycle.waits_for =
+        vec![Prerequisite { service: "migrate".into(), until: Milestone::Deployed }];
+    up(&mut harness, &[("a/migrate", step), ("a/app", web)], &[]);
+    harness.pass_ms(1000);
+    fail_newest(&mut harness, "a/migrate", None);
+    assert_eq!(stage(&harness).name(), "failed");
+    assert!(harness.state().service(&path("a/app")).is_some());
+    up(&mut harness, &[("a/web", site(2))], &["a/migrate", "a/app"]);
+    for _ in 0..20 {
+        let app = harness.state().services.get(&path("a/app"));
+        assert!(app.is_none_or(|app| app.instances.is_empty()));
+        run(&mut harness, 1, &[80]);
+    }
+    assert_eq!(*stage(&harness), Stage::Succeeded);
+}
+
+#[test]
 fn a_later_release_that_has_a_dropped_service_keeps_it() {
     let mut harness = deployed(site(1));
     up(&mut harness, &[("a/app", site(2))], &["a/web"]);
