@@ -99,7 +99,9 @@ impl Episode {
 
     fn add(&mut self, new: Symptom) {
         let rank = |symptom: &Symptom| (symptom.class, symptom.incident.clues.condition.is_some());
-        if self.began_during(&new) && rank(&new) < rank(self.lead()) {
+        // A quota also limits the instances that keep running.
+        let follows_quota = self.lead().is_quota_wait() && new.class >= Class::Throttled;
+        if self.began_during(&new) && rank(&new) < rank(self.lead()) && !follows_quota {
             self.lead = self.symptoms.len();
         }
         self.end = self.end.max(new.end);

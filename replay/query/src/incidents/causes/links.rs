@@ -111,6 +111,7 @@ fn is_on_failed_host(episode: &Episode, host: &Episode) -> bool {
 fn needs(episode: &Episode, workload: &Workload, other: &Episode) -> bool {
     let lead = episode.lead();
     if !lead.class.is_indirect()
+        || lead.is_quota_wait()
         || other.is_of_host()
         || !workload.dependencies.iter().any(|name| name == other.name())
     {
@@ -165,6 +166,7 @@ fn is_near_fault(episode: &Episode, workloads: &Workloads, host: &Episode) -> bo
     };
     host.is_of_host()
         && !episode.is_of_host()
+        && !lead.is_quota_wait()
         && host.symptoms.iter().any(|fault| {
             episode.start <= fault.start.saturating_add(HOST_FAULT_MS)
                 && episode.began_during(fault)

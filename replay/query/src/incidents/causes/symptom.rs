@@ -143,6 +143,14 @@ impl Symptom {
         self.incident.clues.condition.as_ref().is_some_and(|condition| condition.is_open)
     }
 
+    /// Returns whether instances are missing because a quota allows no more, which no other failure can explain.
+    pub(super) fn is_quota_wait(&self) -> bool {
+        matches!(self.class, Class::Down | Class::Short)
+            && self.incident.cause.as_deref().is_some_and(|cause| {
+                cause.contains("waiting for an agent") && cause.contains("the quota of role")
+            })
+    }
+
     /// Returns the hosts that its host cannot reach.
     pub(super) fn peers(&self) -> &[String] {
         self.incident.clues.condition.as_ref().map_or(&[], |condition| &condition.peers)

@@ -219,3 +219,20 @@ fn a_drain_explains_only_the_requests_that_found_no_instance() {
     let crash = related(failure(DB, "exited", 955, 990));
     check(&after_drain(requests(955, 954), vec![crash]), (DB, "exited", None));
 }
+
+#[test]
+fn a_wait_for_a_quota_is_no_consequence_of_a_later_failure() {
+    let cause =
+        "1 of 2 serving: waiting for an agent: the quota of role 'shop' limits cpus to 0.01";
+    let wait =
+        Incident { cause: Some(cause.into()), ..condition(WEB, "service-degraded", 920, &[]) };
+    for later in [
+        related(failure(DB, "health-check", 940, 990)),
+        related(failure(WEB, "unhealthy", 940, 990)),
+        related(condition("host1", "host-fault", 940, &[])),
+    ] {
+        let report =
+            explain(Vec::new(), vec![Symptom::new(wait.clone(), Source::Condition), later]);
+        check(&report, (WEB, "service-degraded", None));
+    }
+}
