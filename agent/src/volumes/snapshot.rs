@@ -30,6 +30,8 @@ const BASE_LIST: &str = ".list";
 /// Another backup may still be writing a newer file among the manifests.
 const DRAFT_AGE_MAX: Duration = Duration::from_secs(3600);
 const DUMP_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+/// The order for the first backup of a volume can overtake the operation that creates it.
+const CREATION_MAX: Duration = Duration::from_secs(20);
 
 /// Removes what an earlier agent has left.
 pub(super) fn clean_up(host: &Host) {
@@ -47,7 +49,8 @@ pub(super) fn back_up(
 ) -> io::Result<Snapshot> {
     let (began, mut repository) = (Instant::now(), host.open(repository)?);
     work.say("opening the repository");
-    let volumes = wanted.iter().map(|it| host.find_complete(it)).collect::<io::Result<Vec<_>>>()?;
+    let volumes: Vec<_> =
+        work.retry(CREATION_MAX, || wanted.iter().map(|it| host.find_complete(it)).collect())?;
     let ids = wanted.iter().map(|it| component(&it.id)).collect::<io::Result<Vec<_>>>()?;
     let manifest = host.create(MANIFESTS)?.join(ids.iter().min().unwrap_or(&RECORDS));
     let new_stage = |parent: Manifest| {

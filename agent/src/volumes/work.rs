@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use backup::orders::Status;
 use tokio::runtime::Handle;
@@ -67,8 +67,48 @@ impl Work {
         }
         Ok(())
     }
+
+    /// Repeats a step for at most `limit`, while it fails with [`io::ErrorKind::WouldBlock`].
+    pub(super) fn retry<T>(
+        &self,
+        limit: Duration,
+        mut step: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let deadline = Instant::now() + limit;
+        loop {
+            match step() {
+                Err(error)
+                    if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < deadline =>
+                {
+                    self.check()?;
+                    std::thread::sleep(RETRY_INTERVAL);
+                }
+                result => return result,
+            }
+        }
+    }
 }
 
 fn cancelled() -> io::Error {
     io::Error::other("the order was withdrawn")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::{NotFound, WouldBlock};
+
+    use super::*;
+
+    #[test]
+    fn only_a_step_that_would_block_is_retried_and_only_until_its_limit() {
+        let run = |limit, results: &[Result<u8, io::ErrorKind>]| {
+            let mut results = results.iter();
+            let step = || results.next().expect("no further step").map_err(io::Error::from);
+            Work::default().retry(limit, step).map_err(|error| error.kind())
+        };
+        let hour = Duration::from_secs(3600);
+        assert_eq!(run(hour, &[Err(WouldBlock), Err(WouldBlock), Ok(1)]), Ok(1));
+        assert_eq!(run(hour, &[Err(WouldBlock), Err(NotFound)]), Err(NotFound));
+        assert_eq!(run(Duration::ZERO, &[Err(WouldBlock)]), Err(WouldBlock));
+    }
 }
