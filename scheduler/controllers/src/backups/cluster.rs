@@ -12,6 +12,8 @@ use super::restorable::awaiting_journal;
 
 /// How long the cluster's backup waits for those of volumes, unless it [is urgent](is_urgent).
 const DELAY_MAX_MS: u64 = 600_000;
+/// How long an urgent backup waits for an installation. One that is stuck must not delay the backups of other teams.
+const INSTALLATION_MAX_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ClusterBackup {
@@ -58,7 +60,11 @@ impl ClusterBackup {
             let is_installing = state.running().any(|transfer| {
                 matches!(transfer.phase, Phase::Installing(target) if context.connected(target).is_some())
             });
-            let is_ready = (are_volumes_done || is_urgent(state, &awaiting)) && !is_installing;
+            let is_urgent = is_urgent(state, &awaiting);
+            let is_stuck = is_installing
+                && is_urgent
+                && context.round.has_lasted("installation", INSTALLATION_MAX_MS);
+            let is_ready = (are_volumes_done || is_urgent) && !is_installing || is_stuck;
             if is_ready || context.round.has_lasted(CLUSTER, DELAY_MAX_MS) {
                 self.covered = state.catalog.get_max().map(|newest| newest.0);
                 self.attempt = Some(Attempt::new(context));
