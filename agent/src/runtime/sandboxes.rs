@@ -27,6 +27,8 @@ pub(super) struct Sandbox {
     pub(super) path: PathBuf,
     /// Its bytes, and whether it has no results although it may be a job's.
     pub(super) size: OnceLock<(u64, bool)>,
+    /// What it counts for on a disk whose inodes are scarce.
+    pub(super) size_with_inodes: OnceLock<u64>,
     changed_at: Mutex<Option<SystemTime>>,
     phase: Mutex<Phase>,
 }

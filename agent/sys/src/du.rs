@@ -31,10 +31,12 @@ fn min_file_bytes(directory: &Path) -> io::Result<u64> {
 }
 
 /// Measures a directory. Files that are removed meanwhile do not count.
-pub fn measure(directory: &Path) -> io::Result<DiskUsage> {
+///
+/// With `counts_inodes`, each file counts for at least its share of the disk while inodes are scarce.
+pub fn measure(directory: &Path, counts_inodes: bool) -> io::Result<DiskUsage> {
     // Hard links count once.
     let (mut bytes, mut seen) = (0, BTreeSet::new());
-    let min = min_file_bytes(directory)?;
+    let min = if counts_inodes { min_file_bytes(directory)? } else { 0 };
     let is_complete = walk::walk(directory, |_, _, stat| {
         if stat.st_nlink <= 1 || seen.insert((stat.st_dev, stat.st_ino)) {
             bytes += (u64::try_from(stat.st_blocks).unwrap_or(0) * BLOCK).max(min);
@@ -55,7 +57,7 @@ mod tests {
 
     /// Checks the size in whole megabytes; the directories themselves use less than one.
     fn check(directory: &Path, megabytes: u64) {
-        let measured = measure(directory).expect("measured");
+        let measured = measure(directory, false).expect("measured");
         assert_eq!((measured.bytes / MEBIBYTE, measured.is_complete), (megabytes, true));
     }
 
@@ -81,10 +83,10 @@ mod tests {
         let depth = DEPTH_MAX as usize;
         let deep = directory.path().join(vec!["d"; depth].join("/"));
         fs::create_dir_all(deep).expect("created");
-        assert!(measure(directory.path()).expect("measured").is_complete);
+        assert!(measure(directory.path(), false).expect("measured").is_complete);
         let deeper = directory.path().join(vec!["d"; depth + 1].join("/"));
         fs::create_dir_all(deeper).expect("created");
-        assert!(!measure(directory.path()).expect("measured").is_complete);
-        assert!(measure(&directory.path().join("none")).is_err());
+        assert!(!measure(directory.path(), false).expect("measured").is_complete);
+        assert!(measure(&directory.path().join("none"), true).is_err());
     }
 }

@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import tarfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from unittest import SkipTest
@@ -193,6 +194,24 @@ def check_inodes(site: Site) -> None:
     wait("the removal", lambda: not list(site.host.work_dir.glob(executors.format("files"))))
 
 
+def check_scarce_inodes(site: Site) -> None:
+    """A team's empty files neither exceed its quota nor seem to grow when other files take the inodes."""
+    script = "cd /data; seq 12000 | xargs touch; touch done; " + IDLE
+    site.admin.run("namespace", "create", "blog", "--quota", "disk:50")
+    site.bob.run("service", "run", "blog/files", "--image=plain", "--mem=32", "--volume=data:/data=2", "--", script)
+    wait("its files", lambda: list(site.host.work_dir.glob("agent/volumes/roles/blog/*/done")))
+    ballast, disk = site.host.work_dir / "inodes", os.statvfs(site.host.work_dir)
+    ballast.mkdir()
+    for number in range(disk.f_favail - disk.f_files // 12):
+        (ballast / str(number)).touch()
+    wait("the shortage", lambda: "almost out of inodes" in site.admin.run("status").stdout)
+    # A quota is checked once a second.
+    time.sleep(3)
+    assert "evicting a task" not in site.host.log()
+    assert not site.healthy("blog/files").get("lastFailure")
+    shutil.rmtree(ballast)
+
+
 def check_results(site: Site) -> None:
     """Short indexes fill the quota. None is evicted or fails, and their results outlast a full host."""
 
@@ -342,6 +361,8 @@ def run(mesolith: str, _: random.Random) -> None:
 
 
 def run_long(mesolith: str, rng: random.Random) -> None:
+    with small_site(mesolith, 1) as site:
+        check_scarce_inodes(site)
     with small_site(mesolith, 2) as site:
         Project(site, "forks", f"(for i in $(seq 280); do sleep 1000 & done); {IDLE}").check_evicted("the host ran out of processes")
         check_full_volume(site, "volume", "the host ran out of disk space")

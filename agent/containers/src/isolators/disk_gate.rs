@@ -46,7 +46,8 @@ impl DiskGate {
         for image in spec.file_system.iter().flat_map(FileSystem::images) {
             for name in image.layers.iter().filter(|name| !name.starts_with(LAYER_PREFIX)) {
                 let known = lock(&self.sizes).get(name).copied();
-                let measure = || Some(du::measure(&image.store.join(name)).ok()?.bytes >> 20);
+                let measure =
+                    || Some(du::measure(&image.store.join(name), false).ok()?.bytes >> 20);
                 layers.extend(known.or_else(measure).map(|size| (name.clone(), size)));
             }
         }

@@ -57,6 +57,10 @@ fn space(directory: &Path) -> Option<(u64, u64)> {
     ))
 }
 
+fn has_scarce_inodes(directory: &Path) -> bool {
+    statvfs(directory).is_ok_and(|disk| disk.files_available() < disk.files() / RESERVE_DIVISOR)
+}
+
 /// Returns whether [`space`] is limited by the free inodes, so that its amounts differ from those of `df`.
 fn lacks_inodes(directory: &Path) -> bool {
     statvfs(directory).is_ok_and(|disk| {
@@ -188,6 +192,11 @@ impl DiskMonitor {
         let (began, scope) = (Instant::now(), self.inventory.scope.clone());
         let Reading { free_mb, agent, budgets } = &**reading;
         let quota = scope.as_deref().and_then(|name| Some((name, budgets.disk.get(name)?)));
+        let counts_inodes = scope.is_none() && has_scarce_inodes(&self.disk.work_dir);
+        if std::mem::replace(&mut self.inventory.counts_inodes, counts_inodes) != counts_inodes {
+            // Otherwise a volume with many files would seem to have grown.
+            self.baselines.clear();
+        }
         self.inventory.walks.begin_scan(*free_mb);
         // No user is stopped for the sizes of earlier scans.
         self.inventory.walks.is_exact = scope.is_none() && *free_mb < self.disk.reserve_mb;

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agent_containers::isolators::Freshness;
 use agent_containers::replicas::ReplicaFiles;
@@ -68,6 +68,8 @@ pub(super) struct Inventory {
     work_dir: PathBuf,
     docker_volumes: PathBuf,
     pub(super) walks: Walks,
+    /// Whether each file counts for at least its share of the disk. Never for a quota, which others' files must not affect.
+    pub(super) counts_inodes: bool,
     /// The layers from registries that its workloads used during the last scan.
     pub(super) layers: Layers,
     /// The writable host paths that were seen since the host became short of space. They stay after their writers end.
@@ -77,7 +79,7 @@ pub(super) struct Inventory {
 impl Inventory {
     pub(super) fn new(scope: Scope, work_dir: PathBuf, docker_volumes: PathBuf) -> Self {
         let (walks, layers, host_paths) = (Walks::default(), Layers::new(), BTreeSet::new());
-        Self { scope, work_dir, docker_volumes, walks, layers, host_paths }
+        Self { scope, work_dir, docker_volumes, walks, counts_inodes: false, layers, host_paths }
     }
 
     fn covers(&self, namespace: Option<&str>) -> bool {
@@ -171,7 +173,9 @@ impl Inventory {
         path: &Path,
         reserved_mb: u64,
     ) -> DiskUser {
-        let bytes = self.walks.measure(path, || measure(workloads, vec![path.to_owned()], &[]));
+        let counts_inodes = self.counts_inodes;
+        let walk = || measure(workloads, vec![path.to_owned()], &[], counts_inodes);
+        let bytes = self.walks.measure(path, walk);
         DiskUser { kind: kind(path.to_owned()), bytes, reserved_mb, data: Some(path.to_owned()) }
     }
 
@@ -196,7 +200,8 @@ impl Inventory {
             directories.push(replica.layer.clone());
             mounts.push(replica.volumes.clone());
         }
-        let walk = || measure(workloads, directories, &workload.containers);
+        let counts_inodes = self.counts_inodes;
+        let walk = || measure(workloads, directories, &workload.containers, counts_inodes);
         let bytes = self.walks.measure(Path::new(&workload.id), walk);
         let reserved_mb = workload.reserved("disk");
         DiskUser { kind: Kind::Running(workload.clone(), mounts), bytes, reserved_mb, data }
@@ -241,11 +246,19 @@ impl Inventory {
     ) -> Vec<DiskUser> {
         let mut groups = BTreeMap::<(Option<String>, Option<String>), SizedSandboxes>::new();
         for (sandbox, was_evicted) in sandboxes {
-            let (path, began) = (&sandbox.path, sandbox.size.get().is_none().then(Instant::now));
-            let (bytes, is_void) = *sandbox.size.get_or_init(|| {
-                (measure(workloads, vec![path.clone()], &[]), was_evicted || is_tombstone(path))
-            });
-            self.walks.spent += began.map(|it| it.elapsed()).unwrap_or_default();
+            let (path, mut spent) = (&sandbox.path, Duration::ZERO);
+            let mut walk = |counts_inodes: bool| {
+                let began = Instant::now();
+                let bytes = measure(workloads, vec![path.clone()], &[], counts_inodes);
+                spent += began.elapsed();
+                bytes
+            };
+            let (mut bytes, is_void) =
+                *sandbox.size.get_or_init(|| (walk(false), was_evicted || is_tombstone(path)));
+            if self.counts_inodes {
+                bytes = *sandbox.size_with_inodes.get_or_init(|| walk(true));
+            }
+            self.walks.spent += spent;
             let (framework, task) = (name_of(path, 4), name_of(path, 2));
             let namespace = prefix_of_task(task).filter(|_| framework == budgets.framework);
             let owner = budgets.owner_of_results(framework, task).filter(|_| !is_void);
@@ -265,7 +278,17 @@ impl Inventory {
     }
 }
 
-fn measure(workloads: &Workloads, directories: Vec<PathBuf>, containers: &[String]) -> u64 {
-    let usage = workloads.containerizer.disk_usage(directories, containers, Freshness::Current);
+fn measure(
+    workloads: &Workloads,
+    directories: Vec<PathBuf>,
+    containers: &[String],
+    counts_inodes: bool,
+) -> u64 {
+    let usage = workloads.containerizer.disk_usage(
+        directories,
+        containers,
+        Freshness::Current,
+        counts_inodes,
+    );
     if usage.is_complete { usage.bytes } else { UNMEASURABLE_BYTES }
 }

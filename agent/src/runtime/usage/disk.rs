@@ -112,6 +112,6 @@ impl DiskSampler {
             let is_own = |path: &PathBuf| path.starts_with(work_dir) && path != work_dir;
             directories.extend(footprint.mounts.into_iter().filter(is_own).chain(footprint.layers));
         }
-        Some(containerizer.disk_usage(directories, containers, freshness).bytes)
+        Some(containerizer.disk_usage(directories, containers, freshness, false).bytes)
     }
 }

@@ -79,7 +79,7 @@ pub(super) fn is_named_like_config(uri: &Uri) -> bool {
 /// Waits until `directory` exceeds the size limit. No disk quota applies to it.
 async fn wait_until_too_large(directory: &Path) {
     let is_small =
-        || du::measure(directory).is_ok_and(|it| it.is_complete && it.bytes <= LIMIT_BYTES);
+        || du::measure(directory, false).is_ok_and(|it| it.is_complete && it.bytes <= LIMIT_BYTES);
     while block_in_place(is_small) {
         sleep(POLL_INTERVAL).await;
     }

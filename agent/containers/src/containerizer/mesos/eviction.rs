@@ -58,13 +58,18 @@ impl MesosContainerizer {
         directories: Vec<PathBuf>,
         containers: &[String],
         freshness: Freshness,
+        counts_inodes: bool,
     ) -> DiskUsage {
         let read = |id: &String| Writer::read(self.parts.launcher.directory(id));
         let writers: Vec<_> = containers.iter().filter_map(read).collect();
         let sandboxes = writers.iter().filter_map(|writer| writer.sandbox.as_ref());
         let places = directories.iter().chain(sandboxes).cloned().collect();
         let deleted = DeletedFiles::within(places, writers.iter().collect());
-        self.parts.isolation.disk_scanner.measure(directories, &deleted, freshness).usage
+        self.parts
+            .isolation
+            .disk_scanner
+            .measure(directories, &deleted, freshness, counts_inodes)
+            .usage
     }
 
     /// Inspects a container that has started. Blocks.

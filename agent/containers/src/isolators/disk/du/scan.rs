@@ -78,7 +78,7 @@ impl<'a> Scan<'a> {
             ended = self.ended();
         }
         let top = directories.first().cloned();
-        let mut found = self.disk.scanner.measure(directories, &deleted, Freshness::Current);
+        let mut found = self.disk.scanner.measure(directories, &deleted, Freshness::Current, true);
         if let Some(error) = top.and_then(|top| found.errors.remove(&top)) {
             return Err(error);
         }
@@ -122,7 +122,8 @@ impl<'a> Scan<'a> {
             let id = format!("{executor}{}{own}", container_id::SEPARATOR);
             if !self.disk.containers().contains_key(&id) {
                 // A directory that cannot be measured keeps its previous value, or is not subtracted.
-                let measured = self.disk.scanner.measure_tree(&entry.path(), Freshness::Current);
+                let measured =
+                    self.disk.scanner.measure_tree(&entry.path(), Freshness::Current, true);
                 let bytes = measured.map_or(u64::MAX, |usage| usage.bytes);
                 let sum = found.entry(own.to_owned()).or_default();
                 *sum = sum.saturating_add(bytes);

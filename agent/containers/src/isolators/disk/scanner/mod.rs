@@ -102,12 +102,13 @@ impl DiskScanner {
         mut directories: Vec<PathBuf>,
         deleted: &DeletedFiles<'_>,
         freshness: Freshness,
+        counts_inodes: bool,
     ) -> Measurement {
         directories.sort();
         directories.dedup_by(|inner, outer| inner.starts_with(outer));
         let (mut usage, mut errors) = (DiskUsage { bytes: 0, is_complete: true }, BTreeMap::new());
         for directory in directories {
-            match self.measure_tree(&directory, freshness) {
+            match self.measure_tree(&directory, freshness, counts_inodes) {
                 Ok(tree) => {
                     usage.bytes = usage.bytes.saturating_add(tree.bytes);
                     usage.is_complete &= tree.is_complete;
@@ -124,6 +125,7 @@ impl DiskScanner {
         &self,
         directory: &Path,
         freshness: Freshness,
+        counts_inodes: bool,
     ) -> io::Result<DiskUsage> {
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if freshness == Freshness::Recent
@@ -132,7 +134,7 @@ impl DiskScanner {
         {
             return Ok(usage);
         }
-        let usage = du::measure(directory)?;
+        let usage = du::measure(directory, counts_inodes)?;
         let (mut walks, now) = (lock(), Instant::now());
         if walks.pruned_at.is_none_or(|time| now - time >= RECENT) {
             walks.latest.retain(|_, (ended_at, _)| now - *ended_at < RECENT);

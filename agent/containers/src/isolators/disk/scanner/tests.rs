@@ -66,7 +66,7 @@ fn generated_trees_measure_as_du_reports() {
         // Writeback can change a file's blocks between the measurements.
         let before = du(&chosen);
         let Measurement { usage, errors } =
-            scanner.measure(chosen.clone(), &DeletedFiles::default(), Freshness::Current);
+            scanner.measure(chosen.clone(), &DeletedFiles::default(), Freshness::Current, false);
         let after = du(&chosen);
         assert!(
             (before.min(after)..=before.max(after)).contains(&usage.bytes),
@@ -81,7 +81,7 @@ fn a_walk_is_reused_only_on_request_and_while_it_is_recent() {
     let (work, scanner) = (tempfile::tempdir().expect("a directory"), DiskScanner::default());
     let grow_and_measure = |name: &str, freshness| {
         fs::write(work.path().join(name), vec![1; 1 << 20]).expect("written");
-        scanner.measure_tree(work.path(), freshness).expect("measured").bytes >> 20
+        scanner.measure_tree(work.path(), freshness, false).expect("measured").bytes >> 20
     };
     let set_end = |time| {
         scanner.0.lock().expect("locked").latest.get_mut(work.path()).expect("a walk").0 = time;
