@@ -218,6 +218,8 @@ def equivalence(site: Site, rng: random.Random) -> None:
     assert site.ann.run("job", "logs", "zebra.host1", "--index", "1").stdout.partition("\n")[2] == seen[0][1][0]
     fetched = site.ann.run("job", "fetch", "zebra.host1", "--index", "1", "-o", site.directory / "nothing")
     assert "copied 0 files from 1 of 1 indexes" in fetched.stderr, fetched
+    fetched = site.ann.run("job", "fetch", "zebra.host1", "bin", "--index", "1", "-o", site.directory / "nothing")
+    assert "copied 0 files from 1 of 1 indexes" in fetched.stderr, fetched
 
 
 def own_addresses(site: Site) -> None:

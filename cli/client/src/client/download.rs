@@ -59,6 +59,14 @@ impl Download {
         to: &Path,
         skipped: &[&str],
     ) -> anyhow::Result<u64> {
+        // The archive of a task slot omits the directories that had only mount points.
+        let is_inside = |name: &&str| name.strip_prefix(path).is_some_and(|it| it.starts_with('/'));
+        if !path.is_empty()
+            && skipped.iter().any(is_inside)
+            && list_files(&self.agent, &format!("{}/{path}", self.directory)).await?.is_none()
+        {
+            return Ok(0);
+        }
         let mut pending = self.list(path.rsplit_once('/').map_or("", |(parent, _)| parent)).await?;
         pending.retain(|(name, ..)| path.is_empty() || name == path);
         ensure!(path.is_empty() || !pending.is_empty(), "the sandbox has no {path}");
