@@ -25,6 +25,7 @@ use super::{allocation, changes, rsync, users};
 /// How often a pause is tried while containers start or stop, and the delay between the attempts.
 const ATTEMPTS_MAX: usize = 10;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
+const RESTLESS: &str = "tasks keep starting or stopping during the snapshot";
 /// No pause begins that is expected to take longer.
 const EXPECTED_PAUSE_MAX: Duration = Duration::from_secs(pause::LIMIT.as_secs() * 5 / 6);
 
@@ -176,18 +177,22 @@ impl<'a> Stage<'a> {
 
     /// Completes the copy that began at `since` in a pause.
     pub(super) fn take(&self, since: i64, has_reflinks: bool) -> io::Result<Taken> {
-        for _ in 1..ATTEMPTS_MAX {
+        let mut last = None;
+        for _ in 0..ATTEMPTS_MAX {
             let before = self.containers();
             match self.finish(since, has_reflinks) {
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound || self.containers() != before =>
                 {
+                    last = Some(error);
                     std::thread::sleep(ATTEMPT_DELAY);
                 }
                 result => return result,
             }
         }
-        self.finish(since, has_reflinks)
+        let cause = last.filter(|error| error.kind() == io::ErrorKind::NotFound);
+        let detail = cause.map(|error| format!(", or a file is missing: {error}"));
+        Err(io::Error::other(format!("{RESTLESS}{}", detail.unwrap_or_default())))
     }
 
     /// Pauses the containers, and updates the copy or else clones all files.
@@ -199,9 +204,7 @@ impl<'a> Stage<'a> {
         let horizon = Horizon { since, mapped: &mapped_inodes(directories()), is_paused: true };
         let mut watch = || {
             if self.containers() != containers {
-                return Err(io::Error::other(
-                    "tasks keep starting or stopping during the snapshot",
-                ));
+                return Err(io::Error::other(RESTLESS));
             }
             self.work.check().and_then(|()| pause.check()).and_then(|()| self.host.check_space(0))
         };
