@@ -153,8 +153,7 @@ impl Daemon {
 
     /// Builds the command. The caller's flags and `MESOLITH_*` variables replace the defaults of the same name.
     fn build(self, host: &Host, flags: Vec<Flag>) -> anyhow::Result<Command> {
-        let mut command =
-            Command::new(std::env::current_exe().context("cannot find this executable")?);
+        let mut command = Command::new(installed_executable()?);
         command.arg(self.name()).stdin(Stdio::null());
         let is_foreign = |name: &str| {
             let assignment = format!("{name}=");
@@ -182,6 +181,13 @@ impl Daemon {
         command.args(own);
         Ok(command)
     }
+}
+
+/// Returns the path of this executable, even if an upgrade has replaced the file.
+fn installed_executable() -> anyhow::Result<PathBuf> {
+    let path = std::env::current_exe().context("cannot find this executable")?;
+    let replaced = path.to_str().and_then(|text| text.strip_suffix(" (deleted)"));
+    Ok(replaced.filter(|_| !path.exists()).map_or_else(|| path.clone(), PathBuf::from))
 }
 
 /// Creates the agent's runtime directory in memory, and links to it from the work directory.

@@ -82,7 +82,8 @@ fn standalone_context(directory: &Path, spec: &Spec) -> std::io::Result<CheckCon
     Ok(CheckContext {
         directory: directory.to_owned(),
         environment: spec.environment.clone(),
-        fork_server: Arc::new(ForkServer::start(Executable::new(std::env::current_exe()?))?),
+        // An upgrade may have replaced the file at the executable's path.
+        fork_server: Arc::new(ForkServer::start(Executable::new("/proc/self/exe".into()))?),
         network: spec.network.clone(),
         secrets: resolver(None)?.into(),
         image_check: None,
