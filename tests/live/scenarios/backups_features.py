@@ -7,13 +7,15 @@ import contextlib
 import io
 import json
 import os
+import shutil
 import signal
 import socket
 import stat
 import subprocess
 import tarfile
+import tempfile
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
@@ -402,10 +404,19 @@ CASES: list[Callable[[Site], None]] = [ports, instances, pod, rename, odd_files,
 CASES += [replica_uploads, interrupted_fill, spread, disks, pending_restore, framework, removed, cluster]
 
 
+@contextlib.contextmanager
+def installed(mesolith: str) -> Iterator[str]:
+    with tempfile.TemporaryDirectory() as directory:
+        os.chmod(directory, 0o755)
+        yield shutil.copy(mesolith, f"{directory}/mesolith")
+
+
 def run(mesolith: str, _: Random) -> None:
-    with hosts_with(mesolith, 4) as hosts, contextlib.ExitStack() as cleanup:
+    with installed(mesolith) as binary, hosts_with(binary, 4) as hosts, contextlib.ExitStack() as cleanup:
         save(hosts.registry, "plain", {"Env": ["PATH=/bin"]}, build_layer())
         site, failed = Site(hosts, hosts.all[:3], disks=lambda it: create_disks(it, cleanup)), []
+        # As after the installation of a package, the daemons run from a deleted file.
+        os.replace(shutil.copy(mesolith, f"{binary}.new"), binary)
         (hosts.directory / "key").write_text(site.admin("backup", "enable", hosts.directory / "repository"))
         for case in CASES:
             if case.__name__ in os.environ.get("FEATURES", case.__name__).split(","):
