@@ -46,7 +46,9 @@ mod tests {
         let volume = root.path().join("volume");
         fs::create_dir(&volume).expect("created");
         let files = [volume.join("a b\n"), volume.join("other"), root.path().join("outside")];
-        files.iter().for_each(|it| fs::write(it, "x").expect("written"));
+        for file in &files {
+            fs::write(file, "x").expect("written");
+        }
         let mut list = b"corrupt\0".to_vec();
         for path in ["a b\n", "missing", "../outside"] {
             append(&mut list, Path::new(path), (7, 999_999_999));
