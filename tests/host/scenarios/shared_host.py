@@ -212,8 +212,9 @@ def check_balloon(guest: Guest) -> None:
     guest.change_hardware(f"balloon {MEMORY_MB - 36}")
     wait("the smaller memory", lambda: record(guest)["memoryMb"] == total_mb - 36)
     check_upgrade(guest)
-    after = active_agent(guest)
-    assert (after["id"], after["resources"]) == (agent["id"], agent["resources"]), (agent, after)
+    # The revocable resources follow with the new agent's first estimate.
+    wait("the same resources", lambda: active_agent(guest)["resources"] == agent["resources"])
+    assert active_agent(guest)["id"] == agent["id"]
     assert containers(guest) == before and not record(guest)["shortfalls"]
     assert page(guest) == OTHER_PAGE
     # The new agent still gets the results of the old shim's checks.
