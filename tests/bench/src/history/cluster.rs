@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::offer::{Accept, OfferReference, Operation};
 use statemachine::testing::{World, command_task};
 use statemachine::{
-    Batch, Command, Context, FrameworkId, Record, Settings, State, Status, TaskKey, TaskState,
-    Time, UpdateId, allocator, decide, task,
+    Batch, Command, Context, EventNumber, FrameworkId, Record, Settings, State, Status, TaskKey,
+    TaskState, Time, UpdateId, allocator, decide, task,
 };
 
 const AGENTS: usize = 100;
@@ -53,6 +54,9 @@ impl Default for Cluster {
             statemachine::cluster::Lead { term: 1, leader: 1, cluster: "c".into(), public: None }
                 .into(),
         );
+        // Snapshots of the first levels have no services.
+        let raise = RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) };
+        cluster.waiting.push_back(raise.into());
         for _ in 0..AGENTS {
             cluster.waiting.push_back(world.hello(None, "cpus:64;mem:262144").into());
         }

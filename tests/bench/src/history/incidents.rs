@@ -8,7 +8,6 @@ use replay::{Journal, Moment};
 use scheduler_core::model::{Failure, Scale, Spec, Uuid};
 use scheduler_core::testing::{path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Batch, TaskState, Time};
 
 use super::queries::latency;
@@ -36,6 +35,14 @@ fn entry(at: Time, event: &Event) -> Vec<u8> {
 pub(super) fn entries(round: u64, at: Time) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     if round == 0 {
+        let started = Event::DeploymentStarted {
+            deployment: Uuid::new(1, at),
+            version: at,
+            steps: vec![Vec::new()],
+            rollback_of: None,
+            author: None,
+        };
+        all.push(entry(at, &started));
         all.extend([DATABASE, CACHE].map(|id| definition(at, id, &[])));
         all.push(definition(at, SERVICE, &[DATABASE, CACHE]));
     }
@@ -73,9 +80,7 @@ fn failure(at: Time, id: &str) -> Vec<u8> {
 
 /// Opens the journal for each query, as a busy master must. A master already has the newest state.
 pub(super) fn run(journal: &Journal) {
-    let mut newest = States::at(journal, Moment::Now).expect("readable");
-    // The generated cluster never raises its level, but this release has indexed all of its segments.
-    newest.cluster.cluster.feature_level = FeatureLevel::LATEST;
+    let newest = States::at(journal, Moment::Now).expect("readable");
     latency("why a service crashed all night", |_| {
         let journal = Journal::open(journal.dir()).expect("a journal");
         let report = incidents(&journal, &newest, &Question::about(SERVICE, newest.time))
