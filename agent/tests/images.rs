@@ -39,6 +39,25 @@ async fn a_task_sees_only_the_files_of_its_image() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn root_cannot_change_the_modes_of_the_hosts_proc_entries() {
+    if !is_available(&[BUSYBOX]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let images = tempfile::tempdir().expect("a temporary directory");
+    save(&images.path().join("tiny:1.tar"), |_| ());
+    let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;
+    // Each entry gets the mode that it has, so a failure of this test leaves the host as it was. Masks are other filesystems.
+    let script = "cd /proc; for it in [a-z]* sysvipc/*; do test -L $it && continue; \
+                  test $(busybox stat -f -c %T $it) = proc || continue; \
+                  busybox chmod $(busybox stat -c %a $it) $it 2>/dev/null && echo changed $it || last=$it; done; \
+                  echo $last; echo 900 > self/oom_score_adj && busybox grep -c MemTotal meminfo";
+    master.launch(in_container(task("root", script), &image("tiny:1"))).await;
+    master.wait_state("root", TaskFinished).await;
+    assert_eq!(output(work.path(), "root"), "sysvipc/shm\n1\n");
+}
+
 /// Runs tasks in an image, which the backend stores in `directories` directories.
 async fn check_files(backend: &str, directories: usize) {
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -30,6 +30,8 @@ const ONLY_MESOLITH: [&str; 5] =
     ["/proc/interrupts", "/mnt/mesos/sandbox", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
 /// Mounts that only the other runtimes have. Mesos does not mount message queues.
 const ONLY_OTHERS: [&str; 1] = ["/dev/mqueue"];
+const READ_ONLY_IN_ALL: [&str; 5] =
+    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// Normalizes the output to lines that are the same for every container.
 fn found(printed: &str) -> BTreeSet<String> {
@@ -43,6 +45,12 @@ fn normal(line: &str) -> Option<String> {
             let host = std::fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
             let is_shared = host == Path::new(id);
             Some(format!("namespace {kind} {}", if is_shared { "shared" } else { "own" }))
+        }
+        // Mesolith makes all host-wide entries of `/proc` read-only, and the others only these.
+        ["mount", _, _, _, _, target, options, .., "proc", _, _]
+            if options.starts_with("ro,") && !READ_ONLY_IN_ALL.contains(&target) =>
+        {
+            None
         }
         // Mesolith mounts only the cgroups that it uses, the others all. How devices are created is up to the runtime.
         ["mount", _, _, _, _, target, ..] if target.starts_with("/sys/fs/cgroup") => None,

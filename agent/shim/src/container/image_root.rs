@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use agent_sys::mount_attributes::read_only;
-use agent_sys::root::{Root, is_directory};
+use agent_sys::root::Root;
 use clap::ValueEnum;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, openat};
@@ -20,6 +20,7 @@ use rustix::mount::MountAttrFlags;
 use serde::{Deserialize, Serialize};
 
 use super::docker::{DockerSpec, create_runtime_files};
+use super::kernel_files::protect_kernel_files;
 use super::mounts::{self, HARDENED, attach};
 use super::namespaces::mount_proc;
 use super::program::context;
@@ -59,24 +60,6 @@ const LINKS: [(&str, &str); 5] = [
     ("stderr", "/proc/self/fd/2"),
     ("ptmx", "pts/ptmx"),
 ];
-/// Host-wide kernel information that is hidden from containers.
-const MASKED: [&str; 12] = [
-    "/proc/acpi",
-    "/proc/asound",
-    "/proc/interrupts",
-    "/proc/kcore",
-    "/proc/keys",
-    "/proc/latency_stats",
-    "/proc/sched_debug",
-    "/proc/scsi",
-    "/proc/timer_list",
-    "/proc/timer_stats",
-    "/sys/devices/virtual/powercap",
-    "/sys/firmware",
-];
-/// Host-wide kernel files that containers may only read.
-const READ_ONLY: [&str; 5] =
-    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// How a container's root filesystem is provisioned from an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ValueEnum)]
@@ -389,35 +372,4 @@ fn make_device(directory: &OwnedFd, name: &str, (major, minor): (u64, u64)) -> i
     created?;
     // The umask may have cleared permission bits.
     Ok(fchmodat(directory, name, mode, FchmodatFlags::FollowSymlink)?)
-}
-
-/// Masks the host-wide kernel files below `top` or makes them read-only, if they exist. Call it before volumes are mounted
-/// there, which could put other files at these paths.
-pub(super) fn protect_kernel_files(root: &Root, top: &str) -> Result<(), String> {
-    let open = |path: &str| root.find(Path::new(path), OFlag::O_PATH);
-    let find = |path: &str| if path.starts_with(top) { open(path) } else { Err(Errno::ENOENT) };
-    let null = open("/dev/null").map_err(context("cannot find /dev/null"))?;
-    let throttles = (0..).map(|cpu| format!("/sys/devices/system/cpu/cpu{cpu}/thermal_throttle"));
-    let throttles: Vec<_> = throttles.take_while(|path| find(path).is_ok()).collect();
-    // A clone of the first empty directory is cheaper than another filesystem.
-    let mut empty: Option<OwnedFd> = None;
-    for path in MASKED.into_iter().chain(throttles.iter().map(String::as_str)) {
-        let Ok(mount_point) = find(path) else { continue };
-        let mut mask = || -> io::Result<()> {
-            let existing = if is_directory(&mount_point)? { empty.as_ref() } else { Some(&null) };
-            if let Some(source) = existing {
-                return attach(&mounts::clone_tree(source, false)?, &mount_point);
-            }
-            let created = mounts::new("tmpfs", &[], HARDENED | MountAttrFlags::MOUNT_ATTR_RDONLY)?;
-            attach(empty.insert(created), &mount_point)
-        };
-        mask().map_err(context(&format!("cannot hide {path}")))?;
-    }
-    for path in READ_ONLY {
-        let Ok(mount_point) = find(path) else { continue };
-        let make_read_only =
-            || attach(&read_only(mounts::clone_tree(&mount_point, true)?)?, &mount_point);
-        make_read_only().map_err(context(&format!("cannot make {path} read-only")))?;
-    }
-    Ok(())
 }

@@ -6,6 +6,7 @@ pub mod image_root;
 mod init;
 pub mod invocation;
 pub(crate) mod join;
+mod kernel_files;
 pub mod log;
 pub mod log_driver;
 pub mod mounts;

@@ -15,8 +15,8 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::sethostname;
 
 use super::filesystem::Division;
-use super::image_root::protect_kernel_files;
 use super::init;
+use super::kernel_files::protect_kernel_files;
 use super::namespaces::{self, find_proc_mounts, mount_proc};
 use super::program::context;
 use super::spec::{Inode, Spec};
