@@ -1,8 +1,10 @@
 //! Confines a call of the agent API to one task. The call is rebuilt from the fields that were checked.
 
+use platform_state::audit::EXEC;
 use protocol::v1::agent::Call;
 use protocol::v1::agent::call::{LaunchNestedContainerSession, Type, attach_container_input};
 use protocol::v1::{CommandInfo, ContainerId, ContainerInfo};
+use task_tools::{Builtin, Tool};
 
 /// What a confined call does.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,15 +71,26 @@ pub(super) fn check_input(call: &Call, container: Option<&ContainerId>) -> Resul
     check_attached(id.ok_or("Expecting the first record to name a container")?, container)
 }
 
-/// Returns the program and the arguments that a call runs, without its environment.
-pub(super) fn command_line(call: &Call) -> String {
+/// Returns the action and the detail with which a session is audited: its command line, or what a built-in tool does.
+pub(super) fn audited(call: &Call) -> (&'static str, String) {
     let session = call.launch_nested_container_session.as_ref();
-    let Some(command) = session.and_then(|it| it.command.as_ref()) else { return String::new() };
-    let arguments = command.arguments.iter().skip(1).filter(|_| !command.shell());
-    std::iter::once(command.value())
-        .chain(arguments.map(String::as_str))
-        .collect::<Vec<_>>()
-        .join(" ")
+    let Some(command) = session.and_then(|it| it.command.as_ref()) else {
+        return (EXEC, String::new());
+    };
+    let (mut program, mut arguments) = (command.value().to_owned(), command.arguments.clone());
+    if command.shell() {
+        return (EXEC, program);
+    }
+    match Builtin::take(&mut program, &mut arguments) {
+        Ok(Some(Builtin::Tool(Tool::Archive(source)))) => ("copy-from", source.path),
+        Ok(Some(Builtin::Tool(Tool::Extract(destination)))) => ("copy-to", destination.path),
+        Ok(Some(Builtin::Tool(Tool::Processes))) => ("top", String::new()),
+        Ok(Some(Builtin::Enter(_)) | None) | Err(_) => {
+            let words: Vec<_> =
+                std::iter::once(program).chain(arguments.into_iter().skip(1)).collect();
+            (EXEC, words.join(" "))
+        }
+    }
 }
 
 /// Makes the path of a confined call absolute.
@@ -145,6 +158,28 @@ mod tests {
         let (call, effect) = confine(call, Some(&own)).ok()?;
         assert_eq!(call.prune_images, None);
         Some(effect)
+    }
+
+    #[test]
+    fn built_in_steps_are_audited_by_their_purpose() {
+        let audit = |builtin: Builtin, rest: &[&str]| {
+            let mut arguments = Vec::from(builtin.words().expect("words"));
+            arguments.extend(rest.iter().map(|it| (*it).to_owned()));
+            let value = arguments.first().cloned();
+            let command =
+                CommandInfo { shell: Some(false), value, arguments, ..CommandInfo::default() };
+            let session =
+                LaunchNestedContainerSession { command: Some(command), ..Default::default() };
+            audited(&Call { launch_nested_container_session: Some(session), ..Call::default() })
+        };
+        let to = task_tools::archive::Destination {
+            path: "/data".into(),
+            name: None,
+            keeps_owners: true,
+        };
+        assert_eq!(audit(Builtin::Tool(Tool::Extract(to)), &[]), ("copy-to", "/data".into()));
+        assert_eq!(audit(Builtin::Tool(Tool::Processes), &[]), ("top", String::new()));
+        assert_eq!(audit(Builtin::Enter("/srv".into()), &["ls", "-l"]), (EXEC, "ls -l".into()));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::request::Parts;
 use http::{Method, Request, Response};
-use platform_state::audit::{Access, EXEC};
+use platform_state::audit::Access;
 use protocol::access::{Action, runs_as};
 use protocol::media::{ContentType, RECORDIO};
 use protocol::recordio::Decoder;
@@ -211,7 +211,10 @@ impl<'a> Target<'a> {
         let (link, relay) = (self.link(&effect)?, Relay::open(self.master, self.parts)?);
         match effect {
             Effect::Reads => calls::resolve(&mut call, &link.sandbox(&self.sandbox()?).await),
-            Effect::Runs(_) => self.audit(EXEC, calls::command_line(&call)).await?,
+            Effect::Runs(_) => {
+                let (action, detail) = calls::audited(&call);
+                self.audit(action, detail).await?;
+            }
             Effect::Attaches if call.wait_container.is_none() => {
                 self.audit("attach", String::new()).await?;
             }
