@@ -233,6 +233,22 @@ def check_unrecorded_access(night: Night) -> None:
     follower.run("nft", "delete table ip cut")
 
 
+def check_stale_follower(night: Night) -> None:
+    """A follower returns the leader's report, and says so when it has only its own journal."""
+    hosts, leader = night.hosts, night.hosts.leader()
+    follower = next(it for it in hosts.masters() if it is not leader)
+    night.cli("ann", "service", "exec", "zebra/db", "echo", "forwarded")
+    by_certificate = hosts.administrator() | {"MESOLITH_MASTER": follower.address}
+    for report in night.cli("ann", "why", "zebra/db", master=follower.address), hosts.cli("why", "zebra/db", env=by_certificate):
+        assert "echo forwarded" in report and "no contact with a leader" not in report, report
+    others = ", ".join(it.ip for it in hosts.masters() if it is not follower)
+    rule = f"ip daddr {{ {others} }} tcp dport 5050 reject with tcp reset"
+    follower.run("nft", f"table ip cut {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}")
+    report = night.cli("ann", "why", "zebra/db", master=follower.address)
+    assert "Incomplete: this master has no contact with a leader" in report and "echo forwarded" in report, report
+    follower.run("nft", "delete table ip cut")
+
+
 def check_removed_host(night: Night) -> None:
     night.cli("admin", "node", "remove", "host5", "--force")
     result = night.cli("ann", "logs", "zebra/lost", "--since=1h", check=False, master=night.hosts.leader().address)
@@ -263,4 +279,5 @@ def run(mesolith: str, rng: random.Random) -> None:
         check_causes(night)
         check_history(night, scaled)
         check_unrecorded_access(night)
+        check_stale_follower(night)
         check_removed_host(night)

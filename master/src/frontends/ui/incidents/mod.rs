@@ -10,10 +10,12 @@ mod waiting;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use http::Response;
 use http::request::Parts;
+use http_body_util::Full;
 use platform_state::Sealed;
 use platform_state::audit::COMMAND_CONTEXT;
 use platform_state::namespaces::{prefix_of, prefix_of_job};
@@ -23,17 +25,22 @@ use scheduler_api::permissions::is_administrator;
 use statemachine::Context;
 use tokio::time::{Instant, timeout_at};
 
-use super::reads;
+use super::{proxy, reads};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::caller;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
 /// When the two rounds that read evidence from agents end, from the request's arrival on. The CLI waits for 30 seconds.
 const INCIDENTS_DEADLINE: Duration = Duration::from_secs(16);
 const CAUSES_DEADLINE: Duration = Duration::from_secs(26);
+/// When a follower stops waiting for the leader's report.
+const LEADER_DEADLINE: Duration = Duration::from_secs(28);
 /// The number of incidents whose evidence is read at once.
 const CONCURRENT_INCIDENTS: usize = 4;
 const LATE: &str = "the agents did not return all evidence in time";
+const WITHOUT_LEADER: &str =
+    "this master has no contact with a leader, so recent events may be missing";
 
 pub(super) async fn handle(
     master: &Arc<Master>,
@@ -41,6 +48,18 @@ pub(super) async fn handle(
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
     let arrival = Instant::now();
+    // A follower's journal can lack the very events that the client asks about, as after a restart or in a partition.
+    let is_current = match master.leadership.now() {
+        LeaderStatus::Leading(_) => true,
+        _ if request.get("at").is_some_and(|at| !["", "now"].contains(&at)) => true,
+        LeaderStatus::Following(leader) => {
+            if let Some(response) = from_leader(master, &leader, parts, arrival).await {
+                return Ok(response);
+            }
+            false
+        }
+        LeaderStatus::Recovering | LeaderStatus::Electing | LeaderStatus::Stopped(_) => false,
+    };
     let (now, permissions) = (master.now(), caller::permissions(master, parts));
     let context =
         Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
@@ -72,7 +91,21 @@ pub(super) async fn handle(
         report.warnings.extend((!is_complete).then(|| LATE.to_owned()));
         report.warnings.dedup();
     }
+    report.warnings.extend((!is_current).then(|| WITHOUT_LEADER.to_owned()));
     Ok(body::json(serde_json::to_vec(&report).unwrap_or_default()))
+}
+
+/// Returns the leader's response, if it sends one in time.
+async fn from_leader(
+    master: &Master,
+    leader: &str,
+    parts: &Parts,
+    arrival: Instant,
+) -> Option<Response<Body>> {
+    let (request, empty) = (proxy::forwarded(parts).ok()?, body::boxed(Full::new(Bytes::new())));
+    let exchange = Box::pin(proxy::exchange(leader, None, proxy::trust(master), request, empty));
+    let response = timeout_at(arrival + LEADER_DEADLINE, exchange).await.ok()?.ok()?;
+    Some(proxy::relay(response, proxy::JSON, &[]))
 }
 
 /// Returns whether the client is an operator of a workload's namespace, or an authenticated administrator.
