@@ -78,7 +78,12 @@ fn describe(workload: &DrainedWorkload) -> String {
                 if is_backoff { "backing off after a failure" } else { text }
             });
             let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
-            format!("{name}: waits for the replacements of {count} instance(s){reason}")
+            let remedy = if *reason_code == Some(ReasonCode::Placement) {
+                "; add capacity, or end the wait with `agent drain --max-grace-period`"
+            } else {
+                ""
+            };
+            format!("{name}: waits for the replacements of {count} instance(s){reason}{remedy}")
         }
         Treatment::Finish => format!("job {name}: waits for {count} task(s) to finish"),
         Treatment::StopLast => {

@@ -15,6 +15,8 @@ use crate::exit;
 use crate::say::{chain, say};
 
 const CONCURRENT_INDEXES: usize = 4;
+/// How many of the indexes without results are listed.
+const NAMED_INDEXES: usize = 10;
 /// Where a container with an image has its sandbox by default.
 const SANDBOX: &str = "/mnt/mesos/sandbox/";
 
@@ -60,6 +62,16 @@ impl Fetch {
             self.index.is_some() || attempt.state.as_deref() == Some("TASK_FINISHED")
         });
         let expected = self.expected_indexes(&runs[0], last.len() as u32);
+        let missing = (expected as usize).saturating_sub(last.len());
+        if missing > 0 {
+            let indexes = (0..expected).filter(|index| !last.contains_key(index));
+            let named: Vec<_> = indexes.take(NAMED_INDEXES).map(|it| it.to_string()).collect();
+            let more = if missing > named.len() { ", ..." } else { "" };
+            say(&format!(
+                "{missing} index(es) have not succeeded: {}{more}; --index fetches the files of one",
+                named.join(", ")
+            ));
+        }
         let copies = last.into_values().map(|(attempt, position)| async move {
             (attempt.index, self.copy(leader, (&runs[position], &attempt), number).await)
         });
