@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use nix::sys::statvfs::statvfs;
+use nix::sys::statvfs::{Statvfs, statvfs};
 
 use crate::walk;
 
@@ -22,12 +22,10 @@ pub struct DiskUsage {
     pub is_complete: bool,
 }
 
-/// Returns the minimum that each file counts: its share of the disk if inodes are scarce, and 0 otherwise.
-fn min_file_bytes(directory: &Path) -> io::Result<u64> {
-    let disk = statvfs(directory)?;
-    let is_short = disk.files_available() < disk.files() / SCARCITY_DIVISOR;
-    let share = disk.blocks() * disk.fragment_size() / disk.files().max(1);
-    Ok(if is_short { share } else { 0 })
+/// Returns the share of a disk's size that each inode stands for, if its inodes are scarce.
+pub fn scarce_inode_bytes(disk: &Statvfs) -> Option<u64> {
+    let is_scarce = disk.files_available() < disk.files() / SCARCITY_DIVISOR;
+    is_scarce.then(|| disk.blocks().saturating_mul(disk.fragment_size()) / disk.files())
 }
 
 /// Measures a directory. Files that are removed meanwhile do not count.
@@ -36,7 +34,7 @@ fn min_file_bytes(directory: &Path) -> io::Result<u64> {
 pub fn measure(directory: &Path, counts_inodes: bool) -> io::Result<DiskUsage> {
     // Hard links count once.
     let (mut bytes, mut seen) = (0, BTreeSet::new());
-    let min = if counts_inodes { min_file_bytes(directory)? } else { 0 };
+    let min = if counts_inodes { scarce_inode_bytes(&statvfs(directory)?).unwrap_or(0) } else { 0 };
     let is_complete = walk::walk(directory, |_, _, stat| {
         if stat.st_nlink <= 1 || seen.insert((stat.st_dev, stat.st_ino)) {
             bytes += (u64::try_from(stat.st_blocks).unwrap_or(0) * BLOCK).max(min);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use agent_config::Flags;
 use agent_containers::containerizer::Containerizer;
 use agent_model::exit::LimitedResource;
+use agent_sys::du::scarce_inode_bytes;
 use nix::sys::statvfs::statvfs;
 use task_slots::{Assignment, Next};
 use task_usage::{Budget, Budgets, Usage, heaviest, is_job_task, prefix_of_task};
@@ -50,23 +51,19 @@ fn space(directory: &Path) -> Option<(u64, u64)> {
     let disk = statvfs(directory).ok().filter(|disk| disk.blocks() > 0)?;
     let [size, free] =
         [disk.blocks(), disk.blocks_available()].map(|it| it.saturating_mul(disk.fragment_size()));
-    let is_scarce = disk.files_available() < disk.files() / RESERVE_DIVISOR;
-    Some((
-        size,
-        if is_scarce { free.min(size / disk.files() * disk.files_available()) } else { free },
-    ))
+    let share = scarce_inode_bytes(&disk);
+    Some((size, share.map_or(free, |share| free.min(share * disk.files_available()))))
 }
 
 fn has_scarce_inodes(directory: &Path) -> bool {
-    statvfs(directory).is_ok_and(|disk| disk.files_available() < disk.files() / RESERVE_DIVISOR)
+    statvfs(directory).is_ok_and(|disk| scarce_inode_bytes(&disk).is_some())
 }
 
 /// Returns whether [`space`] is limited by the free inodes, so that its amounts differ from those of `df`.
 fn lacks_inodes(directory: &Path) -> bool {
     statvfs(directory).is_ok_and(|disk| {
         let free = disk.blocks_available().saturating_mul(disk.fragment_size());
-        disk.files_available() < disk.files() / RESERVE_DIVISOR
-            && space(directory).is_some_and(|(_, usable)| usable < free / 2)
+        scarce_inode_bytes(&disk).is_some_and(|share| share * disk.files_available() < free / 2)
     })
 }
 
