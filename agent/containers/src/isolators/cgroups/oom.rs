@@ -11,6 +11,8 @@ use agent_sys::kernel;
 /// Number and interval of checks for the kill that follows an OOM event.
 const KILL_CHECKS: usize = 1_000;
 const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// The largest allocation for which the kernel kills a process: eight pages, of at most 64 KiB each.
+const FATAL_ALLOCATION_BYTES_MAX: u64 = 512 << 10;
 
 /// Returns whether the cgroup's limit caused an OOM kill. A kill because the host was out of memory does not count.
 pub(super) fn has_killed(directory: &Path, is_unified: bool) -> bool {
@@ -24,11 +26,17 @@ pub(super) fn has_killed(directory: &Path, is_unified: bool) -> bool {
     is_any(own, "oom") && is_any(count("memory.events"), "oom_kill")
 }
 
-/// Returns whether a v1 limit was hit. If swap is limited, the combined limit is checked first, and only it records
-/// failures.
+/// Returns whether a v1 limit was hit. If swap is limited, the combined limit is checked first, and only it can
+/// record failures. Linux 6.18 does not count them, so the peak is compared with that limit too.
 fn has_reached_limit(directory: &Path) -> bool {
-    let failure_counters = ["memory.failcnt", "memory.memsw.failcnt"];
-    failure_counters.into_iter().any(|file| files::number(directory, file) > Some(0))
+    let number = |file| files::number(directory, file);
+    let has_failed = |counter| number(counter) > Some(0);
+    let has_peaked = || {
+        number("memory.memsw.max_usage_in_bytes")
+            .zip(number("memory.memsw.limit_in_bytes"))
+            .is_some_and(|(peak, limit)| limit.saturating_sub(peak) < FATAL_ALLOCATION_BYTES_MAX)
+    };
+    has_failed("memory.failcnt") || has_failed("memory.memsw.failcnt") || has_peaked()
 }
 
 /// Returns whether a process was OOM-killed in this v1 cgroup, or in a child that stayed within its own limit.
@@ -96,5 +104,33 @@ async fn watch_unified(directory: &Path) -> io::Result<()> {
         }
         let mut ready = events.ready(tokio::io::Interest::PRIORITY).await?;
         ready.clear_ready();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kill_counts_against_a_swap_limit_only_if_it_was_reached() {
+        const LIMIT: u64 = 64 << 20;
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let is_exceeded = |failures: u64, peak: u64, kills: u64| {
+            for (file, text) in [
+                ("memory.failcnt", "0\n".to_owned()),
+                ("memory.memsw.failcnt", format!("{failures}\n")),
+                ("memory.memsw.limit_in_bytes", format!("{LIMIT}\n")),
+                ("memory.memsw.max_usage_in_bytes", format!("{peak}\n")),
+                ("memory.oom_control", format!("under_oom 0\noom_kill {kills}\n")),
+            ] {
+                fs::write(directory.path().join(file), text).expect("written");
+            }
+            has_killed(directory.path(), false)
+        };
+        assert!(is_exceeded(3, LIMIT / 2, 1), "the limit was raised afterwards");
+        assert!(is_exceeded(0, LIMIT, 1));
+        assert!(is_exceeded(0, LIMIT - 4096, 1), "the allocation had two pages");
+        assert!(!is_exceeded(0, LIMIT / 2, 1), "the host ran out of memory");
+        assert!(!is_exceeded(0, LIMIT, 0), "the kernel reclaimed enough");
     }
 }
