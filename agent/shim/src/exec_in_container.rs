@@ -30,7 +30,8 @@ use nix::unistd::{Pid, dup2_stderr, dup2_stdin, setpgid};
 use serde::{Deserialize, Serialize};
 
 use crate::cgroups::tree::Tree;
-use crate::container::program::{context, join_new_keyring};
+use crate::container::failure::context;
+use crate::container::program::join_new_keyring;
 use crate::container::spec::{Inode, Spec, inode, nest_cgroup};
 use crate::container::starter::{NOT_RUN, Starter, print_failure, wait_readable};
 use crate::container::{namespaces, process_tree, streams};

@@ -11,9 +11,9 @@ use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, mknodat};
 use nix::unistd::{fchownat, symlinkat};
 use serde::{Deserialize, Serialize};
 
+use super::failure::context;
 use super::log_driver::LogDriver;
 use super::mounts::{self, HARDENED, attach};
-use super::program::context;
 
 /// The mount point of POSIX message queues.
 pub(super) const QUEUES: &str = "/dev/mqueue";

@@ -20,10 +20,10 @@ use rustix::mount::MountAttrFlags;
 use serde::{Deserialize, Serialize};
 
 use super::docker::{DockerSpec, create_runtime_files};
+use super::failure::context;
 use super::kernel_files::protect_kernel_files;
 use super::mounts::{self, HARDENED, attach};
 use super::namespaces::mount_proc;
-use super::program::context;
 use super::streams::ChildStreams;
 
 /// The default sandbox path in an image.

@@ -12,12 +12,11 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, chdir, setsid};
 use rustix::process::WaitOptions;
 
+use super::failure::context;
 use super::invocation::Invocation;
 use super::namespaces;
 use super::process_tree::{reap, shell_status, wait_any};
-use super::program::{
-    become_program, close_all_but, context, enter_cgroups, report_and_exit, spawn,
-};
+use super::program::{become_program, close_all_but, enter_cgroups, report_and_exit, spawn};
 use super::spec::Spec;
 use super::streams::ChildStreams;
 

@@ -22,11 +22,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, pipe2, read, setsid};
 
+use super::failure::context;
 use super::namespaces;
 use super::program::{
-    FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, context, drop_privileges_until,
-    enter_cgroups, enter_directory, put_into_cgroups, report_and_exit, reset_signals,
-    set_oom_score,
+    FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, drop_privileges_until, enter_cgroups,
+    enter_directory, put_into_cgroups, report_and_exit, reset_signals, set_oom_score,
 };
 use super::session;
 use super::spec::Spec;

@@ -13,8 +13,8 @@ use nix::mount::{MsFlags, mount};
 use nix::unistd::fchdir;
 use rustix::mount::MountAttrFlags;
 
+use super::failure::context;
 use super::mounts::{self, HARDENED, attach};
-use super::program::context;
 
 /// Host-wide kernel information that is hidden from containers.
 const MASKED: [&str; 12] = [

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use task_logs::sandbox::{DROP_MARKER, truncation_marker};
 use task_logs::write::Recorder;
 
+use super::failure::context;
 use super::log_driver::Forwarder;
-use super::program::context;
 
 /// The maximum size of a log file, and the number of rotated files to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Sets up a container process from its spec: namespaces, mounts, standard streams and privileges.
 
 pub mod docker;
+pub(crate) mod failure;
 pub mod filesystem;
 pub mod image_root;
 mod init;

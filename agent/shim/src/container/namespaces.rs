@@ -16,9 +16,9 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{chroot, fchdir, sethostname};
 use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
 
+use super::failure::context;
 use super::filesystem::{FileSystem, OpenedMounts, SHARED_MEMORY, share};
 use super::mounts::{self, HARDENED, attach};
-use super::program::context;
 use super::spec::Spec;
 use super::streams::ChildStreams;
 

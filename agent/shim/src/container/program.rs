@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::ffi::{CStr, CString, OsStr};
-use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::{OwnedFd, RawFd};
@@ -26,6 +25,7 @@ use nix::sys::wait::waitpid;
 use nix::time::ClockId;
 use nix::unistd::{Gid, Pid, Uid, execve, fchdir, pipe2, setgid, setgroups, setsid, setuid, write};
 
+use super::failure::context;
 use super::filesystem::FileSystem;
 use super::init::Enter;
 use super::invocation::{ExecFailure, Invocation, text};
@@ -277,10 +277,6 @@ fn own_filters(spec: &Spec) -> impl Iterator<Item = &Filter> {
 /// Returns whether seccomp filters are installed before privileges are dropped. Afterwards they imply `no_new_privs`.
 fn filters_early(spec: &Spec) -> bool {
     spec.docker.is_some() && !spec.no_new_privileges
-}
-
-pub(crate) fn context<E: Display>(what: &str) -> impl FnOnce(E) -> String {
-    move |error| format!("{what}: {error}")
 }
 
 pub(crate) fn apply(limit: Limit) -> Result<(), String> {

@@ -9,8 +9,8 @@ use agent_sys::kernel::{MountChange, change_mount};
 use agent_sys::root::{Root, is_directory};
 use nix::mount::{MntFlags, umount2};
 
+use super::failure::context;
 use super::mounts::{attach, clone_tree};
-use super::program::context;
 
 /// Virtual filesystems that must stay writable.
 const VIRTUAL_FILESYSTEMS: [&str; 2] = ["/dev", "/proc"];

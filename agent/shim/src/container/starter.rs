@@ -16,9 +16,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, waitid, waitpid};
 use nix::unistd::Pid;
 
+use super::failure::context;
 use super::invocation::Invocation;
 use super::program::{
-    FAILURE_LIMIT_BYTES, apply, close_all_but, context, execute, exit_now, put_into_cgroups, spawn,
+    FAILURE_LIMIT_BYTES, apply, close_all_but, execute, exit_now, put_into_cgroups, spawn,
 };
 use super::spec::Spec;
 use super::{init, join, namespaces};

@@ -15,10 +15,10 @@ use rustix::process::ioctl_tiocsctty;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
+use super::failure::context;
 use super::filesystem::FileSystem;
 use super::image_root::{make_terminals, own_null};
 use super::log;
-use super::program::context;
 use super::spec::{Spec, WindowSize};
 
 /// The program's ends of its streams.

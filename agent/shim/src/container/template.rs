@@ -14,11 +14,11 @@ use agent_sys::root::Root;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::sethostname;
 
+use super::failure::context;
 use super::filesystem::Division;
 use super::init;
 use super::kernel_files::protect_kernel_files;
 use super::namespaces::{self, find_proc_mounts, mount_proc};
-use super::program::context;
 use super::spec::{Inode, Spec};
 use super::streams::ChildStreams;
 

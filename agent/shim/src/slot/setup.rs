@@ -9,10 +9,11 @@ use agent_sys::file::proc_fd_path;
 use nix::sched::{CloneFlags, setns};
 
 use super::snapshot::{Snapshot, Stamp};
+use crate::container::failure::context;
 use crate::container::filesystem::FileSystem;
 use crate::container::image_root::own_null;
 use crate::container::namespaces;
-use crate::container::program::{self, Started, context};
+use crate::container::program::{self, Started};
 use crate::container::spec::Spec;
 use crate::container::streams::ChildStreams;
 use crate::container::template::Template;

@@ -11,8 +11,8 @@ use nix::mount::{MntFlags, umount2};
 
 use super::{FileSystem, Mount, Source};
 use crate::container::docker::{QUEUES, mount_queues};
+use crate::container::failure::context;
 use crate::container::image_root::Backend;
-use crate::container::program::context;
 use crate::container::spec::{Inode, Spec, inode};
 
 /// Which mounts each index has to itself.

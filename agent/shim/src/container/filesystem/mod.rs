@@ -23,9 +23,9 @@ use nix::sys::stat::fstat;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::division::Division;
+use super::failure::context;
 use super::image_root::{Backend, ImageRoot, make_terminals, mount_terminals};
 use super::mounts::{self, attach};
-use super::program::context;
 use super::seal::{seal, take};
 use super::spec::Spec;
 use super::streams::ChildStreams;

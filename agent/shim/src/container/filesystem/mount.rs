@@ -14,8 +14,8 @@ use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;
 
 use super::{Mount, Source};
+use crate::container::failure::context;
 use crate::container::mounts::{self, attach};
-use crate::container::program::context;
 
 impl Mount {
     /// Returns whether the source is cloned before directories are hidden. The agent's own choices are; user-chosen
