@@ -62,7 +62,8 @@ pub(crate) async fn explain_trust(leader: &Leader, error: anyhow::Error) -> anyh
             Err(other) => other,
         };
         return anyhow!(
-            "{}; check the address and the port, which is 5050 by default; if the masters use TLS, pass --ssl-ca-file, or put https:// before their addresses",
+            "{}; check the address and the port, which is 5050 by default; \
+             if the masters use TLS, pass --ssl-ca-file, or put https:// before their addresses",
             chain(&error)
         );
     };
