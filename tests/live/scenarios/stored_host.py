@@ -82,6 +82,10 @@ def check(mesolith: str, fixture: Path) -> None:
         application.check_instances()
         application.check_reachable(host)
         wait("the image's copy", lambda: json.loads(hosts.cli("image", "list", "--json"))[0]["hosts"])
+        # A node reports the release that it runs now.
+        for node in expected["summary"]["/nodes"]["nodes"]:
+            if "release" in node:
+                node["release"] = host.run(mesolith, "--version").stdout.split()[1]
         lost = list(differences(summary(hosts), expected["summary"]))
         assert not lost and host.certificate[1].read_text() == key, lost
         if recorded:
