@@ -71,6 +71,7 @@ def check_drain(user: User) -> None:
     assert "/shop/web" in user.run("agent", "drain", agent, "--dry-run").stdout
     user.run("agent", "drain", agent)
     wait("the cause", lambda: "none of 2 agents is suitable" in user.run("agent", "show", agent).stdout)
+    assert "--max-grace-period" in user.run("agent", "show", agent).stdout
     assert len(user.serving("shop/shipper")) == 2
     user.run("agent", "reactivate", other)
     user.run("agent", "drain", agent, "--wait")
