@@ -4,6 +4,7 @@ mod backups;
 mod clocks;
 mod determinism;
 mod faults;
+mod lost_history;
 mod members;
 mod mutations;
 mod project;

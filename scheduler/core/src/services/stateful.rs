@@ -9,12 +9,12 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::failover::is_fenced;
+use crate::volumes::failover::{is_fenced, lacks_lease};
 use crate::volumes::group::{former_writer, lost_writer};
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
-    Lack, Resize, UNCONFIRMED, former_tasks, host_ports, is_lost, is_taken, locate, strays,
+    Lack, Resize, UNCONFIRMED, absent, former_tasks, host_ports, is_lost, is_taken, locate, strays,
     unreported,
 };
 
@@ -32,6 +32,8 @@ pub enum DataHold {
     Restore(Option<AgentId>),
     /// It needs an empty volume, and no operator has confirmed that all agents have reconnected since a restore.
     UnconfirmedRestore,
+    /// It can fail over, and a host that the restored masters do not know may have taken its lease.
+    UnconfirmedLease,
     /// The service cannot take up the volumes that are retained for it.
     Retained(Mismatch),
     /// Another service uses the exclusive volume.
@@ -84,6 +86,7 @@ impl DataHold {
                 name(agent)
             ),
             Self::UnconfirmedRestore => format!("cannot create a volume yet: {UNCONFIRMED}"),
+            Self::UnconfirmedLease => format!("it may have failed over: {UNCONFIRMED}"),
             Self::Retained(mismatch) => format!(
                 "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
             ),
@@ -266,7 +269,10 @@ pub(super) fn launches(
         launches.fresh -= 1;
         match pin(view, service, version, instance) {
             _ if is_held(state, service, instance) => launches.hold = Some(DataHold::Transfer),
-            Ok(pinned) => launches.pinned.push(pinned),
+            Ok(pinned) => match outdated_hold(state, view, (service, instance), &pinned) {
+                None => launches.pinned.push(pinned),
+                hold => launches.hold = launches.hold.or(hold),
+            },
             Err(hold) => launches.hold = launches.hold.or(Some(hold)),
         }
     }
@@ -293,6 +299,26 @@ fn pin(
     let own = holding.rest();
     let ports = host_ports(&version.spec.needs, &instance.ports, &own, &own);
     Ok(Pinned { instance: id, agent: holding.agent.id, labels: holding.labels.clone(), ports })
+}
+
+/// Returns why an instance's copy may be outdated. After the masters' backup, its volumes may have been restored on a
+/// host that has not reconnected. A launch would also reuse the id of the task there, and so end it.
+fn outdated_hold(
+    state: &State,
+    view: View<'_>,
+    (service, instance): (&Service, &Instance),
+    pinned: &Pinned,
+) -> Option<DataHold> {
+    let restored_at = state.restored_at.filter(|at| instance.launched_at < *at)?;
+    let may_have_failed_over = lacks_lease(state, view, service, pinned.agent);
+    let has_backup = || {
+        let mut saved = state.platform.backups.catalog.values().flat_map(|it| it.volumes());
+        saved.any(|it| it.labels() == &pinned.labels[..])
+    };
+    match absent(view, restored_at) {
+        Some(agent) if may_have_failed_over || has_backup() => Some(DataHold::Restore(Some(agent))),
+        _ => may_have_failed_over.then_some(DataHold::UnconfirmedLease),
+    }
 }
 
 /// Returns why an instance could not start with `version` if it were stopped now.

@@ -136,6 +136,7 @@ fn the_copy_of_a_failed_move_does_not_replace_a_late_owner() {
         reconnect(&mut harness, &restore, [source.0]);
         harness.run(15, |_| ());
         assert_eq!(unit(&harness).agent(), Some(source), "{has_moved}");
+        assert_eq!(retirements(&harness), [(target, true)].into(), "{has_moved}");
     }
 }
 
@@ -156,6 +157,24 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
         harness.run(15, |_| ());
         assert_eq!(serving_on(&mut harness), [target], "{order:?}");
         assert_eq!(retirements(&harness), [(source, true)].into());
+    }
+}
+
+#[test]
+fn no_task_restarts_on_an_outdated_copy_while_the_newer_one_is_absent() {
+    for spec in both_kinds() {
+        let mut harness = running(spec);
+        let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
+        save(&mut harness, "saved", all[0].protected(source));
+        let backup = harness.backup();
+        let target = restore_elsewhere(&mut harness, source);
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, (0..3).filter(|it| *it != target.0));
+        harness.run(30, |_| ());
+        assert_eq!(serving_on(&mut harness), []);
+        reconnect(&mut harness, &restore, [target.0]);
+        harness.run(15, |_| ());
+        assert_eq!(serving_on(&mut harness), [target]);
     }
 }
 

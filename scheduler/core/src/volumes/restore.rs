@@ -17,6 +17,10 @@ pub(crate) fn unreported(view: View<'_>, restored_at: Time) -> Option<Unreported
     if (restored_at..restored_at.after_ms(RESTORE_GRACE_MS)).contains(&view.now) {
         return Some(Unreported(None));
     }
-    let silent = view.cluster.agents.values().find(|it| it.is_absent_since(restored_at));
-    silent.map(|it| Unreported(Some(it.id)))
+    absent(view, restored_at).map(|it| Unreported(Some(it)))
+}
+
+/// Returns an agent that the backup has, and that has not reconnected.
+pub(crate) fn absent(view: View<'_>, restored_at: Time) -> Option<AgentId> {
+    view.cluster.agents.values().find(|it| it.is_absent_since(restored_at)).map(|it| it.id)
 }

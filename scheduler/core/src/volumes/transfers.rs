@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
+use statemachine::agent::Agent;
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
 use super::group::writers;
-use super::holding::locate;
+use super::holding::{locate, lost_history_end};
 use super::matching::{Pairs, is_present, newest};
 use super::targets::{choose_target, silent_agents};
 use super::units::{Part, Purpose, Unit, owners};
@@ -197,14 +198,20 @@ pub(crate) fn former_copies(
     state: &State,
     cluster: &statemachine::State,
 ) -> BTreeMap<(AgentId, Bytes), Vec<Resource>> {
-    let moved = owners(state)
-        .filter(|(_, it, _)| it.home.is_some())
-        .filter_map(|(_, it, _)| locate(cluster, it));
-    let holders: BTreeMap<&Bytes, AgentId> = moved
-        .filter(|it| !state.platform.backups.holds(it.labels))
-        .filter(|it| state.restored_at.is_none_or(|at| !it.agent.is_absent_since(at)))
-        .map(|it| (it.labels, it.agent.id))
+    let located = owners(state)
+        .filter(|(_, it, _)| it.home.is_some() || state.restored_at.is_some())
+        .filter_map(|(_, it, _)| Some((locate(cluster, it)?, it.home.is_some())));
+    let holders: BTreeMap<&Bytes, (&Agent, bool)> = located
+        .filter(|(it, _)| !state.platform.backups.holds(it.labels))
+        .filter(|(it, _)| state.restored_at.is_none_or(|at| !it.agent.is_absent_since(at)))
+        .map(|(it, has_home)| (it.labels, (it.agent, has_home)))
         .collect();
+    // Without a home, only a transfer in a lost history explains a second copy. Otherwise, its host just has a new id.
+    let is_outdated = |agent: &Agent, &(holder, has_home): &(&Agent, bool)| {
+        let is_left_over =
+            || holder.connection.is_connected() && lost_history_end(cluster, agent).is_some();
+        holder.id != agent.id && (has_home || is_left_over())
+    };
     let mut copies: BTreeMap<_, Vec<Resource>> = BTreeMap::new();
     for agent in cluster
         .agents
@@ -215,7 +222,7 @@ pub(crate) fn former_copies(
         for volume in agent.total.iter().filter(|it| it.volume_id().is_some()) {
             let labels = volume.dynamic_reservation().map(|it| &it.labels);
             if let Some(labels) =
-                labels.filter(|it| holders.get(it).is_some_and(|holder| *holder != agent.id))
+                labels.filter(|it| holders.get(it).is_some_and(|holder| is_outdated(agent, holder)))
             {
                 copies.entry((agent.id, labels.clone())).or_default().push(volume.clone());
             }

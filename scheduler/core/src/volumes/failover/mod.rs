@@ -8,7 +8,7 @@ mod successor;
 
 pub use backup::next_backup;
 pub use fencing::{has_diverged, is_reconciled};
-pub(crate) use fencing::{is_abandoned, is_fenced};
+pub(crate) use fencing::{is_abandoned, is_fenced, lacks_lease};
 pub use plan::{Readiness, describe, plan, readiness};
 pub use protected::{Protected, is_requested, protected};
 pub use successor::choose_successor;
