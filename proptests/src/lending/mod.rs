@@ -5,6 +5,7 @@
 
 mod site;
 
+use scheduler_core::Event;
 use statemachine::TaskState;
 
 use self::site::{ARRAYS, CPUS, GUARANTEE, Site};
@@ -48,9 +49,7 @@ pub fn run(seed: u64, bug: Option<&'static str>) -> Result<(), String> {
         if rng.chance(300) {
             site.harness.restart_scheduler();
         }
-        site.run(SETTLE_SECONDS);
-        check(&site)?;
-        check_quiet(&mut site)?;
+        settle(&mut site)?;
         if rng.chance(250) { check_shares(&mut site) } else { Ok(()) }
     });
     scheduler_core::PLANTED.set(None);
@@ -68,6 +67,23 @@ fn change(site: &mut Site, rng: &mut Rng) -> String {
     }
     let Site { instances, is_busy, wants_offers, is_stalled, .. } = site;
     format!("{instances} instances, busy {is_busy}, framework {wants_offers}, stalled {is_stalled}")
+}
+
+/// Checks the cluster after a change. A move that restores the service's spread is a further change, once per instance.
+fn settle(site: &mut Site) -> Result<(), String> {
+    let mut moves = 0;
+    loop {
+        let since = site.harness.host.events.len();
+        site.run(SETTLE_SECONDS);
+        let outcome = check(site).and_then(|()| check_quiet(site));
+        let has_moved = site.harness.host.events[since..]
+            .iter()
+            .any(|event| matches!(event, Event::MoveStarted { .. } | Event::MoveEnded { .. }));
+        if outcome.is_ok() || !has_moved || moves == site.instances {
+            return outcome;
+        }
+        moves += 1;
+    }
 }
 
 fn require(holds: bool, invariant: &str, facts: impl std::fmt::Debug) -> Result<(), String> {
