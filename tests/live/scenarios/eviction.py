@@ -225,7 +225,9 @@ def check_results(site: Site) -> None:
     job("stop", "zebra.sweep")
     # The logs of earlier services may still take half of the quota.
     assert 20 < done < 100 and "the results of finished tasks" in attempts and "Evicted" not in attempts, attempts[-1000:]
-    assert f"copied {done} files from {done} of 100" in job("fetch", "zebra.sweep", "result", status=1).stderr
+    fetched = job("fetch", "zebra.sweep", "result", status=1).stderr
+    assert f"copied {done} files from {done} of 100" in fetched, fetched
+    assert f"{100 - done} index(es) have not succeeded: {done}, " in fetched, fetched
     ballast = site.host.work_dir / "ballast"
     ballast.touch()
 
