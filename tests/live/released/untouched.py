@@ -48,7 +48,10 @@ class Untouched:
     def check_guards(self) -> None:
         """While the agents are not upgraded, nothing claims to have copied the volumes."""
         self.application.client = self.hosts.mesolith
-        assert "would lack" in self.compose("up", "-d", "--snapshot", status=1).stderr
+        # Without backups, the leader would refuse the snapshot for that reason.
+        self.hosts.cli("backup", "enable", self.hosts.directory / "repository")
+        refusal = self.compose("up", "-d", "--snapshot", status=1).stderr
+        assert "would lack" in refusal, refusal
         assert "would delete any anonymous volumes" in self.hosts.cli("node", "drain", self.hosts.all[-1].name, check=False).stderr
         assert "backups lack" in self.hosts.cli("backup", "status", check=False).stderr
 
