@@ -11,16 +11,16 @@ mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use self::ledger::{LOSS, RETAINED, WRITER};
+use self::ledger::{LOSS, REPORTED, RETAINED, SPARED};
 use self::site::Site;
 use crate::invariants::require;
 pub use crate::volumes::Outcome;
 
 /// The planted bugs, each with the invariant that must detect it.
 pub const BUGS: [(&str, &str); 5] = [
-    ("SuccessorNotAwaited", WRITER),
-    ("FormerLeaderIgnored", WRITER),
-    ("LostLeaseTrusted", WRITER),
+    ("SuccessorNotAwaited", REPORTED),
+    ("FormerLeaderIgnored", REPORTED),
+    ("LostLeaseTrusted", SPARED),
     ("MaxLossIgnored", LOSS),
     ("DivergedCopyExpires", RETAINED),
 ];
