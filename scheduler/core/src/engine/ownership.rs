@@ -12,7 +12,7 @@ use crate::event::Event;
 use crate::model::{Instance, Service, StopCause, VolumeRecord, Workload};
 use crate::volumes::driver::intact_source;
 use crate::volumes::lost_transfers::newer_copies;
-use crate::volumes::transfers::instances;
+use crate::volumes::transfers::{has_backup, instances};
 
 impl Step<'_> {
     /// Takes the volumes from a target that may lack their data. They return to the source of a move, or else await a restore.
@@ -38,14 +38,8 @@ impl Step<'_> {
         {
             return false;
         }
-        let has_copy = |labels: &[u8]| {
-            backups.holds(labels)
-                || backups
-                    .catalog
-                    .values()
-                    .flat_map(|it| it.volumes())
-                    .any(|it| it.labels() == labels)
-        };
+        let has_copy =
+            |labels: &[u8]| backups.holds(labels) || has_backup(&self.scheduler.state, labels);
         let lost = service.instances.values().filter(|it| {
             gone.contains_key(&it.agent)
                 && !it.awaits_restore()

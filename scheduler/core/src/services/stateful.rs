@@ -11,6 +11,7 @@ use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version}
 use crate::placement::Pinned;
 use crate::volumes::failover::{is_fenced, lacks_lease};
 use crate::volumes::group::{former_writer, lost_writer};
+use crate::volumes::transfers::has_backup;
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
@@ -311,12 +312,10 @@ fn outdated_hold(
 ) -> Option<DataHold> {
     let restored_at = state.restored_at.filter(|at| instance.launched_at < *at)?;
     let may_have_failed_over = lacks_lease(state, view, service, pinned.agent);
-    let has_backup = || {
-        let mut saved = state.platform.backups.catalog.values().flat_map(|it| it.volumes());
-        saved.any(|it| it.labels() == &pinned.labels[..])
-    };
     match absent(view, restored_at) {
-        Some(agent) if may_have_failed_over || has_backup() => Some(DataHold::Restore(Some(agent))),
+        Some(agent) if may_have_failed_over || has_backup(state, &pinned.labels) => {
+            Some(DataHold::Restore(Some(agent)))
+        }
         _ => may_have_failed_over.then_some(DataHold::UnconfirmedLease),
     }
 }

@@ -193,6 +193,12 @@ pub(crate) fn blocker(
         .or_else(|| running_job(state, cluster, transfer))
 }
 
+/// Returns whether any backup has a volume of a reservation.
+pub(crate) fn has_backup(state: &State, labels: &[u8]) -> bool {
+    let mut saved = state.platform.backups.catalog.values().flat_map(|it| it.volumes());
+    saved.any(|it| it.labels() == labels)
+}
+
 /// Lists the outdated copies on connected agents, by agent and reservation. Each has a newer one on another agent.
 pub(crate) fn former_copies(
     state: &State,
