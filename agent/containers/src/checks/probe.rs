@@ -195,9 +195,13 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let tcp = Probe::Tcp { address: Address::Loopback, port: address.port() };
         assert_eq!(run(&tcp, &context()).await, CheckResult::Connected(true));
-        drop(listener);
+        // A closed listener lives on in any process that another test has just forked, and its port may be taken again.
+        let refusing = tokio::net::TcpSocket::new_v4().expect("a socket");
+        refusing.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let port = refusing.local_addr().expect("an address").port();
+        let tcp = Probe::Tcp { address: Address::Loopback, port };
         assert_eq!(run(&tcp, &context()).await, CheckResult::Connected(false));
-        let http = Probe::Http(get(address.port(), "/"));
+        let http = Probe::Http(get(port, "/"));
         assert_eq!(run(&http, &context()).await, CheckResult::Nothing);
     }
 

@@ -321,9 +321,9 @@ mod tests {
 
     #[tokio::test]
     async fn unreachable_masters_fail_immediately() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("a bound socket").port();
-        drop(listener);
+        let refusing = tokio::net::TcpSocket::new_v4().expect("a socket");
+        refusing.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let port = refusing.local_addr().expect("a bound socket").port();
         let leader = Leader::among(&[Address::new("127.0.0.1", port)]);
         let error = leader.post("/api/v1", &[], b"{}").await.expect_err("the port is closed");
         assert!(matches!(error, LeaderError::Unreachable(_)), "{error}");
