@@ -9,7 +9,8 @@ use statemachine::Time;
 use super::workload::MAX_LOSS_MS;
 use crate::invariants::{Violation, require};
 
-const WRITER: &str = "only the latest copy has a writer";
+pub(super) const WRITER: &str = "only the latest copy has a writer";
+pub(super) const SAVED: &str = "only the latest copy is backed up";
 pub(super) const LOSS: &str = "a failover loses at most the maximum";
 pub(super) const REPORTED: &str = "the reported period has all lost writes";
 pub(super) const RETAINED: &str = "a copy with lost writes does not expire";
@@ -29,7 +30,7 @@ pub(super) struct Ledger {
     /// The hosts whose copies have writes that a restore has lost.
     pub(super) diverged: Vec<usize>,
     /// Each with the time at which it was taken.
-    pub(super) snapshots: BTreeMap<Arc<str>, (Content, Time)>,
+    snapshots: BTreeMap<Arc<str>, (Content, Time)>,
     pub(super) restores: usize,
     pub(super) starts: usize,
     pub(super) trace: Vec<String>,
@@ -48,6 +49,21 @@ impl Ledger {
         })?;
         (*copy, self.latest) = (Some(now), Some(now));
         Ok(())
+    }
+
+    /// Returns the id of a new snapshot of a host's copy.
+    pub(super) fn save(
+        &mut self,
+        host: usize,
+        copy: Content,
+        now: Time,
+    ) -> Result<Arc<str>, Violation> {
+        require(copy == self.latest, SAVED, || {
+            format!("host {host} saves {copy:?}, but the database has {:?}", self.latest)
+        })?;
+        let snapshot: Arc<str> = self.snapshots.len().to_string().into();
+        self.snapshots.insert(snapshot.clone(), (copy, now));
+        Ok(snapshot)
     }
 
     /// Returns the content of a snapshot, which replaces the database from now on.

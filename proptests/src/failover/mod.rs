@@ -11,18 +11,20 @@ mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use self::ledger::{LOSS, REPORTED, RETAINED, SPARED};
+use self::ledger::{LOSS, REPORTED, RETAINED, SAVED, SPARED, WRITER};
 use self::site::Site;
 use crate::invariants::require;
 pub use crate::volumes::Outcome;
 
 /// The planted bugs, each with the invariant that must detect it.
-pub const BUGS: [(&str, &str); 5] = [
+pub const BUGS: [(&str, &str); 7] = [
     ("SuccessorNotAwaited", REPORTED),
     ("FormerLeaderIgnored", REPORTED),
     ("LostLeaseTrusted", SPARED),
     ("MaxLossIgnored", LOSS),
     ("DivergedCopyExpires", RETAINED),
+    ("OutdatedCopyStarted", WRITER),
+    ("OutdatedCopySaved", SAVED),
 ];
 
 /// Runs a seed, optionally with a planted bug. The seed also selects the scenario.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use controllers::failover::{Failover, Reports};
 use controllers::{Driver, Input};
-use platform_state::backups::{Backup, Command, Content, Details, Source, Transfer};
+use platform_state::backups::{Backup, Command, Content, Details, Source, Transfer, Volume};
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::driver::{self, Agents, Progress, Work};
 use scheduler_core::volumes::failover::next_backup;
+use scheduler_core::volumes::outdated::backup_hold;
 use scheduler_core::volumes::units::units;
 use scheduler_core::{Host as _, State, services};
 use statemachine::AgentId;
@@ -182,7 +183,7 @@ impl Site {
             }
         }
         self.deliver_packets();
-        self.back_up();
+        self.back_up()?;
         self.transfer()?;
         self.control();
         Ok(())
@@ -262,21 +263,26 @@ impl Site {
         result.is_ok()
     }
 
-    fn back_up(&mut self) -> Option<()> {
-        let (state, now) = (self.harness.state(), self.harness.host.world.now);
+    /// Returns the host whose backup is due, and its volumes.
+    fn due(&self) -> Option<(usize, Vec<Volume>)> {
+        let (state, view) = (self.harness.state(), self.harness.host.view());
         let is_idle = state.platform.backups.active().next().is_none();
         (self.leader.is_some() && !self.are_backups_failing && is_idle).then_some(())?;
-        let unit = units(state, self.harness.cluster()).pop()?;
-        next_backup(state, &unit).filter(|due| *due <= now)?;
-        let is_owner = |host: &&Host| host.agent == unit.agent() && is_reachable(host);
-        let host = self.hosts.iter().find(is_owner)?;
-        let snapshot: Arc<str> = self.ledger.snapshots.len().to_string().into();
-        self.ledger.snapshots.insert(snapshot.clone(), (host.copy, now));
-        let content = Content::Volumes(unit.protected(host.agent?));
+        let unit = units(state, view.cluster).pop()?;
+        next_backup(state, &unit).filter(|due| *due <= view.now)?;
+        let agent = unit.agent().filter(|it| backup_hold(state, view, &unit, *it).is_none())?;
+        let is_owner = |host: &Host| host.agent == Some(agent) && is_reachable(host);
+        Some((self.hosts.iter().position(is_owner)?, unit.protected(agent)))
+    }
+
+    fn back_up(&mut self) -> Result<(), Violation> {
+        let Some((host, volumes)) = self.due() else { return Ok(()) };
+        let (at, content) = (self.harness.host.world.now, Content::Volumes(volumes));
+        let snapshot = self.ledger.save(host, self.hosts[host].copy, at)?;
         let backup =
-            Arc::new(Backup { at: now, snapshot, bytes: 1, content, details: Details::default() });
+            Arc::new(Backup { at, snapshot, bytes: 1, content, details: Details::default() });
         self.request(&services::Command::Platform(Command::RecordBackup { backup }.into()));
-        Some(())
+        Ok(())
     }
 
     fn transfer(&mut self) -> Result<(), Violation> {

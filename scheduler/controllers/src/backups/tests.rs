@@ -6,14 +6,15 @@ use platform_state::backups::{
     Transfer,
 };
 use platform_state::{Sealed, nodes};
-use scheduler_core::testing::Harness;
+use scheduler_core::testing::{Harness, spec};
 use scheduler_core::volumes::units::units;
-use scheduler_core::{Host, services};
+use scheduler_core::{Host, model, services};
 use statemachine::agent::{Cause, Disconnect};
 use statemachine::cluster::FeatureLevel;
 use statemachine::operation::{Operate, Request};
+use statemachine::resources::Scalar;
 use statemachine::testing::{reserved, resources, volume};
-use statemachine::{AgentId, Time};
+use statemachine::{AgentId, TaskState, Time};
 
 use super::context::HOUR_MS;
 use super::{
@@ -49,12 +50,17 @@ struct Site {
 
 impl Site {
     fn at_level(level: FeatureLevel) -> Self {
-        let mut rig = Rig::new(Harness::at_level(level, &["cpus:1;mem:64;disk:64"]));
+        let mut harness = Harness::at_level(level, &["cpus:1;mem:64;disk:64"]);
         let disk = reserved(&resources("disk:8"), "other");
         for request in [Request::Reserve(Ok(disk)), Request::Create(Ok(volume("data", "other", 8)))]
         {
-            rig.harness.call(Operate { agent: Some(AGENT), request });
+            harness.call(Operate { agent: Some(AGENT), request });
         }
+        Self::of(harness)
+    }
+
+    fn of(harness: Harness) -> Self {
+        let mut rig = Rig::new(harness);
         rig.pass_ms(MINUTE_MS);
         rig.request(Command::ConfigureBackups { policy: policy("/a"), is_copy: false });
         Self { rig, statuses: BTreeMap::new(), is_recovering: false, snapshots: 0, owner: Time(0) }
@@ -307,6 +313,51 @@ fn a_restored_cluster_takes_no_backup_before_its_recovery() {
     assert_eq!(site.state().policy, Some(policy("/b")));
     site.rig.complete(|order| *order == Order::FinishRecovery, Ok(Done::Nothing));
     assert!(site.agent_order().is_some());
+}
+
+#[test]
+fn restored_masters_save_no_idle_copy_while_an_absent_agent_may_have_a_newer_one() {
+    for is_idle in [true, false] {
+        let mut harness = Harness::new(&["cpus:4;mem:1024;disk:64", "cpus:4;mem:1024"]);
+        let mut database = spec(1);
+        Arc::make_mut(&mut database.needs).volumes = vec![model::Volume {
+            name: "data".into(),
+            size: Scalar(10_000),
+            max_size: None,
+            disk: model::DiskType::Root,
+            mount: "data".into(),
+            roots: Vec::new(),
+        }];
+        harness.deploy("a/db", database, model::Scale::Count(1));
+        harness.run(3, |_| ());
+        let mut site = Site::of(harness);
+        site.work(|_| false);
+        let (saved, task) = (site.rig.harness.backup(), site.rig.harness.instances("a/db"));
+        let restore = site.rig.harness.restore(&saved, true);
+        let reconnect = |site: &mut Site, agent| {
+            let hello = restore.hello(&mut site.rig.harness.host.world, agent);
+            site.rig.harness.call(hello);
+        };
+        reconnect(&mut site, AGENT);
+        if is_idle {
+            site.rig.harness.report(&task[0].tasks[0].id, TaskState::Failed, None);
+        }
+        let count_newer = |site: &mut Site| {
+            site.rig.pass_ms(MINUTE_MS);
+            let since = site.rig.harness.host.world.now;
+            site.work(|_| false);
+            site.state()
+                .catalog
+                .values()
+                .filter(|it| it.at >= since && !it.volumes().is_empty())
+                .count()
+        };
+        assert_eq!(count_newer(&mut site), usize::from(!is_idle));
+        let is_explained = site.state().failures.values().any(|it| it.cause.contains("outdated"));
+        assert_eq!(is_explained, is_idle);
+        reconnect(&mut site, AgentId(1));
+        assert_eq!(count_newer(&mut site), 1);
+    }
 }
 
 #[test]

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use platform_state::backups::{Transfer, Volume};
 use platform_state::namespaces::prefix_of;
 use scheduler_core::model::Path;
+use scheduler_core::services::DataHold;
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::failover::next_backup;
-use scheduler_core::volumes::units::Unit;
+use scheduler_core::volumes::outdated::backup_hold;
+use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 
 use super::context::{Context, HOUR_MS, failure};
@@ -76,7 +78,11 @@ impl Attempts {
             let is_cancelled = attempt.volumes.iter().any(|volume| {
                 state.failures.get(&*volume.key()).is_some_and(|it| it.at >= attempt.at)
             });
-            access.as_ref() == Ok(&attempt.access) && is_enabled && !is_held && !is_cancelled
+            access.as_ref() == Ok(&attempt.access)
+                && is_enabled
+                && !is_held
+                && !is_cancelled
+                && !is_superseded(context, *agent, &attempt.volumes)
         });
         self.has_waiting = false;
         let absent = absent_agents(context);
@@ -84,13 +90,17 @@ impl Attempts {
             let is_transferred = state.running().any(|transfer| affects(transfer, agent, &volumes));
             let team = volumes.first().map_or("", |volume| prefix_of(&volume.owner));
             let key = (agent, team.to_owned());
-            match (&access, context.connected(agent)) {
-                _ if is_transferred => show(context, &volumes, "waiting for its move or restore"),
-                (Err(cause), _) if may_start => fail(context, &volumes, now, cause),
-                (_, None) if absent.contains(&agent) => {
+            let hold = backup_hold(context.round.state, context.round.view, unit, agent);
+            match (&access, context.connected(agent), hold) {
+                _ if is_transferred || hold == Some(DataHold::Transfer) => {
+                    show(context, &volumes, "waiting for its move or restore");
+                }
+                (Err(cause), ..) if may_start => fail(context, &volumes, now, cause),
+                (_, None, _) if absent.contains(&agent) => {
                     fail(context, &volumes, now, "its agent is not connected");
                 }
-                (Ok(access), Some(_)) if may_start && self.admits(context, &key) => {
+                (_, Some(_), Some(hold)) => self.postpone(context, &volumes, hold),
+                (Ok(access), Some(_), None) if may_start && self.admits(context, &key) => {
                     let resources = volumes.iter().map(|volume| volume.resource.clone()).collect();
                     let description = Description::new(context, &volumes);
                     let order = AgentOrder::Backup {
@@ -113,6 +123,17 @@ impl Attempts {
         // The cluster's backup must include those that this round records.
         self.has_waiting |= !self.running.is_empty();
         self.running.retain(|(agent, _), attempt| attempt.continues(context, *agent, journal_at));
+    }
+
+    /// Reports that a copy may be outdated. That is a failure once the agents have had the time to reconnect.
+    fn postpone(&mut self, context: &mut Context<'_, '_>, volumes: &[Volume], hold: DataHold) {
+        let cause = format!("its copy may be outdated: {}", hold.describe(context.round.view));
+        if context.round.has_uptime(SILENCE_MAX_MS) {
+            fail(context, volumes, context.now, &cause);
+        } else {
+            self.has_waiting = true;
+            show(context, volumes, &cause);
+        }
     }
 
     /// Returns whether a backup of a team can start on an agent.
@@ -168,6 +189,20 @@ fn due<'r>(context: &Context<'r, '_>) -> Vec<Due<'r>> {
 /// Returns whether a transfer takes or replaces any of an agent's volumes.
 fn affects(transfer: &Transfer, agent: AgentId, volumes: &[Volume]) -> bool {
     volumes.iter().any(|volume| transfer.has(volume) || transfer.writes(agent, volume))
+}
+
+/// Returns whether restored masters have found a newer copy of any of an agent's volumes, or may still find one.
+fn is_superseded(context: &Context<'_, '_>, agent: AgentId, volumes: &[Volume]) -> bool {
+    let (state, view) = (context.round.state, context.round.view);
+    let is_saved = |part: &&Part| {
+        !part.owner.is_empty() && volumes.iter().any(|it| it.labels() == part.labels)
+    };
+    state.restored_at.is_some()
+        && context.reports.units.iter().any(|unit| {
+            unit.parts.iter().filter(is_saved).any(|part| {
+                part.agent != Some(agent) || backup_hold(state, view, unit, agent).is_some()
+            })
+        })
 }
 
 fn is_rolling_out(context: &Context<'_, '_>, unit: &Unit) -> bool {

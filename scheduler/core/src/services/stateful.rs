@@ -9,13 +9,13 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::failover::{is_fenced, lacks_lease};
+use crate::volumes::failover::is_fenced;
 use crate::volumes::group::{former_writer, lost_writer};
-use crate::volumes::transfers::has_backup;
+use crate::volumes::outdated::launch_hold;
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
-    Lack, Resize, UNCONFIRMED, absent, former_tasks, host_ports, is_lost, is_taken, locate, strays,
+    Lack, Resize, UNCONFIRMED, former_tasks, host_ports, is_lost, is_taken, locate, strays,
     unreported,
 };
 
@@ -270,7 +270,7 @@ pub(super) fn launches(
         launches.fresh -= 1;
         match pin(view, service, version, instance) {
             _ if is_held(state, service, instance) => launches.hold = Some(DataHold::Transfer),
-            Ok(pinned) => match outdated_hold(state, view, (service, instance), &pinned) {
+            Ok(pinned) => match launch_hold(state, view, (service, instance), &pinned) {
                 None => launches.pinned.push(pinned),
                 hold => launches.hold = launches.hold.or(hold),
             },
@@ -300,24 +300,6 @@ fn pin(
     let own = holding.rest();
     let ports = host_ports(&version.spec.needs, &instance.ports, &own, &own);
     Ok(Pinned { instance: id, agent: holding.agent.id, labels: holding.labels.clone(), ports })
-}
-
-/// Returns why an instance's copy may be outdated. After the masters' backup, its volumes may have been restored on a
-/// host that has not reconnected. A launch would also reuse the id of the task there, and so end it.
-fn outdated_hold(
-    state: &State,
-    view: View<'_>,
-    (service, instance): (&Service, &Instance),
-    pinned: &Pinned,
-) -> Option<DataHold> {
-    let restored_at = state.restored_at.filter(|at| instance.launched_at < *at)?;
-    let may_have_failed_over = lacks_lease(state, view, service, pinned.agent);
-    match absent(view, restored_at) {
-        Some(agent) if may_have_failed_over || has_backup(state, &pinned.labels) => {
-            Some(DataHold::Restore(Some(agent)))
-        }
-        _ => may_have_failed_over.then_some(DataHold::UnconfirmedLease),
-    }
 }
 
 /// Returns why an instance could not start with `version` if it were stopped now.

@@ -15,8 +15,10 @@ use super::transfers::{
 };
 use crate::Host;
 use crate::model::Scale;
+use crate::services::DataHold;
 use crate::testing::Harness;
 use crate::volumes::driver::{Agents, Driver, Progress, Work};
+use crate::volumes::outdated::backup_hold;
 use crate::volumes::targets::choose_target;
 use crate::volumes::transfers::{former_copies, plan_move};
 use crate::volumes::units::units;
@@ -161,7 +163,7 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
 }
 
 #[test]
-fn no_task_restarts_on_an_outdated_copy_while_the_newer_one_is_absent() {
+fn an_outdated_copy_gets_no_task_and_no_backup_while_the_newer_one_is_absent() {
     for spec in both_kinds() {
         let mut harness = running(spec);
         let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
@@ -171,10 +173,13 @@ fn no_task_restarts_on_an_outdated_copy_while_the_newer_one_is_absent() {
         let restore = harness.restore(&backup, true);
         reconnect(&mut harness, &restore, (0..3).filter(|it| *it != target.0));
         harness.run(30, |_| ());
+        let hold = |it: &Harness, agent| backup_hold(it.state(), it.host.view(), &unit(it), agent);
         assert_eq!(serving_on(&mut harness), []);
+        assert_eq!(hold(&harness, source), Some(DataHold::Restore(Some(target))));
         reconnect(&mut harness, &restore, [target.0]);
         harness.run(15, |_| ());
         assert_eq!(serving_on(&mut harness), [target]);
+        assert_eq!(hold(&harness, target), None);
     }
 }
 

@@ -68,7 +68,7 @@ fn candidates<'a>(
 }
 
 /// Returns whether a task that is not being killed has an agent's copy of a part. Group volumes are not among a task's resources.
-fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
+pub(super) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
     let Some(holding) = Holding::on(agent, &part.labels) else { return false };
     if !holding.volumes().filter_map(|it| it.volume_id()).any(|it| is_group_volume(it.1)) {
         return holding.tasks(view.cluster).any(|it| it.kill.is_none());

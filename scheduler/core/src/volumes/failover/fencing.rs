@@ -58,15 +58,9 @@ pub fn is_reconciled(state: &State, view: View<'_>) -> bool {
         && state.restored_at.is_none_or(|at| unreported(view, at).is_none())
 }
 
-/// Returns whether restored masters cannot tell yet that an agent still holds a lease of a service.
-pub(crate) fn lacks_lease(
-    state: &State,
-    view: View<'_>,
-    service: &Service,
-    agent: AgentId,
-) -> bool {
-    let mut leases = state.platform.failover.leases_of(service.id.as_str());
-    is_requested(service)
-        && !is_reconciled(state, view)
-        && !leases.any(|(_, lease)| lease.holder == agent && Some(lease.at) >= state.restored_at)
+/// Returns whether restored masters cannot tell yet that an agent still holds a lease.
+pub(crate) fn lacks_lease(state: &State, view: View<'_>, name: &str, agent: AgentId) -> bool {
+    let lease = state.platform.failover.leases.get(name);
+    !is_reconciled(state, view)
+        && !lease.is_some_and(|it| it.holder == agent && Some(it.at) >= state.restored_at)
 }

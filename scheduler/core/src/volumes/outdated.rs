@@ -1,0 +1,66 @@
+//! Decides whether restored masters must leave a copy of a volume alone.
+//!
+//! After the masters' backup, the volume may have been restored on a host that has not reconnected. A launch on the former
+//! copy would reuse the id of the task there, and so end it. A backup of that copy would be the one that a restore selects.
+
+use statemachine::AgentId;
+
+use super::failover::{is_requested, lacks_lease, protected};
+use super::lost_transfers::is_used_on;
+use super::restore::absent;
+use super::transfers::has_backup;
+use super::units::{Part, Unit};
+use crate::host::View;
+use crate::model::{Instance, Service, State};
+use crate::placement::Pinned;
+use crate::services::DataHold;
+
+/// Returns why an instance must not start on its copy.
+pub(crate) fn launch_hold(
+    state: &State,
+    view: View<'_>,
+    (service, instance): (&Service, &Instance),
+    pinned: &Pinned,
+) -> Option<DataHold> {
+    state.restored_at.filter(|at| instance.launched_at < *at)?;
+    let lease = task_lease::name(service.id.as_str(), instance.index);
+    let may_have_failed_over =
+        is_requested(service) && lacks_lease(state, view, &lease, pinned.agent);
+    hold(state, view, may_have_failed_over, || has_backup(state, &pinned.labels))
+        .filter(|_| !crate::planted("OutdatedCopyStarted"))
+}
+
+/// Returns why an agent must not back up its volumes of a unit.
+pub fn backup_hold(state: &State, view: View<'_>, unit: &Unit, agent: AgentId) -> Option<DataHold> {
+    state.restored_at.filter(|_| !crate::planted("OutdatedCopySaved"))?;
+    let own = view.cluster.agents.get(&agent)?;
+    // The backups of a framework's volume name its host, so those of two copies do not compete.
+    let parts: Vec<&Part> =
+        unit.parts.iter().filter(|it| it.agent == Some(agent) && !it.owner.is_empty()).collect();
+    let is_idle = !parts.iter().any(|part| is_used_on(view, own, part));
+    let mut connected = view.cluster.agents.values().filter(|it| it.connection.is_connected());
+    if is_idle && connected.any(|other| parts.iter().any(|part| is_used_on(view, other, part))) {
+        return Some(DataHold::Transfer);
+    }
+    let all = protected(state, std::slice::from_ref(unit));
+    let mut writers = all.iter().flat_map(|it| &it.writers);
+    let may_have_failed_over = writers
+        .any(|(lease, service)| is_requested(service) && lacks_lease(state, view, lease, agent));
+    hold(state, view, may_have_failed_over, || {
+        is_idle && parts.iter().any(|part| has_backup(state, &part.labels))
+    })
+}
+
+fn hold(
+    state: &State,
+    view: View<'_>,
+    may_have_failed_over: bool,
+    may_have_been_restored: impl Fn() -> bool,
+) -> Option<DataHold> {
+    match absent(view, state.restored_at?) {
+        Some(agent) if may_have_failed_over || may_have_been_restored() => {
+            Some(DataHold::Restore(Some(agent)))
+        }
+        _ => may_have_failed_over.then_some(DataHold::UnconfirmedLease),
+    }
+}
