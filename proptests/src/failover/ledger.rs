@@ -9,7 +9,7 @@ use statemachine::Time;
 use super::workload::MAX_LOSS_MS;
 use crate::invariants::{Violation, require};
 
-pub(super) const WRITER: &str = "only the latest copy has a writer";
+const WRITER: &str = "only the latest copy has a writer";
 pub(super) const SAVED: &str = "only the latest copy is backed up";
 pub(super) const LOSS: &str = "a failover loses at most the maximum";
 pub(super) const REPORTED: &str = "the reported period has all lost writes";

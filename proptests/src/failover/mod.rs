@@ -11,7 +11,7 @@ mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use self::ledger::{LOSS, REPORTED, RETAINED, SAVED, SPARED, WRITER};
+use self::ledger::{LOSS, REPORTED, RETAINED, SAVED, SPARED};
 use self::site::Site;
 use crate::invariants::require;
 pub use crate::volumes::Outcome;
@@ -23,7 +23,7 @@ pub const BUGS: [(&str, &str); 7] = [
     ("LostLeaseTrusted", SPARED),
     ("MaxLossIgnored", LOSS),
     ("DivergedCopyExpires", RETAINED),
-    ("OutdatedCopyStarted", WRITER),
+    ("OutdatedCopyStarted", SPARED),
     ("OutdatedCopySaved", SAVED),
 ];
 
