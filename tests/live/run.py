@@ -87,6 +87,7 @@ from scenarios import (
     libmesos,
     load_balancing,
     logs,
+    lost_failover,
     marathon_client,
     migration,
     module_access,
@@ -362,6 +363,7 @@ ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": backups_repository.run_owner}
 ON_REQUEST |= {"backups-append-only": backups_repository.run_append_only}
 ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitions": volume_failover.run_partitions}
+ON_REQUEST |= {"lost-failover": lost_failover.run}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 

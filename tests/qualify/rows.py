@@ -99,7 +99,7 @@ def rows(seed: int) -> list[Row]:
         live("sequences", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("repository", "backups-repository", "backups-owner", "backups-append-only"),
-        live("failover", "volume-failover", "volume-failover-partitions"),
+        live("failover", "volume-failover", "volume-failover-partitions", "lost-failover"),
         live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "volume-disk", "why"),

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use scheduler_core::testing::Harness;
+use scheduler_core::testing::{Harness, fail_tasks};
 use statemachine::adoption::AdmitAgent;
 use statemachine::agent::TaskReport;
 use statemachine::{AgentId, EventNumber, TaskId, TaskState, Time};
@@ -145,8 +145,17 @@ impl Host {
 
     pub(super) fn register(&mut self, harness: &mut Harness) {
         self.is_registered = true;
-        if let Some(admission) = self.admission.take() {
-            return harness.call(admission);
+        if let Some(mut admission) = self.admission.take() {
+            let has_ended = |task: &TaskId| self.tasks.iter().all(|(id, _)| id != task);
+            fail_tasks(&mut admission, harness.host.world.now, has_ended);
+            admission.position = EventNumber(self.position);
+            harness.call(admission);
+            let tasks = harness.cluster().tasks.clone();
+            let own = tasks.values().filter(|it| Some(it.agent) == self.agent);
+            for task in own.filter(|it| it.state.is_terminal()) {
+                harness.report_task(task, task.state, None);
+            }
+            return;
         }
         let mut hello = harness.host.world.hello(self.agent, "cpus:4;mem:4096;disk:1000");
         hello.description.hostname = format!("host{}", self.number).into();

@@ -17,7 +17,7 @@ use crate::invariants::require;
 pub use crate::volumes::Outcome;
 
 /// The planted bugs, each with the invariant that must detect it.
-pub const BUGS: [(&str, &str); 7] = [
+pub const BUGS: [(&str, &str); 8] = [
     ("SuccessorNotAwaited", REPORTED),
     ("FormerLeaderIgnored", REPORTED),
     ("LostLeaseTrusted", SPARED),
@@ -25,6 +25,7 @@ pub const BUGS: [(&str, &str); 7] = [
     ("DivergedCopyExpires", RETAINED),
     ("OutdatedCopyStarted", SPARED),
     ("OutdatedCopySaved", SAVED),
+    ("EndedWriterIgnored", SAVED),
 ];
 
 /// Runs a seed, optionally with a planted bug. The seed also selects the scenario.

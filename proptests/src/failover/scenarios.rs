@@ -33,7 +33,7 @@ pub(super) fn run(site: &mut Site, seed: u64) -> Result<(), Violation> {
         0 => maintain(site),
         1 => lose_host(site),
         2 => lose_host_without_backup(site),
-        3 => restore_masters(site),
+        3 => restore_masters(site, seed % 32 >= 24),
         _ => disturb(site),
     }?;
     settle(site)
@@ -146,19 +146,26 @@ fn lose_host_without_backup(site: &mut Site) -> Result<(), Violation> {
     require(site.ledger.restores == 0, SETTLED, String::new)
 }
 
-/// Restores the masters to before a failover. The former holder reconnects first, and the later epoch must win.
-fn restore_masters(site: &mut Site) -> Result<(), Violation> {
+/// Restores the masters to before a failover. The successor's copy must win, also if a reboot has ended its writer.
+fn restore_masters(site: &mut Site, is_rebooted: bool) -> Result<(), Violation> {
     let (backup, [holder, successor]) = (site.harness.backup(), roles(site));
     set(site, holder, &[Fault::Off]);
     site.pass(TAKEOVER_SECONDS + 20)?;
     let starts = site.ledger.starts;
-    set(site, successor, &[Fault::CutFromMasters]);
+    set(site, successor, &[if is_rebooted { Fault::Off } else { Fault::CutFromMasters }]);
     site.start_masters(Some(&backup));
-    set(site, holder, &[]);
+    let is_holder_first = !is_rebooted || site.rng.chance(500);
+    let [first, last] = if is_holder_first { [holder, successor] } else { [successor, holder] };
+    site.pass(is_rebooted.into())?;
+    set(site, first, &[]);
     let seconds = site.rng.between(5, 60);
     site.pass(seconds)?;
-    set(site, successor, &[]);
+    set(site, last, &[]);
     site.pass(20)?;
+    if is_rebooted {
+        site.request(&services::Command::ConfirmRestore);
+        return Ok(());
+    }
     require(
         site.ledger.starts == starts && site.hosts[successor].is_writing(),
         SPARED,

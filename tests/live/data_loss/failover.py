@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 from daemons import wait
 from managed import Host
@@ -21,12 +22,13 @@ CLIENT = {"image": "postgres", "command": "sleep 86400", "stop_grace_period": "0
 
 
 class Database:
-    def __init__(self, site: Site, max_loss: str = "2m") -> None:
-        self.site, self.max_loss = site, max_loss
+    def __init__(self, site: Site, max_loss: str = "2m", **keys: Any) -> None:
+        """`keys` are further ones of its `x-mesolith`."""
+        self.site, self.keys = site, {"failover": {"max_loss": max_loss}} | keys
 
     def up(self) -> None:
         clients = {it.name: CLIENT | on(it, scratch=True, monitor="0s") for it in self.site.members}
-        self.site.up("shop", clients | {"db": DB | {"x-mesolith": {"failover": {"max_loss": self.max_loss}}}}, ["data"])
+        self.site.up("shop", clients | {"db": DB | {"x-mesolith": self.keys}}, ["data"])
 
     def psql(self, query: str, client: Host) -> str:
         """Connects by the service's name from a host. Returns nothing while the database is down."""

@@ -2,6 +2,7 @@
 //!
 //! After every entry it checks that a replica which decodes the entry reaches the same states.
 
+mod reboot;
 mod wire;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use statemachine::{
     AgentId, Batch, Command, EventNumber, Reason, Source, Status, TaskId, TaskState, UpdateId,
 };
 
+pub use self::reboot::fail_tasks;
 pub use self::wire::PlainWire;
 use crate::jobs;
 use crate::model::{

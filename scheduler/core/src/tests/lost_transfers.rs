@@ -16,7 +16,7 @@ use super::transfers::{
 use crate::Host;
 use crate::model::Scale;
 use crate::services::DataHold;
-use crate::testing::Harness;
+use crate::testing::{Harness, fail_tasks};
 use crate::volumes::driver::{Agents, Driver, Progress, Work};
 use crate::volumes::outdated::backup_hold;
 use crate::volumes::targets::choose_target;
@@ -144,8 +144,9 @@ fn the_copy_of_a_failed_move_does_not_replace_a_late_owner() {
 
 #[test]
 fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
-    for (spec, order) in
-        both_kinds().into_iter().flat_map(|it| [(it.clone(), [0, 1]), (it, [1, 0])])
+    let cases = [([0, 1], false), ([1, 0], false), ([0, 1], true), ([1, 0], true)];
+    for (spec, (order, is_rebooted)) in
+        both_kinds().into_iter().flat_map(|it| cases.map(|case| (it.clone(), case)))
     {
         let mut harness = running(spec);
         let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
@@ -153,11 +154,18 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
         let backup = harness.backup();
         let target = restore_elsewhere(&mut harness, source);
         let restore = harness.restore(&backup, true);
-        for position in order {
-            reconnect(&mut harness, &restore, [[source, target][position].0]);
+        for agent in order.map(|position| [source, target][position]) {
+            let mut hello = restore.hello(&mut harness.host.world, agent);
+            fail_tasks(&mut hello, harness.host.world.now, |_| is_rebooted);
+            harness.call(hello);
+            for task in harness.cluster().tasks.clone().values().filter(|it| it.state.is_terminal())
+            {
+                harness.report_task(task, task.state, None);
+            }
         }
+        reconnect(&mut harness, &restore, (0..3).filter(|it| ![source.0, target.0].contains(it)));
         harness.run(15, |_| ());
-        assert_eq!(serving_on(&mut harness), [target], "{order:?}");
+        assert_eq!(serving_on(&mut harness), [target], "{order:?} {is_rebooted}");
         assert_eq!(retirements(&harness), [(source, true)].into());
     }
 }

@@ -2,16 +2,19 @@
 //!
 //! Masters retire an outdated copy as soon as its agent is connected. An agent that has seen the lost history therefore has
 //! none, unless that history ended during a transfer, or before a failed one was cleaned up. A task on the copy rules that
-//! out. An unused copy may be empty, and so takes over only once the recorded owner has reported none, or is given up.
+//! out, even if it has ended with a reboot since. An unused copy may be empty, and so takes over only once the recorded
+//! owner has reported none, or is given up.
 
 use bytes::Bytes;
 use statemachine::agent::Agent;
+use statemachine::task::Task;
 
 use super::holding::{Holding, locate, lost_history_end};
 use super::name::{instance_of_task, is_group_volume};
 use super::units::{Part, owners, units};
 use crate::host::View;
 use crate::model::{Instance, State};
+use crate::placement::reserved_by;
 
 /// The copies on one agent that are newer than those of their recorded owners.
 #[derive(Debug, Default)]
@@ -28,7 +31,8 @@ pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> Newe
         return copies;
     }
     for unit in units(state, view.cluster) {
-        let is_used = unit.parts.iter().any(|it| is_used_on(view, agent, it));
+        let is_used = (unit.parts.iter().flat_map(|it| users(view, agent, it)))
+            .any(|it| !it.state.is_terminal() || !crate::planted("EndedWriterIgnored"));
         for (labels, instance) in
             candidates.iter().filter(|it| unit.parts.iter().any(|part| part.labels == it.0))
         {
@@ -67,15 +71,26 @@ fn candidates<'a>(
     found.collect()
 }
 
-/// Returns whether a task that is not being killed has an agent's copy of a part. Group volumes are not among a task's resources.
+/// Returns whether a task that is not being killed runs on an agent's copy of a part.
 pub(super) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
-    let Some(holding) = Holding::on(agent, &part.labels) else { return false };
-    if !holding.volumes().filter_map(|it| it.volume_id()).any(|it| is_group_volume(it.1)) {
-        return holding.tasks(view.cluster).any(|it| it.kill.is_none());
-    }
-    let tasks = agent.tasks.iter().filter_map(|key| view.cluster.tasks.get(key));
-    let running = tasks.filter(|it| !it.state.is_terminal() && it.kill.is_none());
-    running
-        .filter_map(|it| instance_of_task(&it.key.task))
-        .any(|it| part.users.contains(it.0.as_str()))
+    users(view, agent, part).any(|it| !it.state.is_terminal())
+}
+
+/// Iterates over the tasks on an agent's copy of a part that are not being killed, including those whose end is not
+/// acknowledged yet. Group volumes are not among a task's resources.
+fn users<'a>(view: View<'a>, agent: &'a Agent, part: &'a Part) -> impl Iterator<Item = &'a Task> {
+    Holding::on(agent, &part.labels).into_iter().flat_map(move |holding| {
+        let is_group =
+            holding.volumes().filter_map(|it| it.volume_id()).any(|it| is_group_volume(it.1));
+        let mounts = move |task: &&Task| {
+            if is_group {
+                instance_of_task(&task.key.task)
+                    .is_some_and(|it| part.users.contains(it.0.as_str()))
+            } else {
+                task.resources.iter().any(|it| reserved_by(it, &part.labels))
+            }
+        };
+        let tasks = agent.tasks.iter().filter_map(move |key| view.cluster.tasks.get(key));
+        tasks.map(AsRef::as_ref).filter(|it: &&Task| it.kill.is_none()).filter(mounts)
+    })
 }
