@@ -25,7 +25,8 @@ volumes: {{data: }}
 configs: {{sorry: {{file: sorry.html}}}}
 secrets: {{staff: {{file: staff.txt}}}}
 """
-SCRIPT = '#!/bin/sh\nhead -c "$CONTENT_LENGTH" >/dev/null; printf "Content-Length: 1\\r\\n\\r\\n$VERSION"\n'
+# BusyBox closes the connection after a script's response, and leaves that header to the script.
+SCRIPT = '#!/bin/sh\nhead -c "$CONTENT_LENGTH" >/dev/null; printf "Connection: close\\r\\nContent-Length: 1\\r\\n\\r\\n$VERSION"\n'
 PAGE = "<h1>Back soon</h1>"
 
 

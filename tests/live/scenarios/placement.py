@@ -16,7 +16,8 @@ RESOURCES = "cpus:4;mem:2048;disk:2048"
 MOVE_SECONDS = 240
 # It opens its port only after two seconds.
 SERVER = (
-    r"mkdir -p /tmp/cgi-bin; printf '#!/bin/sh\ncat >/dev/null; echo Content-Length: 3; echo; echo ok' >/tmp/cgi-bin/index.cgi; "
+    "mkdir -p /tmp/cgi-bin; "
+    r"printf '#!/bin/sh\ncat >/dev/null; echo Connection: close; echo Content-Length: 3; echo; echo ok' >/tmp/cgi-bin/index.cgi; "
     "chmod +x /tmp/cgi-bin/index.cgi; sleep 2; exec busybox httpd -f -p 8080 -h /tmp"
 )
 
