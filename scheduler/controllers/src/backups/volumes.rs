@@ -6,10 +6,9 @@ use std::sync::Arc;
 use platform_state::backups::{Transfer, Volume};
 use platform_state::namespaces::prefix_of;
 use scheduler_core::model::Path;
-use scheduler_core::services::DataHold;
+use scheduler_core::services::{DataHold, backup_hold};
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::failover::next_backup;
-use scheduler_core::volumes::outdated::backup_hold;
 use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use statemachine::{AgentId, TaskState};
 
+use super::outdated::launch_hold;
 use super::survey::{Condition, Member, Standing, Timer, is_in_contact};
 use crate::event::Event;
 use crate::host::View;
@@ -11,7 +12,6 @@ use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version}
 use crate::placement::Pinned;
 use crate::volumes::failover::is_fenced;
 use crate::volumes::group::{former_writer, lost_writer};
-use crate::volumes::outdated::launch_hold;
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{

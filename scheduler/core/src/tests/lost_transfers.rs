@@ -15,10 +15,9 @@ use super::transfers::{
 };
 use crate::Host;
 use crate::model::Scale;
-use crate::services::DataHold;
+use crate::services::{DataHold, backup_hold};
 use crate::testing::{Harness, fail_tasks};
 use crate::volumes::driver::{Agents, Driver, Progress, Work};
-use crate::volumes::outdated::backup_hold;
 use crate::volumes::targets::choose_target;
 use crate::volumes::transfers::{former_copies, plan_move};
 use crate::volumes::units::units;

@@ -72,7 +72,7 @@ fn candidates<'a>(
 }
 
 /// Returns whether a task that is not being killed runs on an agent's copy of a part.
-pub(super) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
+pub(crate) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
     users(view, agent, part).any(|it| !it.state.is_terminal())
 }
 

@@ -17,7 +17,6 @@ pub(crate) mod lost_transfers;
 pub mod matching;
 pub(crate) mod members;
 mod name;
-pub mod outdated;
 pub mod recovery;
 pub(crate) mod rehearsal;
 mod resize;
@@ -39,4 +38,4 @@ pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, st
 pub(crate) use name::{instance_of_task, named_owner, volume_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
-pub(crate) use restore::{UNCONFIRMED, unreported};
+pub(crate) use restore::{UNCONFIRMED, absent, unreported};

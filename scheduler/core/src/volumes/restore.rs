@@ -21,6 +21,6 @@ pub(crate) fn unreported(view: View<'_>, restored_at: Time) -> Option<Unreported
 }
 
 /// Returns an agent that the backup has, and that has not reconnected.
-pub(super) fn absent(view: View<'_>, restored_at: Time) -> Option<AgentId> {
+pub(crate) fn absent(view: View<'_>, restored_at: Time) -> Option<AgentId> {
     view.cluster.agents.values().find(|it| it.is_absent_since(restored_at)).map(|it| it.id)
 }

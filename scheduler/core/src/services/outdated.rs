@@ -5,18 +5,18 @@
 
 use statemachine::AgentId;
 
-use super::failover::{is_requested, lacks_lease, protected};
-use super::lost_transfers::is_used_on;
-use super::restore::absent;
-use super::transfers::has_backup;
-use super::units::{Part, Unit};
+use super::stateful::DataHold;
 use crate::host::View;
 use crate::model::{Instance, Service, State};
 use crate::placement::Pinned;
-use crate::services::DataHold;
+use crate::volumes::absent;
+use crate::volumes::failover::{is_requested, lacks_lease, protected};
+use crate::volumes::lost_transfers::is_used_on;
+use crate::volumes::transfers::has_backup;
+use crate::volumes::units::{Part, Unit};
 
 /// Returns why an instance must not start on its copy.
-pub(crate) fn launch_hold(
+pub(super) fn launch_hold(
     state: &State,
     view: View<'_>,
     (service, instance): (&Service, &Instance),
