@@ -3,7 +3,6 @@
 //! `MESOLITH_SEED=1 MESOLITH_KILLS=500 cargo test -p agent crashes::` reproduces a failed seed or runs for longer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -259,7 +258,7 @@ fn on_custom_executor(mut task: v1::TaskInfo) -> v1::TaskInfo {
 
 /// Prunes unused image layers, so that the next container must pull them again.
 fn prune(agent: &AgentProcess) {
-    poll("the agent's port", || TcpStream::connect(("127.0.0.1", agent.port)).ok());
+    agent.wait_serving();
     let response = post(agent.port, "/api/v1", &json!({ "type": "PRUNE_IMAGES" }));
     assert_eq!(response.status, 200, "{}", response.text());
 }

@@ -335,7 +335,7 @@ async fn an_agent_crash_during_nested_launches_loses_no_container() {
         });
         std::thread::sleep(Duration::from_millis(random.random_range(0..80)));
         agent.restart();
-        poll("its port", || std::net::TcpStream::connect(("127.0.0.1", agent.port)).ok());
+        agent.wait_serving();
         let mut ended = Vec::new();
         for launched in launching {
             let (own, number, response) = launched.join().expect("an end");

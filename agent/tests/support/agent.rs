@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -75,14 +76,33 @@ impl AgentProcess {
         String::from_utf8_lossy(&output.stderr).into_owned()
     }
 
-    /// Sends SIGKILL and reaps the process.
+    /// Kills the agent, and waits until its checkpoint is unlocked.
     pub(crate) fn kill(&mut self) {
+        self.crash();
+        if let Ok(checkpoint) = File::open(self.work_dir.join("meta/agent.redb")) {
+            poll("release of the checkpoint", || checkpoint.try_lock().ok());
+            checkpoint.unlock().expect("unlocked");
+        }
+    }
+
+    /// Sends SIGKILL and reaps the process. A child that it has just forked holds its port and its locks until `exec`.
+    fn crash(&mut self) {
         self.child.kill().expect("killed");
         self.child.wait().expect("reaped");
     }
 
+    /// Waits for a response, because the port of a killed agent may still accept connections.
+    pub(crate) fn wait_serving(&self) {
+        let probe = || {
+            let mut stream = TcpStream::connect(("127.0.0.1", self.port)).ok()?;
+            stream.write_all(b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n").ok()?;
+            stream.read_exact(&mut [0]).ok()
+        };
+        poll("response from the agent", probe);
+    }
+
     pub(crate) fn restart(&mut self) {
-        self.kill();
+        self.crash();
         let Self { master, work_dir, port, cgroups_root, flags, .. } = &*self;
         self.child = spawn(*master, work_dir, *port, cgroups_root, flags);
     }
