@@ -8,7 +8,7 @@ use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source}
 use scheduler_core::model::{
     Action, ActionKind, Deployment, Outcome, Path, PathError, Service, Uuid, Version,
 };
-use scheduler_core::releases::running_step;
+use scheduler_core::releases::running_steps;
 use scheduler_core::services::{Change, Command};
 use statemachine::Time;
 
@@ -44,8 +44,9 @@ fn define(
 /// Rejects definitions that would stop a step of a release. Unlike another release, they cannot wait for it.
 fn spare_step(context: Context<'_>, group: &Path, change: &Change) -> Result<(), Error> {
     let state = context.state;
-    let Some(step) = running_step(state, group).filter(|step| context.may_view_service(step))
-    else {
+    let Some(step) = running_steps(state, group).find(|step| {
+        !step.is_removed && step.active_rollout().is_some() && context.may_view_service(step)
+    }) else {
         return Ok(());
     };
     let lock_of = |service: &Service| service.rollout.map(|rollout| rollout.deployment);

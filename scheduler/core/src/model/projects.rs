@@ -10,7 +10,7 @@ use super::job::{Job, JobName};
 use super::releases::{Content, Release};
 use super::service::{Service, Version};
 use super::spec::Spec;
-use super::state::State;
+use super::state::{State, below};
 
 /// Returns the project that the name of a job implies.
 pub fn project_of_job(name: &str) -> Option<Path> {
@@ -23,8 +23,18 @@ impl State {
         &'a self,
         project: &Path,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        self.all_project_services(project).filter(|service| !service.is_removed)
+    }
+
+    /// Iterates over the services of a project, including removed ones whose instances have not stopped yet.
+    pub(crate) fn all_project_services<'a>(
+        &'a self,
+        project: &Path,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let depth = project.segments().count() + 1;
-        self.services_in(project).filter(move |service| service.id.segments().count() == depth)
+        below(&self.services, project)
+            .map(|(_, service)| service)
+            .filter(move |service| service.id.segments().count() == depth)
     }
 
     /// Iterates over the scheduled jobs of a project's Compose file. Older CLIs state no origin for them, so their shape decides.

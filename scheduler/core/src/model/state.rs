@@ -426,7 +426,7 @@ impl State {
     }
 }
 
-fn below<'a, V>(
+pub(super) fn below<'a, V>(
     map: &'a OrdMap<Path, V>,
     group: &Path,
 ) -> impl Iterator<Item = (&'a Path, &'a V)> + use<'a, V> {

@@ -8,7 +8,7 @@ mod snapshot;
 mod triggers;
 
 pub(crate) use progress::{Move, next};
-pub use progress::{Obstacle, obstacle, running_step};
+pub use progress::{Obstacle, obstacle, running_steps};
 pub use request::decide;
 pub use rollback::{Choice, roll_back};
 pub(crate) use triggers::concerned;

@@ -48,18 +48,27 @@ impl Move {
     }
 }
 
-/// Finds a step of a project, such as a migration, whose process may be running.
-pub fn running_step<'a>(state: &'a State, project: &Path) -> Option<&'a Service> {
-    let may_run = |instance: &Arc<Instance>| {
-        !instance.is_stopped()
-            && instance.stopping.is_none()
-            && instance.silence.is_none_or(|silence| !silence.is_lost)
-    };
-    let mut steps =
-        state.project_services(project).filter(|service| service.current.spec.lifecycle.step);
-    steps
-        .find(|step| step.active_rollout().is_some() && step.instances.values().any(may_run))
-        .map(AsRef::as_ref)
+/// Iterates over the steps of a project, such as migrations, whose process may be running. That process can outlive its
+/// deployment, and even the removal of its service.
+pub fn running_steps<'a>(
+    state: &'a State,
+    project: &Path,
+) -> impl Iterator<Item = &'a Service> + use<'a> {
+    state.all_project_services(project).map(Arc::as_ref).filter(|service| {
+        service.instances.values().any(|instance| may_run_step(service, instance))
+    })
+}
+
+/// Returns whether an instance runs a step, and is neither withdrawn nor lost.
+fn may_run_step(service: &Service, instance: &Instance) -> bool {
+    // A server never exits by itself, so it counts only once a rollout runs it as a step.
+    let is_started_as_step =
+        service.version_of(instance).spec.lifecycle.step || service.active_rollout().is_some();
+    is_started_as_step
+        && service.policy_of(instance).lifecycle.step
+        && !instance.is_stopped()
+        && instance.stopping.is_none()
+        && instance.silence.is_none_or(|silence| !silence.is_lost)
 }
 
 /// Returns what keeps a pending release from its next stage. An earlier release that only waits for its instances does not.
@@ -69,7 +78,7 @@ pub fn obstacle<'a>(state: &'a State, project: &Path, release: &Release) -> Opti
     let waits = !release.request.as_ref()?.interrupts && !crate::planted("ReleaseInterruptsStep");
     let first =
         earlier.find(|other| !matches!(other.stage, Stage::Deploying(_))).map(Obstacle::Release);
-    first.or_else(|| running_step(state, project).filter(|_| waits).map(Obstacle::Step))
+    first.or_else(|| running_steps(state, project).next().filter(|_| waits).map(Obstacle::Step))
 }
 
 /// Decides a deployment as if its author had requested it now.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{Principal, Time};
 
-use super::progress::{deployment_of, running_step};
+use super::progress::{deployment_of, running_steps};
 use super::snapshot;
 use crate::event::{Event, apply};
 use crate::host::View;
@@ -100,7 +100,7 @@ fn keeps_definitions(
         && history.is_settled()
         && !request.takes_snapshot
         && request.removed.is_empty()
-        && running_step(state, project).is_none()
+        && running_steps(state, project).next().is_none()
         && request.services.iter().all(|new| {
             state.service(&new.id).is_some_and(|old| {
                 !new.restart

@@ -36,7 +36,8 @@ pub fn decide(
         Command::StartRelease(proposal) => return deploy(state, now, seed, &proposal.change()),
         Command::Adopt(adoption) => return adopt(state, now, seed, adoption),
         Command::Rollback(id) => {
-            return reverse(state, now, seed, running(id)?, true, Outcome::RolledBack);
+            let decision = reverse(state, now, seed, running(id)?, true, Outcome::RolledBack)?;
+            return Ok(super::releases::with_cancellations(state, decision));
         }
         Command::Cancel(id) => {
             vec![Event::DeploymentEnded {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use statemachine::Time;
 
-use super::command::{Change, Rejection};
+use super::command::{Change, Decision, Rejection};
 use crate::event::Event;
 use crate::model::releases::Stage;
 use crate::model::{Path, State};
@@ -47,6 +47,21 @@ pub(super) fn interference(state: &State, change: &Change) -> Result<Vec<Event>,
             )));
         }
     }
+    Ok(cancellations(state, &halted))
+}
+
+/// Also cancels the releases that would otherwise recreate the services which a decision removes.
+pub(super) fn with_cancellations(state: &State, mut decision: Decision) -> Decision {
+    let removed = decision.events.iter().filter_map(|event| match event {
+        Event::ServiceDeleted { service, .. } => Some(service),
+        _ => None,
+    });
+    let events = cancellations(state, &removed.collect());
+    decision.events.extend(events);
+    decision
+}
+
+fn cancellations(state: &State, halted: &BTreeSet<&Path>) -> Vec<Event> {
     let mut events = Vec::new();
     for project in halted.iter().filter_map(|id| id.parent()).collect::<BTreeSet<_>>() {
         for release in state
@@ -59,7 +74,7 @@ pub(super) fn interference(state: &State, change: &Change) -> Result<Vec<Event>,
             }
         }
     }
-    Ok(events)
+    events
 }
 
 /// Returns `expired` without the snapshots of retained releases, which stay for the whole retention period. Of other backups,

@@ -7,11 +7,11 @@ use platform_state::Sealed;
 use platform_state::backups::{self, Backup, Content, Phase, Policy, Source};
 use statemachine::{TaskId, TaskState};
 
-use super::fingerprints;
 use super::group_volumes::mounting;
 use super::transfers::{add_host, request, unit};
+use super::{fingerprints, with_needs};
 use crate::model::releases::{History, Kind, RELEASES_MAX, Request, Stage};
-use crate::model::{Origin, Reply, Scale, Spec};
+use crate::model::{Origin, Port, Reply, Scale, Spec, Uuid};
 use crate::releases::{Choice, roll_back};
 use crate::services::{Change, Command, Proposal};
 use crate::template::{Milestone, Prerequisite, Restart};
@@ -107,6 +107,10 @@ impl Shop {
         let number = self.start(proposal.ok_or("no releases")?)?;
         self.harness.run(6, |_| ());
         Ok(number)
+    }
+
+    fn deployment(&self, release: u64) -> Uuid {
+        self.stage(release).deployment().expect("it is deploying")
     }
 
     fn step(&self) -> Option<TaskId> {
@@ -210,6 +214,79 @@ fn a_release_waits_for_a_running_step_unless_it_interrupts() {
         [Stage::Superseded(last), Stage::Superseded(last), Stage::Succeeded]
     );
     assert_eq!(shop.code_and_data(), (vec![5], 5));
+}
+
+#[test]
+fn a_release_waits_for_a_step_whose_deployment_was_superseded() {
+    let mut shop = Shop::new();
+    shop.up(definitions(2));
+    let (migration, waiting) = (shop.step(), shop.up(definitions(3)));
+    // The new version of the step waits for a service that no agent can run.
+    let mut step = Spec::clone(&definitions(4).services[1].spec);
+    step.lifecycle.waits_for =
+        vec![Prerequisite { service: "cache".into(), until: Milestone::Deployed }];
+    let cache = with_needs(spec(1), |needs| needs.ports = vec![Port { task: 0, fixed: Some(1) }]);
+    let services = vec![
+        definition("a/cache", cache, Scale::Count(1)),
+        definition("a/migrate", step, Scale::Count(1)),
+    ];
+    assert!(shop.change(Change { services, ..Change::default() }));
+    assert!(shop.harness.state().services[&path("a/migrate")].active_rollout().is_none());
+    assert!(migration.is_some() && shop.step() == migration);
+    assert_eq!(*shop.stage(waiting), Stage::Waiting);
+    shop.end_step(TaskState::Finished);
+    assert!(matches!(shop.stage(waiting), Stage::Deploying(_)));
+}
+
+#[test]
+fn a_release_waits_for_a_step_whose_deployment_has_ended() {
+    let mut shop = Shop::new();
+    let (first, migration) = (shop.up(definitions(2)), shop.step());
+    let cancel = Command::Cancel(shop.deployment(first));
+    shop.harness.request(&cancel).expect("accepted");
+    let waiting = shop.up(definitions(3));
+    assert!(migration.is_some() && shop.step() == migration);
+    assert_eq!(*shop.stage(waiting), Stage::Waiting);
+    shop.end_step(TaskState::Finished);
+    assert_eq!(fingerprints(&shop.harness, "a/migrate"), [3]);
+}
+
+#[test]
+fn a_release_waits_for_a_removed_step_until_it_is_withdrawn() {
+    let mut shop = Shop::new();
+    shop.up(definitions(2));
+    // The step stops after the server, whose kill is not confirmed yet.
+    let deleted = vec![path("a/migrate"), path("a/web")];
+    let removal = Change { deleted, force: true, keeps_volumes: true, ..Change::default() };
+    shop.harness.request(&Command::Change(removal)).expect("accepted");
+    assert!(shop.harness.instances("a/migrate")[0].stopping.is_none());
+    let proposal = Proposal {
+        project: path("a"),
+        kind: Kind::Up,
+        request: definitions(3),
+        source: None,
+        force: true,
+    };
+    let waiting = shop.start(proposal).expect("accepted");
+    assert_eq!(*shop.stage(waiting), Stage::Waiting);
+    shop.harness.run(8, |_| ());
+    assert!(matches!(shop.stage(waiting), Stage::Deploying(_)));
+}
+
+#[test]
+fn a_rollback_that_removes_a_service_cancels_the_releases_that_would_recreate_it() {
+    let with_cache = |version| {
+        let mut request = definitions(version);
+        request.services.push(definition("a/cache", spec(1), Scale::Count(1)));
+        request
+    };
+    let mut shop = Shop::new();
+    let (first, waiting) = (shop.up(with_cache(2)), shop.up(with_cache(3)));
+    let rollback = Command::Rollback(shop.deployment(first));
+    shop.harness.request(&rollback).expect("accepted");
+    shop.harness.run(8, |_| ());
+    assert!(matches!(shop.stage(waiting), Stage::Cancelled(_)));
+    assert!(shop.harness.state().service(&path("a/cache")).is_none());
 }
 
 #[test]
