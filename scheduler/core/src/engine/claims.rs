@@ -168,6 +168,8 @@ impl Step<'_> {
             let offers = offers.map(|it| it.id).collect();
             self.rescind(offers);
             self.record(&Event::TasksPreempted { eviction: eviction.clone() });
+            // The eviction counts on the resources in the scheduler's own offers, so other work must not use them.
+            self.return_offers(|it| it.agent == eviction.agent);
             for victim in &eviction.victims {
                 self.evict(&victim.task);
             }

@@ -1,12 +1,15 @@
 //! Evictions for priorities and quota guarantees.
 
-use statemachine::quota::{Before, Quota, SetQuotas};
+use statemachine::allocator::{Allocate, OfferProposal, ProposeOffers, Recipient};
+use statemachine::framework::Revive;
+use statemachine::quota::{Amounts, Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::task::Task;
 use statemachine::{AgentId, FrameworkId, TaskState};
 
 use super::contact::reconnect;
 use super::with_needs;
+use crate::Host;
 use crate::model::{JobSpec, PREEMPTED, Scale, Spec, UpdatePolicy};
 use crate::services::Command;
 use crate::testing::{Harness, job_spec, spec};
@@ -74,6 +77,33 @@ fn urgent_work_evicts_few_tasks_and_gets_their_resources() {
             .as_deref()
             .is_some_and(|it| it.contains("service /web") && it.contains("0 is below 5"))
     );
+}
+
+#[test]
+fn an_eviction_first_returns_the_schedulers_own_offer_of_its_agent() {
+    let mut harness = Harness::new(&[AGENT]);
+    let foreign = harness.host.world.framework(&["batch"]);
+    let agent = harness.host.world.launch(foreign, "large", "cpus:3;mem:100");
+    harness.deploy("web", urgent(5, 4), Scale::Count(1));
+    let framework = harness.state().framework.expect("subscribed");
+    let loans = harness.state().loans();
+    let before = harness.commit(|scheduler, host| {
+        let command = Command::SetPreemptible { role: "batch".into(), priority: Some(0) };
+        scheduler.decide(host, &command).expect("accepted");
+        host.call(Revive { framework, roles: vec!["svc".into()] }.into()).expect("revived");
+        let recipients = vec![Recipient { framework, role: "svc".into(), at_most: Amounts::new() }];
+        let proposals = vec![OfferProposal { agents: vec![agent], recipients }];
+        host.propose(ProposeOffers { cycle: Allocate::of(vec![agent]), proposals }, loans);
+        assert_eq!(host.world.offers(framework).len(), 1);
+        host.world.events.len()
+    });
+    let events = harness.host.world.events[before..].iter();
+    let mut earlier =
+        events.take_while(|it| !matches!(it, statemachine::Event::TaskKillRequested(_)));
+    assert!(earlier.any(|it| matches!(it, statemachine::Event::OffersDeclined(_))));
+    let [victim] = victims(&harness).try_into().expect("one victim");
+    harness.report_task(&victim, TaskState::Killed, None);
+    assert_eq!(harness.instances("web").len(), 1);
 }
 
 #[test]
