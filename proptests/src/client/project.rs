@@ -104,6 +104,8 @@ impl Project {
             if !hosts.iter().any(|host| host.has_volume(&volume.instance)) {
                 env.oracle.workloads.data.write_off_missing(&volume.name);
                 wipe(&volume, env).send(quorum, env);
+            } else if is_partly_restored(&env.oracle, &volume) {
+                wipe(&volume, env).destroying(true).send(quorum, env);
             }
         }
         if is_leaving {
@@ -189,6 +191,12 @@ fn volumes(quorum: &Quorum) -> impl Iterator<Item = Volume> {
         body.map(|body| serde_json::from_slice::<Volumes>(&body).expect("a list of volumes"));
     let all = listed.into_iter().flat_map(|listed| listed.volumes);
     all.filter(|volume| volume.service == GROUP && volume.state != VolumeState::Destroying)
+}
+
+fn is_partly_restored(oracle: &Oracle, volume: &Volume) -> bool {
+    let mut instances = oracle.services.state().retained.values().map(|it| &it.instance);
+    instances
+        .any(|it| it.id.to_string() == volume.instance && oracle.services.is_partly_restored(it))
 }
 
 fn wipe(volume: &Volume, env: &mut Environment) -> UserRequest {

@@ -9,12 +9,19 @@ use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::sim_event::UserRequest;
 
-/// Wipes the instances whose persistent volumes no host has, and those that can no longer write to an external volume
-/// although the masters cannot know that.
+/// Wipes the instances whose persistent volumes no host has intact, and those that can no longer write to an external
+/// volume although the masters cannot know that.
 pub fn release_held_instances(hosts: &[Agent], quorum: &Quorum, env: &mut Environment) {
     for service in env.oracle.services.state().services.clone().values() {
         for instance in service.instances.values() {
-            if is_lost(instance, hosts, env) || is_fenced(service, instance, env) {
+            let is_partly_restored = env.oracle.services.is_partly_restored(instance);
+            if is_partly_restored {
+                env.oracle.workloads.data.write_off_instance(&instance.id.to_string());
+            }
+            if is_partly_restored
+                || is_lost(instance, hosts, env)
+                || is_fenced(service, instance, env)
+            {
                 let id = service.id.as_str();
                 env.oracle.workloads.data.write_off_missing(id);
                 let request = if service.is_removed {

@@ -1,8 +1,9 @@
 //! The built-in scheduler keeps an update's capacity limits, never moves a stateful instance, and has the same state on
 //! every master.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use platform_state::backups::{self, Phase, Source};
 use scheduler_core::model::{Instance, Scale, Service, StopCause, Uuid};
 use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
@@ -22,6 +23,8 @@ pub struct Services {
     evictions: Evictions,
     lineage: Lineage,
     queue: Queue,
+    /// The labels of the reservations whose latest restore has failed during its installation.
+    partly_restored: BTreeSet<Vec<u8>>,
 }
 
 /// The cluster's states before and after an entry.
@@ -35,9 +38,41 @@ impl Services {
 
     /// Forgets the history, but not what the webhook's receiver has accepted.
     pub(super) fn restored(self) -> Self {
-        let mut restored = Self::default();
+        let mut restored = Self { partly_restored: self.partly_restored, ..Self::default() };
         restored.lineage.received = self.lineage.received;
         restored
+    }
+
+    /// Returns whether a restore of an instance's volumes has failed during its installation, and none has followed. The
+    /// host's copy is then invalid, so the instance waits for an operator.
+    pub fn is_partly_restored(&self, instance: &Instance) -> bool {
+        instance.home.as_deref() == Some("")
+            && instance.reservation.as_deref().is_some_and(|labels| {
+                self.partly_restored.contains(labels) && !self.state.platform.backups.holds(labels)
+            })
+    }
+
+    fn note_restore_end(&mut self, event: &Event) {
+        let Event::Platform(platform_state::Event::Backups(backups::Event::TransferAdvanced {
+            number,
+            phase,
+        })) = event
+        else {
+            return;
+        };
+        let Some(transfer) = self.state.platform.backups.transfers.get(number) else { return };
+        let all = transfer.volumes.iter().map(|(volume, _)| volume.labels().to_vec());
+        match (&transfer.source, &transfer.phase, phase) {
+            (Source::Backup { .. }, Phase::Installing(_), Phase::Failed(_)) => {
+                self.partly_restored.extend(all);
+            }
+            (_, _, Phase::Done(_)) => {
+                for labels in all {
+                    self.partly_restored.remove(&labels);
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Records that the webhook's receiver has accepted a notification.
@@ -88,6 +123,7 @@ impl Services {
         let finding = finding.and(super::releases::event(&self.state, clusters, event));
         let finding = finding.and(super::outages::event(&self.state, event));
         let finding = finding.and(super::scaling::event(&self.state, event));
+        self.note_restore_end(event);
         scheduler_core::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());
         finding

@@ -66,6 +66,11 @@ impl Data {
         self.contents.retain(|it| it.service != service || it.place.is_some());
     }
 
+    /// Records that a user gives up the volumes of one instance.
+    pub fn write_off_instance(&mut self, instance: &str) {
+        self.contents.retain(|it| !it.id.contains(instance));
+    }
+
     /// Records that a host has registered. Declaring its earlier id gone no longer gives up its data.
     pub fn registered(&mut self, host: u8, agent: &str) {
         for contents in &mut self.contents {

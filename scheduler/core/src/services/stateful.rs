@@ -11,7 +11,7 @@ use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
 use crate::volumes::failover::is_fenced;
-use crate::volumes::group::{former_writer, lost_writer};
+use crate::volumes::group::{former_writer, lost_writer, restart_remedy};
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
@@ -25,8 +25,8 @@ pub(super) const RECHECK_MS: u64 = 1000;
 /// Why an instance does not start or restart, for the sake of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataHold {
-    /// No agent has its volumes.
-    Lost { instance: Uuid, index: Option<u32>, agent: AgentId },
+    /// No agent has its volumes. If it awaits a restore, the return of their host does not end the hold.
+    Lost { instance: Uuid, index: Option<u32>, agent: AgentId, awaits_restore: bool },
     /// Its reservation cannot grow.
     Resize { instance: Uuid, index: Option<u32>, agent: AgentId, lack: Lack },
     /// Since a restore, this agent, or with `None` one that the backup lacks, may have the service's data.
@@ -66,11 +66,11 @@ impl DataHold {
         let label =
             |id: Uuid, index: Option<u32>| index.map_or(id.to_string(), |it| it.to_string());
         match self {
-            Self::Lost { instance, index, agent } => format!(
-                "the volume of instance {label} is lost: it was on {}; start that agent with its \
-                 work directory, run `mesolith service restore SERVICE`, or start the instance empty with `mesolith service wipe SERVICE \
-                 {label}`",
+            Self::Lost { instance, index, agent, awaits_restore } => format!(
+                "the volume of instance {label} is lost: it was on {}; {}run `mesolith service restore SERVICE`, or \
+                 start the instance empty with `mesolith service wipe SERVICE {label}`",
                 name(agent),
+                restart_remedy(awaits_restore),
                 label = label(instance, index),
             ),
             Self::Resize { instance, index, agent, lack } => format!(
@@ -293,7 +293,8 @@ fn pin(
     let Instance { id, index, agent, .. } = *instance;
     let holding =
         locate(view.cluster, instance).filter(|_| !is_lost(view.cluster, service, instance));
-    let holding = holding.ok_or(DataHold::Lost { instance: id, index, agent })?;
+    let awaits_restore = instance.awaits_restore();
+    let holding = holding.ok_or(DataHold::Lost { instance: id, index, agent, awaits_restore })?;
     if let Some(hold) = resize_hold(view, service, version, instance) {
         return Err(hold);
     }

@@ -217,6 +217,29 @@ fn a_lost_volume_is_restored_elsewhere_and_never_starts_empty() {
 }
 
 #[test]
+fn a_failed_installation_does_not_suggest_starting_the_agent() {
+    for spec in both_kinds() {
+        let mut harness = running(spec);
+        let all = [unit(&harness)];
+        let host = all[0].agent().expect("an owner");
+        save(&mut harness, "ab", all[0].protected(host));
+        let (transfers, _) =
+            plan_restore(harness.state(), harness.cluster(), &all, ("/a", Time(0)..=Time(1)));
+        let number = start(&mut harness, transfers[0].clone());
+        for phase in [Phase::Stopping(host), Phase::Installing(host), Phase::Failed("lost".into())]
+        {
+            request(&mut harness, Command::AdvanceTransfer { number, phase })
+                .expect("the next phase");
+            harness.run(5, |_| ());
+        }
+        assert_eq!(serving_on(&mut harness), []);
+        let reason = super::reason(&harness, "a/db").expect("a reason");
+        assert!(reason.contains("; run `mesolith service restore"), "{reason}");
+        assert!(!reason.contains("start that agent"), "{reason}");
+    }
+}
+
+#[test]
 fn a_restore_leaves_a_silent_agent_before_its_connection_times_out() {
     for spec in both_kinds() {
         let mut harness = running(spec);

@@ -285,6 +285,11 @@ pub(crate) fn agent_of(view: View<'_>, volume: &VolumeRecord) -> Option<AgentId>
     locate(view.cluster, &volume.instance).map(|it| it.agent.id)
 }
 
+/// Returns the first remedy for a lost volume. It is empty if the copy on the volume's host is invalid.
+pub(crate) fn restart_remedy(awaits_restore: bool) -> &'static str {
+    if awaits_restore { "" } else { "start that agent with its work directory, " }
+}
+
 /// Returns the agent of a volume, or why a task with these needs cannot use it.
 fn holder<'a>(
     state: &State,
@@ -299,9 +304,10 @@ fn holder<'a>(
             return super::unprotected::lost_anchor_hold(group.as_str(), name);
         }
         format!(
-            "the volume '{name}' is lost: it was on agent {}; start that agent with its work \
-             directory, run `mesolith service restore {group}`, or start with an empty one after `mesolith service wipe {group} {name}`",
-            view.cluster.agent_text(volume.instance.agent)
+            "the volume '{name}' is lost: it was on agent {}; {}run `mesolith service restore {group}`, or \
+             start with an empty one after `mesolith service wipe {group} {name}`",
+            view.cluster.agent_text(volume.instance.agent),
+            restart_remedy(volume.instance.awaits_restore())
         )
     })?;
     // A namespace owns what is below it, even from before it existed.
