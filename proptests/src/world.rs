@@ -174,7 +174,7 @@ impl World {
         let settled_since =
             leader.filter(|_| self.quorum.is_settled(env)).map(|it| it.settled_since);
         env.oracle.workloads.outages.sample(leader.is_some(), env.now);
-        env.oracle.discover(settled_since, env.now);
+        env.oracle.discover(&env.network, settled_since, env.now);
         self.quorum_operator.tick(&mut self.quorum, env);
         remedies::confirm_restore(&self.agents, &self.quorum, env);
         env.platform.tick(&mut env.oracle, &env.network, env.now, env.healed);

@@ -6,6 +6,7 @@ use statemachine::agent::Agent;
 use super::process::Process;
 use super::{States, Workloads};
 use crate::invariants::{Violation, require};
+use crate::network::Network;
 
 /// How long a leader may publish a dead host whose agent is disconnected.
 const WITHDRAWAL_MS: u64 = 10_000;
@@ -13,6 +14,7 @@ const WITHDRAWAL_MS: u64 = 10_000;
 pub(super) fn check(
     all: &Workloads,
     states @ States { cluster, scheduler }: States<'_>,
+    network: &Network,
     settled_since: Option<u64>,
     now: u64,
 ) -> Result<(), Violation> {
@@ -28,7 +30,9 @@ pub(super) fn check(
             format!("{unready:?}")
         })?;
 
-        let others_serve = published.iter().any(|it| it.serves() && it.is_presumed_alive[1]);
+        let others_serve = published
+            .iter()
+            .any(|it| it.serves() && it.is_presumed_alive[1] && !is_silent(it, states, network));
         let is_overdue = |process: &&&Process| {
             let since = process.missed_since.zip(settled_since);
             others_serve
@@ -50,6 +54,19 @@ pub(super) fn check(
         })?;
     }
     Ok(())
+}
+
+/// Returns whether the masters have recorded that a process is out of contact, and the stream of its agent really is broken.
+/// Such a process is not known to serve, although its agent counts as connected until the ping timeouts.
+fn is_silent(
+    process: &Process,
+    States { cluster, scheduler }: States<'_>,
+    network: &Network,
+) -> bool {
+    let Some(task) = process.record(cluster) else { return false };
+    let session = cluster.agents.get(&task.agent).and_then(|it| it.session());
+    scheduler.instance_of(&task.key.task).is_some_and(|(_, it)| it.silence.is_some())
+        && session.and_then(|it| network.stream(it)).is_none_or(|it| it.broken)
 }
 
 /// Returns whether restored masters publish a task that has ended since their backup, and whose agent has yet to report that.

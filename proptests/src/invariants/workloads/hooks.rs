@@ -8,6 +8,7 @@ use super::process::{Process, Start};
 use super::{States, capacity, discovery, secrets};
 use crate::client::definition::ROLE;
 use crate::invariants::{Oracle, require};
+use crate::network::Network;
 
 impl Oracle {
     /// Checks a process that starts.
@@ -142,10 +143,10 @@ impl Oracle {
     }
 
     /// Checks what discovery publishes. `settled_since` is set while a leader is undisturbed.
-    pub fn discover(&mut self, settled_since: Option<u64>, now: u64) {
+    pub fn discover(&mut self, network: &Network, settled_since: Option<u64>, now: u64) {
         let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
         if states.tracks_contact() {
-            let finding = discovery::check(&self.workloads, states, settled_since, now);
+            let finding = discovery::check(&self.workloads, states, network, settled_since, now);
             self.record(finding);
         }
     }

@@ -1,9 +1,10 @@
 //! A request starts at most one run of a job, a finished index never runs again, and a retry prefers another agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use scheduler_core::model::JobTask;
-use statemachine::{State, TaskState, Time};
+use scheduler_core::placement::MAINTENANCE_LEAD_MS;
+use statemachine::{AgentId, State, TaskState, Time};
 
 use super::process::{End, Process};
 use crate::client::GANG;
@@ -16,6 +17,8 @@ pub(super) struct Runs {
     requests: BTreeMap<u64, String>,
     /// The indexes whose success the masters have recorded, with the time at which their run was due.
     finished: BTreeMap<String, Time>,
+    /// The tasks that still run from before a restore, and whose due time only a wrong clock has reached.
+    premature: BTreeSet<String>,
     /// The host on which each index last failed while another had room, and how often in a row.
     streaks: BTreeMap<String, (u8, usize)>,
 }
@@ -27,6 +30,15 @@ const STREAK_MAX: usize = 6;
 pub(super) fn index_of(task: &str) -> Option<String> {
     let JobTask { due, job, run, index, .. } = JobTask::parse(task)?;
     Some(format!("{}:{job}:{run}.{index}", due.0))
+}
+
+/// Returns whether an agent's maintenance window is open or imminent, so that no job starts a task there.
+fn is_closed_for_maintenance(cluster: &State, agent: AgentId) -> bool {
+    let Some(window) = cluster.unavailability(agent) else { return false };
+    let milliseconds = |nanoseconds: i64| u64::try_from(nanoseconds / 1_000_000).unwrap_or(0);
+    let (start, now) = (Time(milliseconds(window.start_ns)), cluster.cluster.now);
+    start <= now.after_ms(MAINTENANCE_LEAD_MS)
+        && window.duration_ns.is_none_or(|it| now < start.after_ms(milliseconds(it)))
 }
 
 impl Runs {
@@ -47,13 +59,22 @@ impl Runs {
         require(first == run, "one request starts one run", || format!("{task} follows {first}"))
     }
 
-    /// Forgets the runs that only a wrong clock has reached.
-    pub(super) fn forget_after(&mut self, time: Time) {
+    /// Forgets the runs that only a wrong clock has reached, including those with a task among `running`.
+    pub(super) fn forget_after<'a>(
+        &mut self,
+        time: Time,
+        running: impl Iterator<Item = &'a String>,
+    ) {
         self.finished.retain(|_, due| *due <= time);
+        let premature = running.filter(|task| JobTask::parse(task).is_some_and(|it| it.due > time));
+        self.premature = premature.cloned().collect();
     }
 
     /// Records a process whose end the masters have just learned.
     pub(super) fn ended(&mut self, process: &Process, cluster: &State) {
+        if self.premature.remove(&process.task) {
+            return;
+        }
         let Some(index) = index_of(&process.task).filter(|_| !process.is_condemned) else { return };
         let framework = cluster.framework_by_wire_id(&process.start.framework);
         let mut completed = framework.into_iter().flat_map(|it| &it.completed);
@@ -69,7 +90,9 @@ impl Runs {
         let is_idle_elsewhere = cluster.agents.values().any(|it| {
             let free = it.total.without(&it.used).scalar(&statemachine::resources::Name::Cpus);
             // An agent that a new leader still awaits counts as active, but gets no launches.
-            let is_usable = it.is_active() && it.connection.is_connected();
+            let is_usable = it.is_active()
+                && it.connection.is_connected()
+                && !is_closed_for_maintenance(cluster, it.id);
             is_usable && free.0 >= 2_000 && cluster.agent_text(it.id) != process.start.agent
         });
         if process.end == Some(End::Failure) && is_idle_elsewhere {
