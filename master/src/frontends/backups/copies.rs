@@ -8,11 +8,11 @@ use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, may_view_path};
 use scheduler_core::volumes::kept::{Kept, plan_reinstatement, replaced_last};
 use scheduler_core::volumes::units::{Unit, units};
-use statemachine::Time;
 
 use super::{canonical, start};
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::call::Call;
+use crate::service::backups::conflicts;
 use crate::service::backups::overview::earliest;
 use crate::service::master::Master;
 
@@ -31,15 +31,7 @@ fn visible(master: &Master, context: Context<'_>, all: &[Unit]) -> Vec<Visible> 
     for (agent, report) in master.feed.reports(|reports| &reports.kept) {
         let Some(host) = context.view.cluster.agents.get(&agent) else { continue };
         for (id, copy) in report {
-            let kept = Kept {
-                agent,
-                id: id.as_str().into(),
-                volume: copy.volume.into(),
-                role: copy.role.map(Into::into),
-                arrival: copy.arrival.map(Into::into),
-                is_intact: copy.is_intact,
-                at: Time(copy.kept_ms),
-            };
+            let kept = conflicts::kept(agent, &id, &copy);
             let (owner, volume) = kept.describe(state, all);
             if !may_view_path(context.permissions, &owner) || kept.at < earliest(context, &owner) {
                 continue;

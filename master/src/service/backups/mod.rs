@@ -2,6 +2,7 @@
 
 mod agents;
 pub(super) mod blobs;
+pub(crate) mod conflicts;
 mod exclusion;
 pub(crate) mod overview;
 pub(crate) mod presence;

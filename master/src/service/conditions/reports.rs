@@ -57,6 +57,7 @@ pub(crate) fn collect(master: &Master, state: &State, view: View<'_>) -> Finding
     let mut findings = crate::quorum::problems::findings(&master.journal);
     host_reports::gather(master, state, view).check(state, view, &mut findings);
     backups::versions::check(master, state, view, &mut findings);
+    backups::conflicts::check(master, state, view, &mut findings);
     let takeover = takeover::status(master);
     let logins = master.ingress.lock().invalid_logins.clone();
     let stalled_backups = master.feed.assignments.borrow().stalled.clone();

@@ -65,6 +65,7 @@ codes! {
     HOST_SHRUNK = "host-shrunk", "host", Everyone, Report;
     AGENT_MAINTENANCE = "agent-maintenance", "host", Everyone, State;
     RESTIC_UNSUITABLE = "restic-unsuitable", "host", Members, Report;
+    VOLUME_CONFLICT = "volume-conflict", "host", Members, Report;
     NODE_CLONED = "node-cloned", "host", Members, Collected;
     NETWORK_FAILING = "network-failing", "host", Members, Report;
     LINK_FAILING = "link-failing", "host", Members, Report;

@@ -1,6 +1,7 @@
 //! Restored masters keep the volumes that were moved, restored or created after their backup.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use platform_state::backups::{Command, Phase, Transfer};
 use statemachine::AgentId;
@@ -18,6 +19,7 @@ use crate::model::Scale;
 use crate::services::{DataHold, backup_hold};
 use crate::testing::{Harness, fail_tasks};
 use crate::volumes::driver::{Agents, Driver, Progress, Work};
+use crate::volumes::kept::Kept;
 use crate::volumes::targets::choose_target;
 use crate::volumes::transfers::{former_copies, plan_move};
 use crate::volumes::units::units;
@@ -157,10 +159,7 @@ fn the_copy_that_a_lost_restore_has_replaced_stays_outdated() {
             let mut hello = restore.hello(&mut harness.host.world, agent);
             fail_tasks(&mut hello, harness.host.world.now, |_| is_rebooted);
             harness.call(hello);
-            for task in harness.cluster().tasks.clone().values().filter(|it| it.state.is_terminal())
-            {
-                harness.report_task(task, task.state, None);
-            }
+            harness.report_ended_tasks(agent);
         }
         reconnect(&mut harness, &restore, (0..3).filter(|it| ![source.0, target.0].contains(it)));
         harness.run(15, |_| ());
@@ -206,6 +205,36 @@ fn a_newer_copy_that_returns_after_a_further_move_does_not_expire() {
         reconnect(&mut harness, &restore, [newer.0]);
         harness.run(15, |_| ());
         assert_eq!(retirements(&harness), [(newer, true)].into());
+    }
+}
+
+#[test]
+fn a_conflict_is_unexplained_until_the_restored_masters_restore_its_volume() {
+    for spec in both_kinds() {
+        let mut harness = running(spec);
+        let (source, all) = (unit(&harness).agent().expect("an owner"), [unit(&harness)]);
+        let volumes = all[0].protected(source);
+        let (role, volume) = volumes[0].resource.volume_id().expect("an id");
+        let copy = Kept {
+            agent: source,
+            id: "copy".into(),
+            volume: volume.clone(),
+            role: Some(Arc::from(&**role)),
+            arrival: None,
+            is_intact: true,
+            at: harness.host.world.now,
+        };
+        save(&mut harness, "saved", volumes);
+        assert!(!copy.is_unexplained(harness.state()));
+        let backup = harness.backup();
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, 0..3);
+        harness.request(&crate::services::Command::ConfirmRestore).expect("accepted");
+        harness.run(15, |_| ());
+        let target = move_away(&mut harness);
+        assert!(copy.is_unexplained(harness.state()), "a move chooses no data");
+        restore_elsewhere(&mut harness, target);
+        assert!(!copy.is_unexplained(harness.state()));
     }
 }
 

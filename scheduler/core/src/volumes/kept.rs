@@ -33,6 +33,18 @@ pub struct Kept {
 }
 
 impl Kept {
+    /// Returns whether restored masters have preferred another copy by inference, not through a restore of their own.
+    pub fn is_unexplained(&self, state: &State) -> bool {
+        state.restored_at.is_some_and(|restored_at| {
+            !state.platform.backups.transfers.values().any(|it| {
+                it.at >= restored_at
+                    && !matches!(it.source, Source::Agent(_))
+                    && matches!(it.phase, Phase::Done(_))
+                    && it.volumes.iter().any(|(volume, _)| self.is_of(volume))
+            })
+        })
+    }
+
     fn is_of(&self, volume: &Volume) -> bool {
         volume.resource.volume_id().is_some_and(|(role, id)| {
             *id == self.volume && self.role.as_ref().is_none_or(|own| **own == **role)

@@ -41,6 +41,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(Code::MEMORY_LOW, Warning, "Host {} is short of memory"),
     rule(Code::DISK_LOW, Warning, "Host {} is short of disk space"),
     rule(Code::DATA_PATH_FAILING, Warning, "A data path of host {} is failing"),
+    rule(Code::VOLUME_CONFLICT, Warning, "Host {} may have newer data of a volume"),
     rule(Code::NODE_CLONED, Warning, "Another machine uses the key of host {}"),
     rule(Code::NETWORK_FAILING, Warning, "The cluster network on host {} is failing"),
     rule(Code::LOG_SHIPPING_FAILING, Warning, "Host {} cannot ship logs"),

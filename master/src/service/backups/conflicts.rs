@@ -1,0 +1,46 @@
+//! Finds the copies of volumes that restored masters have set aside, although they may be the newer ones.
+
+use backup::kept::Reported;
+use controllers::conditions::Findings;
+use platform_state::conditions::Code;
+use scheduler_core::volumes::kept::Kept;
+use scheduler_core::{State, View};
+use statemachine::{AgentId, Time};
+
+use crate::service::master::Master;
+
+/// Converts an agent's report of a copy.
+pub(crate) fn kept(agent: AgentId, id: &str, copy: &Reported) -> Kept {
+    Kept {
+        agent,
+        id: id.into(),
+        volume: copy.volume.as_str().into(),
+        role: copy.role.as_deref().map(Into::into),
+        arrival: copy.arrival.as_deref().map(Into::into),
+        is_intact: copy.is_intact,
+        at: Time(copy.kept_ms),
+    }
+}
+
+/// Adds a problem for each conflict that no failover or restore has announced.
+pub(crate) fn check(master: &Master, state: &State, view: View<'_>, findings: &mut Findings) {
+    if state.restored_at.is_none() {
+        return;
+    }
+    for agent in view.cluster.agents.values() {
+        let causes = master.feed.report(agent.id, |all| &all.kept).map(|report| {
+            let conflicts = report.iter().filter(|(_, it)| it.expires_ms.is_none());
+            let conflicts = conflicts.map(|(id, it)| kept(agent.id, id, it));
+            conflicts.filter(|it| it.is_unexplained(state)).map(|it| describe(state, &it)).collect()
+        });
+        findings.report(Code::VOLUME_CONFLICT, &agent.description.hostname, causes);
+    }
+}
+
+fn describe(state: &State, copy: &Kept) -> String {
+    let (id, (_, volume)) = (&copy.id, copy.describe(state, &[]));
+    format!(
+        "since the masters' restore, its copy {id} of {volume} is not in use, but may have newer data; keep that data with \
+         `mesolith backup restore-copy`, or drop it with `mesolith backup delete-copy`"
+    )
+}
