@@ -150,10 +150,8 @@ impl Host {
             fail_tasks(&mut admission, harness.host.world.now, has_ended);
             admission.position = EventNumber(self.position);
             harness.call(admission);
-            let tasks = harness.cluster().tasks.clone();
-            let own = tasks.values().filter(|it| Some(it.agent) == self.agent);
-            for task in own.filter(|it| it.state.is_terminal()) {
-                harness.report_task(task, task.state, None);
+            if let Some(agent) = self.agent {
+                harness.report_ended_tasks(agent);
             }
             return;
         }

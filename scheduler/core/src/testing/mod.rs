@@ -2,114 +2,29 @@
 //!
 //! After every entry it checks that a replica which decodes the entry reaches the same states.
 
+mod host;
 mod reboot;
+mod samples;
 mod wire;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
-use statemachine::resources::Scalar;
 use statemachine::task::{Task, Update};
 use statemachine::testing::{Restore, World};
 use statemachine::{
     AgentId, Batch, Command, EventNumber, Reason, Source, Status, TaskId, TaskState, UpdateId,
 };
 
+pub use self::host::TestHost;
 pub use self::reboot::fail_tasks;
+pub use self::samples::{definition, job_spec, path, spec};
 pub use self::wire::PlainWire;
 use crate::jobs;
-use crate::model::{
-    Amounts, BackoffPolicy, Instance, JobSpec, Kind, Missed, Needs, Overlap, Parameters, Path,
-    RetryPolicy, RunPolicy, Scale, Spec, TaskPolicy, Trigger, UnreachablePolicy, UpdatePolicy,
-    Uuid,
-};
-use crate::services::{self, Change, Definition, Rejection, Reply};
-use crate::{Entry, EntryWriter, Event, Host, Options, Record, Scheduler, State, View};
-
-/// The cluster's side of a [`Harness`].
-#[derive(Debug)]
-pub struct TestHost {
-    pub world: World,
-    /// All scheduler events so far.
-    pub events: Vec<Event>,
-    /// The principal of the following requests.
-    pub author: Option<statemachine::Principal>,
-    /// The scheduler's orders to agents.
-    pub orders: Vec<(AgentId, task_orders::Order)>,
-    writer: EntryWriter,
-    counter: u64,
-}
-
-impl TestHost {
-    fn apply(&mut self, event: statemachine::Event) -> Vec<statemachine::Event> {
-        let World { state, replica, now, effects, events, .. } = &mut self.world;
-        statemachine::apply(state, *now, &event, effects);
-        statemachine::apply(replica, *now, &event, &mut Vec::new());
-        events.push(event.clone());
-        vec![event]
-    }
-}
-
-impl Host for TestHost {
-    fn view(&self) -> View<'_> {
-        let World { state, settings, now, .. } = &self.world;
-        View { cluster: state, settings, now: *now, wire: &PlainWire }
-    }
-
-    fn random(&mut self) -> u64 {
-        self.counter += 1;
-        self.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8
-    }
-
-    fn call(
-        &mut self,
-        command: Command,
-    ) -> Result<(statemachine::Reply, Vec<statemachine::Event>), statemachine::Rejection> {
-        let before = self.world.events.len();
-        let reply = self.world.ask(command)?;
-        Ok((reply, self.world.events[before..].to_vec()))
-    }
-
-    fn author(&self) -> Option<&statemachine::Principal> {
-        self.author.as_ref()
-    }
-
-    fn record(&mut self, event: &Event) {
-        self.writer.push(event);
-        self.events.push(event.clone());
-    }
-
-    fn allocate(&mut self, agents: Vec<AgentId>, exclusions: statemachine::allocator::Exclusions) {
-        self.world.cycle(&exclusions, &statemachine::allocator::Allocate::of(agents).into());
-    }
-
-    fn propose(
-        &mut self,
-        proposed: statemachine::allocator::ProposeOffers,
-        exclusions: statemachine::allocator::Exclusions,
-    ) {
-        self.world.cycle(&exclusions, &proposed.into());
-    }
-
-    fn offer(&mut self, made: statemachine::offer::OffersMade) {
-        self.apply(made.into());
-    }
-
-    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event> {
-        self.apply(statemachine::offer::OffersRescinded { offers }.into())
-    }
-
-    fn order(&mut self, agent: AgentId, order: task_orders::Order) {
-        self.orders.push((agent, order));
-    }
-
-    fn request_allocation(&mut self) {}
-
-    fn is_full(&self) -> bool {
-        false
-    }
-}
+use crate::model::{Instance, JobSpec, Parameters, Scale, Spec, Uuid};
+use crate::services::{self, Change, Rejection, Reply};
+use crate::{Entry, EntryWriter, Host, Options, Record, Scheduler, State};
 
 /// A cluster, its scheduler, and a replica of the scheduler's state.
 #[derive(Debug)]
@@ -433,84 +348,5 @@ impl Harness {
             services::condition(self.state(), self.cluster(), it) == services::Condition::Running
         };
         self.instances(id).iter().filter(|it| it.accepts_traffic() && is_running(it)).count()
-    }
-}
-
-/// Parses a path.
-///
-/// # Panics
-/// If it is invalid.
-pub fn path(id: &str) -> Path {
-    id.parse().expect("a valid path")
-}
-
-/// Builds a definition.
-pub fn definition(id: &str, spec: Spec, scale: Scale) -> Definition {
-    Definition { id: path(id), spec: Arc::new(spec), scale, restart: false, restores: None }
-}
-
-/// Builds a manual job without retries, whose task is like that of [`spec`].
-pub fn job_spec() -> JobSpec {
-    JobSpec {
-        task: Arc::new(spec(0)),
-        trigger: Trigger::Manual,
-        is_suspended: false,
-        count: 1,
-        parallelism: 1,
-        retry: RetryPolicy { retries: 0, delay_ms: None, factor_permille: 1000 },
-        time_limit_ms: None,
-        unreachable_ms: 900_000,
-        overlap: Overlap::Skip,
-        missed: Missed::Latest,
-        lateness_ms: 60_000,
-        is_soft_error: false,
-        timetable: None,
-        policy: RunPolicy::default(),
-        definition: Bytes::new(),
-    }
-}
-
-/// Builds the spec of an app with 1 CPU and 100 MB, and Marathon's defaults.
-pub fn spec(fingerprint: u64) -> Spec {
-    let amounts = Amounts { cpus: Scalar(1000), mem: Scalar(100_000), ..Amounts::default() };
-    Spec {
-        kind: Kind::App,
-        needs: Arc::new(Needs {
-            role: "svc".into(),
-            accepts_unreserved: true,
-            accepts_reserved: true,
-            tasks: vec![amounts],
-            executor: None,
-            ports: Vec::new(),
-            volumes: Vec::new(),
-            constraints: Vec::new(),
-            preferences: Vec::new(),
-        }),
-        tasks: vec![TaskPolicy { name: "_app".into(), user: None, max_health_failures: None }],
-        has_readiness_check: false,
-        is_exclusive: false,
-        is_confined: false,
-        priority: 0,
-        dependencies: Vec::new(),
-        service_ports: Vec::new(),
-        update: UpdatePolicy {
-            minimum_healthy_ppm: 1_000_000,
-            maximum_surge_ppm: 1_000_000,
-            canaries: 0,
-            minimum_ready_ms: 0,
-            deadline_ms: None,
-            rolls_back: false,
-        },
-        backoff: BackoffPolicy { initial_ms: 1000, factor_permille: 1150, maximum_ms: 300_000 },
-        unreachable: Some(UnreachablePolicy { replace_after_ms: 0, expunge_after_ms: 0 }),
-        stops_oldest_first: false,
-        withdrawal_ms: 2000,
-        fingerprint,
-        definition: Bytes::new(),
-        template: Arc::default(),
-        labels_in_place: false,
-        origin: None,
-        secrets: std::collections::BTreeMap::new(),
-        lifecycle: crate::template::Lifecycle::default(),
     }
 }
