@@ -198,9 +198,10 @@ fn is_superseded(context: &Context<'_, '_>, agent: AgentId, volumes: &[Volume]) 
     };
     state.restored_at.is_some()
         && context.reports.units.iter().any(|unit| {
-            unit.parts.iter().filter(is_saved).any(|part| {
-                part.agent != Some(agent) || backup_hold(state, view, unit, agent).is_some()
-            })
+            let mut saved = unit.parts.iter().filter(is_saved).peekable();
+            saved.peek().is_some()
+                && (saved.any(|part| part.agent != Some(agent))
+                    || backup_hold(state, view, unit, agent).is_some())
         })
 }
 
