@@ -86,7 +86,7 @@ impl Tunnel {
         }
         let mut options =
             vec![InfoVxlan::Id(VXLAN_ID), InfoVxlan::Port(VXLAN_PORT), InfoVxlan::Learning(false)];
-        // The checksum lets the receiver merge segments. A Linux hypervisor's NAT corrupts it while the inner one is offloaded.
+        // The checksum lets the receiver merge segments. A NAT in the same kernel corrupts it while the inner one is offloaded.
         options.push(InfoVxlan::UDPCsum(is_local));
         options.extend(is_local.then_some(InfoVxlan::Local(self.address)));
         let info = vec![LinkInfo::Kind(InfoKind::Vxlan), LinkInfo::Data(InfoData::Vxlan(options))];
