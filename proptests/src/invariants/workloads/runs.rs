@@ -77,8 +77,10 @@ impl Runs {
         }
         let Some(index) = index_of(&process.task).filter(|_| !process.is_condemned) else { return };
         let framework = cluster.framework_by_wire_id(&process.start.framework);
-        let mut completed = framework.into_iter().flat_map(|it| &it.completed);
-        if completed.any(|it| *it.key.task == *process.task && it.state == TaskState::Finished) {
+        // A slot that runs again after a restore reuses the ids of its tasks.
+        let record =
+            framework.and_then(|it| it.completed.iter().rfind(|it| *it.key.task == *process.task));
+        if record.is_some_and(|it| it.state == TaskState::Finished) {
             // A rank that has finished runs again if a peer fails.
             let task =
                 JobTask::parse(&process.task).filter(|_| process.start.program.workload != GANG);
