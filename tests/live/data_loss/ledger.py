@@ -36,17 +36,21 @@ class Ledger:
             response = connection.getresponse()
             return response.status, response.read()
 
+    def send(self, name: str) -> int | None:
+        """Sends the next commit, and returns the status of the response."""
+        status, number = None, self.acknowledged[name] + 1
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            status, _ = self.request("POST", f"/{name}/{number}")
+        if status == 200:
+            self.acknowledged[name] = number
+        return status
+
     def write(self, name: str, stop: threading.Event) -> None:
         while not stop.wait(PAUSE):
-            status, number = None, self.acknowledged[name] + 1
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                status, _ = self.request("POST", f"/{name}/{number}")
-            if status == 200:
-                self.acknowledged[name] = number
-            elif status == 409:
-                self.lost.append(f"{name} lacks commit {number - 1}")
+            if (status := self.send(name)) == 409:
+                self.lost.append(f"{name} lacks commit {self.acknowledged[name]}")
                 return
-            else:
+            if status != 200:
                 time.sleep(0.3)
 
     @contextlib.contextmanager

@@ -114,8 +114,8 @@ class Site:
         (directory / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {it: {} for it in volumes}} | keys))
         self.compose(project, "up", "--wait")
 
-    def ledger(self, *databases: str, name: str = NAME) -> Ledger:
-        return Ledger(list(databases), [it.ip for it in self.members], self.admin("ingress", "ca"), name)
+    def ledger(self, *databases: str, name: str = NAME, kind: type[Ledger] = Ledger) -> Ledger:
+        return kind(list(databases), [it.ip for it in self.members], self.admin("ingress", "ca"), name)
 
     def status(self) -> dict[str, Any]:
         """Returns the overview of the backups, once there is a leader."""

@@ -1,6 +1,7 @@
 """Two teams run databases and arrays beside a Mesos framework on five managed hosts, while faults and operations arrive.
+A third has a database that fails over, a service that scales with its load, and an array that borrows idle CPUs.
 
-Ledgers outside the cluster check that no acknowledged commit is lost, no volume has two writers, and the shares are fair.
+Ledgers outside the cluster check that no acknowledged commit is lost unreported, no volume has two writers, and the shares are fair.
 The hosts must retain no more after the second half than after the first. `SOAK_MINUTES` is the duration, by default 60.
 """
 
@@ -18,9 +19,9 @@ from daemons import wait
 from data_loss.ledger import Ledger
 from data_loss.site import WEB, Site, hosts_with
 from docker_run.images import save_all
-from soak import leaks
+from soak import failover, leaks, scaling
 from soak.batch import Batch
-from soak.faults import FAULTS, OPERATIONS, drain, rotate_ca
+from soak.faults import FAULTS, OPERATIONS, drain, lose_holder, rotate_ca
 from soak.machines import own_disks
 from soak.writers import single_writers
 
@@ -29,6 +30,9 @@ from scenarios.backups_proof import SERVICES
 RECOVERY_SECONDS = 400
 # A master caches its open segment. One of the default size would still be growing after the first half.
 JOURNAL = dict.fromkeys(["MESOLITH_JOURNAL_SEGMENT_BYTES", "MESOLITH_JOURNAL_SNAPSHOT_BYTES"], str(1 << 20))
+# Its reservations are lent.
+IDLE = {"image": "plain", "command": "sleep 86400", "stop_grace_period": "0s"}
+IDLE["deploy"] = {"replicas": 2, "resources": {"reservations": {"cpus": "3"}}}
 
 
 def deploy(team: Site, database: str) -> Ledger:
@@ -38,6 +42,13 @@ def deploy(team: Site, database: str) -> Ledger:
     services = {database: SERVICES[database], "web": WEB | {"x-mesolith": {"ingress": name}}}
     team.up(project, services, [database, "sqlite"], secrets={"password": {"file": "password"}})
     return team.ledger(database, "sqlite", name=name)
+
+
+def deploy_guest(team: Site) -> Ledger:
+    name = f"{team.namespace}.example.org"
+    web = WEB | {"x-mesolith": {"ingress": name, "failover": {"max_loss": f"{failover.MAX_LOSS_SECONDS}s"}}}
+    team.up(f"{team.namespace}-bank", {"web": web, "front": scaling.SERVICE, "idle": IDLE}, ["sqlite"])
+    return team.ledger("sqlite", name=name, kind=failover.LossyLedger)
 
 
 def rounds(rng: Random) -> Iterator[tuple[Callable | None, Callable | None]]:
@@ -96,20 +107,24 @@ def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng:
     """Ends with idle hosts."""
     site, end = next(iter(ledgers)), time.monotonic() + float(os.environ.get("SOAK_MINUTES", "60")) * 30
     with contextlib.ExitStack() as loads:
-        loads.enter_context(single_writers(4))
+        loads.enter_context(single_writers(5))
         for team, ledger in ledgers.items():
             team.compose(f"{team.namespace}-bank", "start")
             loads.enter_context(ledger.load())
         loads.enter_context(batch.load())
-        while time.monotonic() < end:
+        loads.enter_context(scaling.visitors(site))
+        failover.await_protection(site)
+        for operation, fault in itertools.chain([(None, lose_holder)], itertools.takewhile(lambda _: time.monotonic() < end, schedule)):
             # Each round has its own generator, because some choices depend on the placement.
-            play(site, *next(schedule), Random(rng.random()))
+            play(site, operation, fault, Random(rng.random()))
             for team, ledger in ledgers.items():
                 await_commits(team, ledger)
             # This process adopts the orphans of all hosts.
             reap()
     for team, ledger in ledgers.items():
         site.step(f"{team.namespace} has {ledger.check(ledger.acknowledged, ledger.acknowledged)}")
+        if isinstance(ledger, failover.LossyLedger):
+            ledger.check_losses(site)
         team.compose(f"{team.namespace}-bank", "stop")
 
 
@@ -119,10 +134,10 @@ def run(mesolith: str, rng: Random) -> None:
         hosts.environment |= JOURNAL
         site = Site(hosts, hosts.all, masters=3)
         site.timeout = RECOVERY_SECONDS
-        other = site.add_team("other", "bob")
-        ledgers = {site: deploy(site, "postgres"), other: deploy(other, "mariadb")}
+        other, guest = site.add_team("other", "bob"), site.add_team("guest", "eve")
         site.admin("backup", "enable", hosts.directory / "repository")
-        batch, schedule = Batch([site, other]), rounds(Random(rng.random()))
+        ledgers = {site: deploy(site, "postgres"), other: deploy(other, "mariadb"), guest: deploy_guest(guest)}
+        batch, schedule = Batch([site, other], guest), rounds(Random(rng.random()))
         with batch.client:
             run_half(ledgers, batch, schedule, rng)
             footprint = leaks.baseline(hosts)

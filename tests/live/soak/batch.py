@@ -1,4 +1,7 @@
-"""Each team's array and a pymesos framework compete for all free CPUs. Each task ends by appending to a ledger."""
+"""Each team's array and a pymesos framework compete for all free CPUs, and a preemptible array borrows idle ones.
+
+Each task ends by appending to a ledger.
+"""
 
 import contextlib
 import json
@@ -28,13 +31,14 @@ def command(index: int | str, ledger: str) -> str:
 
 
 class Batch:
-    def __init__(self, teams: list[Site]) -> None:
-        self.teams, site = teams, teams[0]
+    def __init__(self, teams: list[Site], borrower: Site) -> None:
+        self.teams, self.borrower, site = [*teams, borrower], borrower, teams[0]
         self.ledgers = site.hosts.directory / "ledgers"
-        for team in teams:
+        for team in self.teams:
             (directory := self.ledgers / team.namespace).mkdir(parents=True)
             site.admin("namespace", "share", team.namespace, directory)
             flags = ["--image=plain", f"--cpus={CPUS}", "--mem=32", "--count=100000", "--retries=20", f"--mount={directory}:/ledger"]
+            flags += ["--preemptible", "--parallelism=4"] if team is borrower else []
             script = command("$MESOLITH_JOB_INDEX", "/ledger")
             team.member("job", "run", f"{team.namespace}.array", *flags, "--retry-delay=1s", "--detach", "--", script)
             team.member("job", "pause", f"{team.namespace}.array")
@@ -49,6 +53,10 @@ class Batch:
 
     def counts(self) -> dict[str, int]:
         return {it.name: self.ended(it.name).total() for it in sorted(self.ledgers.iterdir())}
+
+    def borrowed_cpus(self) -> float:
+        roles = json.loads(self.borrower.admin("role", "list", "--json"))
+        return sum(it["resources"].get("cpus_revocable", 0) for it in roles if it["role"] == self.borrower.namespace)
 
     def array(self, team: Site) -> dict:
         status, text = team.hosts.request("GET", f"/api/workloads/runs/{team.namespace}.array/1")
@@ -83,6 +91,8 @@ class Batch:
             yield
             counts = {tenant: it - before[tenant] for tenant, it in self.counts().items()}
             self.teams[0].step(f"tasks: {counts}")
+            wait("revocable CPUs", lambda: time.sleep(1) or self.borrowed_cpus(), self.borrower.timeout)
+            assert counts.pop(self.borrower.namespace) > 0
             assert min(counts.values()) > SHARE_MIN * statistics.mean(counts.values()), f"unfair shares: {counts}"
         finally:
             stop.set()

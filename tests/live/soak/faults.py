@@ -10,7 +10,7 @@ from daemons import wait
 from data_loss.site import Site
 from managed import Host, ip
 
-from . import machines
+from . import failover, machines
 from .writers import writers
 
 
@@ -37,11 +37,18 @@ def kill_database(_: Site, rng: Random) -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def partition(site: Site, rng: Random) -> Iterator[str]:
-    host = rng.choice(site.members)
+def cut_off(host: Host) -> Iterator[str]:
     ip(f"link set {host.name} nomaster")
     yield f"{host.name} is cut off"
     ip(f"link set {host.name} master lan")
+
+
+def partition(site: Site, rng: Random) -> contextlib.AbstractContextManager[str]:
+    return cut_off(rng.choice(site.members))
+
+
+def lose_holder(site: Site, _: Random) -> contextlib.AbstractContextManager[str]:
+    return cut_off(site.owner(failover.VOLUME))
 
 
 @contextlib.contextmanager
@@ -75,5 +82,7 @@ def rotate_ca(_: Site, __: Random) -> list[str]:
 OUTAGE_SECONDS = [2, 5, 10, 10, 20, 100]
 # Each fault has its possible durations.
 FAULTS = dict.fromkeys([kill_daemon, kill_database], (2, 10)) | dict.fromkeys([partition, reboot, full_disk], OUTAGE_SECONDS)
+# This is long enough for a failover.
+FAULTS[lose_holder] = [60]
 # These return the words of an administrator's command.
 OPERATIONS = [drain, back_up, rotate_ca]

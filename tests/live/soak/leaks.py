@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from cluster import descendants, is_running
-from daemons import wait
+from daemons import TIMEOUT
 from managed import Host, Hosts
 
 from .machines import cgroup_root
@@ -63,7 +63,9 @@ def check(hosts: Hosts, before: Footprint) -> None:
         limits = {key: value * factor + amount for key, value in before.items() for factor, amount in [TOLERANCES.get(key[1], (1, 0))]}
         return {key: (before[key], value) for key, value in measure(hosts).items() if value > limits[key]}
 
-    with contextlib.suppress(AssertionError):
-        wait("", lambda: time.sleep(2) or not growth())
+    # A periodic backup may be running during any one measurement.
+    deadline = time.monotonic() + TIMEOUT
+    while (grown := growth()) and time.monotonic() < deadline:
+        time.sleep(2)
     print("  " + ", ".join(f"{' '.join(key)} {before[key]} to {value}" for key, value in measure(hosts).items()), flush=True)
-    assert not (grown := growth()), grown
+    assert not grown, grown
