@@ -167,7 +167,9 @@ fn lost_runs(state: &State, cluster: &statemachine::State, job: &Job) -> usize {
             && attempts().all(|attempt| attempt.task != task.key.task)
     });
     let ids = lost.filter_map(|task| JobTask::parse(&task.key.task));
-    let own = ids.filter(|id| *id.job == *job.name && Some(id.due) < state.restored_at);
+    let own = ids.filter(|id| *id.job == *job.name).filter(|id| {
+        Some(id.due) < state.restored_at || state.early_runs.contains(&(job.name.clone(), id.due))
+    });
     own.map(|id| id.run).collect::<BTreeSet<_>>().len()
 }
 

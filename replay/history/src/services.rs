@@ -158,6 +158,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::RestoreConfirmationRequired {} => it.text("new_volumes", "held"),
         Event::HostsAbandoned { at } => it.text("abandoned_at", moment::text(*at)),
         Event::RestoreConfirmed {} => it.text("new_volumes", "allowed"),
+        Event::EarlyRunAdopted { due, .. } => it.text("due", moment::text(*due)),
         Event::StrayContactChanged { agent, absent } => {
             it.text("agent_id", names.agent(*agent)).list("absent", absent.iter())
         }

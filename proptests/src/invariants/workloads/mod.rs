@@ -81,7 +81,7 @@ impl Workloads {
 
     /// Records the latest time that a restored master can know of, from its clock or its backup.
     pub(crate) fn resumed_at(&mut self, time: Time) {
-        self.runs.forget_after(time, self.processes.keys());
+        self.runs.forget_after(time);
     }
 
     /// Records that a user requests a restart of a service.

@@ -1,6 +1,6 @@
 //! A request starts at most one run of a job, a finished index never runs again, and a retry prefers another agent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use scheduler_core::model::JobTask;
 use scheduler_core::placement::MAINTENANCE_LEAD_MS;
@@ -17,8 +17,6 @@ pub(super) struct Runs {
     requests: BTreeMap<u64, String>,
     /// The indexes whose success the masters have recorded, with the time at which their run was due.
     finished: BTreeMap<String, Time>,
-    /// The tasks that still run from before a restore, and whose due time only a wrong clock has reached.
-    premature: BTreeSet<String>,
     /// The host on which each index last failed while another had room, and how often in a row.
     streaks: BTreeMap<String, (u8, usize)>,
 }
@@ -59,22 +57,13 @@ impl Runs {
         require(first == run, "one request starts one run", || format!("{task} follows {first}"))
     }
 
-    /// Forgets the runs that only a wrong clock has reached, including those with a task among `running`.
-    pub(super) fn forget_after<'a>(
-        &mut self,
-        time: Time,
-        running: impl Iterator<Item = &'a String>,
-    ) {
+    /// Forgets the finished runs that only a wrong clock has reached.
+    pub(super) fn forget_after(&mut self, time: Time) {
         self.finished.retain(|_, due| *due <= time);
-        let premature = running.filter(|task| JobTask::parse(task).is_some_and(|it| it.due > time));
-        self.premature = premature.cloned().collect();
     }
 
     /// Records a process whose end the masters have just learned.
     pub(super) fn ended(&mut self, process: &Process, cluster: &State) {
-        if self.premature.remove(&process.task) {
-            return;
-        }
         let Some(index) = index_of(&process.task).filter(|_| !process.is_condemned) else { return };
         let framework = cluster.framework_by_wire_id(&process.start.framework);
         // A slot that runs again after a restore reuses the ids of its tasks.

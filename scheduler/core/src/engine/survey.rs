@@ -8,6 +8,7 @@ use statemachine::task::Acknowledge;
 
 use super::Step;
 use crate::event::Event;
+use crate::jobs::early_runs;
 use crate::model::{Instance, JobTask, VolumeRecord, Workload};
 use crate::volumes::{
     destroyed_namesake, former_frameworks, found_on, instance_of_task, locate, lost_history_end,
@@ -91,6 +92,11 @@ impl Step<'_> {
         // A copy of a data directory is recognized only by the agents that are ahead of it.
         if let Some(at) = lost_history_end(cluster, agent).filter(|_| !state.is_unused()) {
             self.note_restore(at);
+        }
+        if self.host.view().has_level_7() {
+            for event in early_runs(&self.scheduler.state, agent) {
+                self.record(&event);
+            }
         }
     }
 

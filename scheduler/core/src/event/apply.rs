@@ -194,6 +194,9 @@ impl State {
                 self.absent_strays.remove(agent);
                 self.absent_strays.extend((!absent.is_empty()).then(|| (*agent, absent.clone())));
             }
+            Event::EarlyRunAdopted { job, due } => {
+                self.early_runs.insert((job.clone(), *due));
+            }
             Event::JobDefined { job, spec, next, author } => {
                 self.define_job(job, at, spec, *next);
                 self.job_mut(job)?.author.clone_from(author);

@@ -189,6 +189,8 @@ events! {
     HostsAbandoned { at: Time },
     /// These tasks of services that a restore has lost are out of contact. None are once their agent has returned.
     StrayContactChanged { agent: AgentId, absent: Vec<TaskId> },
+    /// An agent has a task of a run that a restore has lost, and that is due after that restore. Requires feature level 7.
+    EarlyRunAdopted { job: JobName, due: Time },
     /// A job was created or changed. `next` is its next slot.
     JobDefined {
         job: JobName,
@@ -336,6 +338,7 @@ impl Event {
             | Self::JobDeleted { job }
             | Self::JobTerminated { job }
             | Self::JobMarkedSuccessful { job, .. }
+            | Self::EarlyRunAdopted { job, .. }
             | Self::SlotsSkipped { job, .. }
             | Self::RunCreated { job, .. }
             | Self::RunStopped { job, .. }

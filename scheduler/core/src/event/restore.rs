@@ -10,6 +10,7 @@ impl State {
     /// A run that waited for anything but its tasks may have launched more of them since the backup.
     pub(super) fn note_restore(&mut self, at: Time) {
         self.restored_at = Some(at);
+        self.early_runs = self.early_runs.iter().filter(|(_, due)| *due >= at).cloned().collect();
         for job in self.jobs.clone().values() {
             let could_launch = |run: &&Arc<Run>| {
                 let has_room = run.running.len()

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use statemachine::agent::Agent;
 use statemachine::{TaskId, TaskKey, TaskState};
 
+use crate::event::Event;
 use crate::model::{Job, JobTask, Run, State};
 
 /// Iterates over a job's tasks that belong to none of its runs, each with the run number in its id.
@@ -13,15 +15,32 @@ pub(crate) fn strays<'a>(
     job: &'a str,
 ) -> impl Iterator<Item = (&'a TaskId, u64)> {
     // An id starts with its due time, so the tasks of later runs are not visited.
-    let ranges = state.framework.zip(state.restored_at).into_iter().flat_map(|(framework, at)| {
-        let key = move |task| TaskKey { framework, task };
-        JobTask::ids_due_before(at).map(|it| key(it.start)..key(it.end))
+    let early = state.early_runs.iter().filter(move |(name, _)| **name == *job);
+    let ids = state.restored_at.map(JobTask::ids_due_before).into_iter();
+    let ids = ids.chain(early.map(|(_, due)| JobTask::ids_due_at(*due))).flatten();
+    let ranges = ids.filter_map(|it| {
+        let key = |task| Some(TaskKey { framework: state.framework?, task });
+        Some(key(it.start)?..key(it.end)?)
     });
     ranges.flat_map(|it| cluster.tasks.range(it)).filter_map(move |(key, task)| {
         let run = JobTask::parse(&key.task).filter(|it| it.job == job)?.run;
         let is_over = task.state.is_terminal() || task.state == TaskState::Unreachable;
         (!is_over && !state.owners.contains_key(&key.task)).then_some((&key.task, run))
     })
+}
+
+/// Returns the events that record the lost runs of an agent's tasks that are due after the restore. Only a clock that was
+/// ahead can have started them.
+pub(crate) fn early_runs(state: &State, agent: &Agent) -> Vec<Event> {
+    let own = agent.tasks.iter().filter(|key| Some(key.framework) == state.framework);
+    let tasks = own.filter_map(|key| JobTask::parse(&key.task));
+    let early = tasks.filter(|task| state.restored_at.is_some_and(|at| task.due >= at));
+    let lost = early.filter(|task| {
+        state.jobs.get(task.job).and_then(|it| it.run(task.run)).is_none_or(|it| it.due != task.due)
+    });
+    let runs: BTreeSet<_> = lost.map(|task| (task.job.into(), task.due)).collect();
+    let new = runs.into_iter().filter(|run| !state.early_runs.contains(run));
+    new.map(|(job, due)| Event::EarlyRunAdopted { job, due }).collect()
 }
 
 /// Returns one of a job's stray tasks, if they leave no room for another run.

@@ -30,6 +30,10 @@ pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
                 let skip = Skip { first: slot, count: 1, is_overlap: false, at: now };
                 vec![skipped(job, skip, calendar.after(now))]
             }
+            Ok(calendar) if state.early_runs.contains(&(job.name.clone(), slot)) => {
+                let skip = Skip { first: slot, count: 1, is_overlap: false, at: now };
+                vec![skipped(job, skip, calendar.after(slot))]
+            }
             Ok(calendar) => handle_slot(job, &calendar, slot, view),
             // A later release no longer knows the time zone.
             Err(_) => {

@@ -35,6 +35,13 @@ impl<'a> JobTask<'a> {
         [SEPARATOR, CHRONOS_SEPARATOR].map(|s| format!("ct{s}").into()..format!("ct{s}{at}").into())
     }
 
+    /// Returns the ranges of the ids of runs that were due at a time.
+    pub(crate) fn ids_due_at(Time(at): Time) -> [Range<TaskId>; 2] {
+        // An attempt's number follows, and `~` sorts after all digits.
+        [SEPARATOR, CHRONOS_SEPARATOR]
+            .map(|s| format!("ct{s}{at}{s}").into()..format!("ct{s}{at}{s}~").into())
+    }
+
     /// Returns the id in Chronos's form.
     pub fn chronos_id(self) -> TaskId {
         self.id(CHRONOS_SEPARATOR)

@@ -92,6 +92,9 @@ pub struct State {
     /// The tasks of services that a restore has lost, on each agent that is out of contact.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub absent_strays: OrdMap<AgentId, Vec<TaskId>>,
+    /// The jobs and due times of the runs that a restore has lost, and that a clock which was ahead started early.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    pub early_runs: OrdSet<(JobName, Time)>,
     /// Nodes, people, namespaces, secrets, the network and the ingress.
     #[serde(skip_serializing_if = "platform_state::State::is_empty")]
     pub platform: platform_state::State,

@@ -277,6 +277,36 @@ fn a_task_of_a_lost_run_counts_against_the_concurrency_until_it_ends_or_is_stopp
 }
 
 #[test]
+fn a_slot_that_a_wrong_clock_started_before_the_restore_is_not_repeated() {
+    for is_stopped in [false, true] {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.start_job("other", job_spec());
+        super::jobs::end_all(&mut harness, "other", TaskState::Finished);
+        let schedule = parse_interval("R//PT1M", None, harness.host.world.now.after_ms(30_000));
+        let trigger = Trigger::Schedule(schedule.expect("valid"));
+        harness.define_job("a", JobSpec { trigger, ..job_spec() });
+        let (backup, now) = (harness.backup(), harness.host.world.now);
+        harness.pass_ms(30_000);
+        let early = harness.job_tasks("a").remove(0);
+        harness.report(&early, TaskState::Running, None);
+        harness.host.world.now = now.after_ms(1000);
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, [0]);
+        harness.request_jobs(&start("a", &[]));
+        harness.run(3, |it| assert_eq!(tasks(it), std::slice::from_ref(&early)));
+        harness.request_jobs(&Command::StopRun { job: "a".into(), run: 1 });
+        let task = harness.state().task(harness.cluster(), &early);
+        assert!(task.is_some_and(|it| it.kill.is_some()));
+        let end = if is_stopped { TaskState::Killed } else { TaskState::Finished };
+        harness.report(&early, end, None);
+        harness.restart_scheduler();
+        harness.run(60, |it| assert_eq!(it.job_tasks("a"), []));
+        harness.run(30, |_| ());
+        assert_eq!(harness.job_tasks("a").len(), 1, "the next slot runs");
+    }
+}
+
+#[test]
 fn an_exclusive_writer_is_replaced_when_its_pruned_agent_returns_without_it() {
     let (mut harness, exclusive) = (Harness::new(&[AGENT]), Spec { is_exclusive: true, ..spec(1) });
     harness.deploy("db", exclusive.clone(), Scale::Count(1));
