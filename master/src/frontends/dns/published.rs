@@ -23,7 +23,18 @@ pub(crate) fn is_published(
         && is_healthy(scheduler, task, has_health_check)
         && !is_stopping(state, task)
         && !is_withdrawn(state, scheduler, task)
-        && !(is_absent_stray(scheduler, task) && has_serving_peer(state, scheduler, task))
+        && !yields_to_peer(state, scheduler, task)
+}
+
+/// Returns whether a task is out of contact while another serves. The scheduler decides that among its instances, but
+/// not for the tasks that a restore has left without one.
+fn yields_to_peer(state: &State, scheduler: &scheduler_core::State, task: &Task) -> bool {
+    if is_absent_stray(scheduler, task) {
+        return has_serving_peer(state, scheduler, task, |_| true);
+    }
+    scheduler.restored_at.is_some()
+        && scheduler.is_last_resort(&task.key)
+        && has_serving_peer(state, scheduler, task, |it| !scheduler.owners.contains_key(&it.task))
 }
 
 fn is_absent_stray(scheduler: &scheduler_core::State, task: &Task) -> bool {
@@ -32,7 +43,12 @@ fn is_absent_stray(scheduler: &scheduler_core::State, task: &Task) -> bool {
 
 /// Returns whether a task of the same service is published and in contact. After a restore, the scheduler's tasks can
 /// be in several frameworks of one name.
-fn has_serving_peer(state: &State, scheduler: &scheduler_core::State, task: &Task) -> bool {
+fn has_serving_peer(
+    state: &State,
+    scheduler: &scheduler_core::State,
+    task: &Task,
+    counts: impl Fn(&TaskKey) -> bool,
+) -> bool {
     let Some((service, _)) = task.key.task.rsplit_once(".instance-") else { return false };
     let name = |of: &Framework| decode_own::<FrameworkInfo>(&of.description.payload).name;
     let own = state.frameworks.get(&task.key.framework).map(|framework| name(framework));
@@ -40,7 +56,8 @@ fn has_serving_peer(state: &State, scheduler: &scheduler_core::State, task: &Tas
         let key = |end| TaskKey { framework: framework.id, task: format!("{service}{end}").into() };
         state.tasks.range(key(".instance-")..key(".instance.")).any(|(key, peer)| {
             let is_checked = || decode_own::<TaskInfo>(&peer.payload).health_check.is_some();
-            !is_absent_stray(scheduler, peer)
+            counts(key)
+                && !is_absent_stray(scheduler, peer)
                 && !scheduler.is_last_resort(key)
                 && own == Some(name(framework))
                 && is_published(state, scheduler, peer, is_checked())
