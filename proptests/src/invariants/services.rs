@@ -160,6 +160,7 @@ impl Services {
         let running = web.into_iter().flat_map(|it| it.instances.values()).find(|instance| {
             let agents = clusters.map(|it| it.agents.get(&instance.agent));
             agents.iter().all(|it| it.is_some_and(|it| it.connection.is_connected()))
+                && instance.silence.is_none()
                 && self.is_always(instance, clusters, |it| it == TaskState::Running)
         });
         require(running.is_none(), "a service stops after its dependants", || {
