@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use statemachine::offer::OfferSpec;
+use statemachine::resources::{Name, Resources, Scalar};
 use statemachine::{AgentId, Event, FrameworkId, Role, State, Time};
 
 use super::larger_roles::{LargerRoles, top};
@@ -17,6 +18,9 @@ const TAKINGS_MAX: usize = 8;
 /// A longer pause ends such a row. The scheduler's periodic search may try again.
 const TAKING_PAUSE_MS: u64 = 8000;
 
+/// An offer without CPUs needs this much memory.
+const MEMORY_MIN: Scalar = Scalar(32_000);
+
 /// How often each client was skipped.
 #[derive(Debug, Default)]
 pub(super) struct Fairness {
@@ -29,6 +33,8 @@ pub(super) struct Fairness {
     /// The highest number of clients so far.
     clients: usize,
     larger: LargerRoles,
+    /// The built-in scheduler's framework, and the memory that its services overuse on each agent.
+    overuse: (Option<FrameworkId>, BTreeMap<AgentId, Scalar>),
 }
 
 impl Fairness {
@@ -62,6 +68,24 @@ impl Fairness {
         let withheld = self.larger.entry(scheduler, clusters);
         self.skipped
             .retain(|(_, role, agent), _| !withheld.contains(&(*agent, top(role).to_owned())));
+    }
+
+    /// Records the memory that no other framework may be offered.
+    pub(super) fn note_overuse(&mut self, scheduler: &scheduler_core::State) {
+        let memory = scheduler.platform.usage.memory.iter().map(|(id, used)| (*id, *used));
+        self.overuse = (scheduler.framework, memory.collect());
+    }
+
+    /// Returns whether an offer has nothing but overused memory, which only the built-in scheduler may get.
+    fn is_overused(&self, offer: &OfferSpec, state: &State) -> bool {
+        let known = self.overuse.1.get(&offer.agent).zip(state.agents.get(&offer.agent));
+        known.is_some_and(|(overused, agent)| {
+            let memory = |all: &Resources| all.filtered(|it| !it.revocable).scalar(&Name::Mem).0;
+            let offers = state.offers.values().filter(|it| it.agent == offer.agent);
+            let offered: i64 = offers.map(|it| memory(&it.resources)).sum();
+            let free = memory(&agent.total) - memory(&agent.used) - offered;
+            offer.resources.scalar(&Name::Cpus).0 == 0 && free - overused.0 < MEMORY_MIN.0
+        })
     }
 
     /// Starts a new round for each agent whose used or total resources changed.
@@ -103,7 +127,7 @@ impl Fairness {
         let all = state.frameworks.values().map(|framework| framework.description.roles.len());
         self.clients = self.clients.max(all.sum());
         let bound = 2 * self.clients;
-        let mut skipped = BTreeMap::new();
+        let (mut skipped, is_overused) = (BTreeMap::new(), self.is_overused(offer, state));
         for client in clients {
             let is_filtered = self.filtered_until.get(&client).is_some_and(|until| at < *until);
             let mut open =
@@ -115,6 +139,10 @@ impl Fairness {
                 continue;
             }
             let (before, latest) = self.skipped.get(&client).copied().unwrap_or_default();
+            if is_overused && Some(client.0) != self.overuse.0 {
+                skipped.insert(client, (before, latest));
+                continue;
+            }
             require(before < bound, "no framework starves", || {
                 format!("framework {} waits for agent {} since {bound} offers", client.0, client.2)
             })?;

@@ -278,6 +278,7 @@ impl Oracle {
             self.record(platform::consistent(self.services.state()));
         }
         self.fairness.note_holds(self.services.state(), [&initial, &after]);
+        self.fairness.note_overuse(self.services.state());
         let own = self.services.state().framework.and_then(|it| after.frameworks.get(&it));
         self.updates.builtin.extend(own.map(|it| it.wire_id.clone()));
         let level = after.cluster.feature_level;
