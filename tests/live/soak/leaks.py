@@ -63,9 +63,13 @@ def check(hosts: Hosts, before: Footprint) -> None:
         limits = {key: value * factor + amount for key, value in before.items() for factor, amount in [TOLERANCES.get(key[1], (1, 0))]}
         return {key: (before[key], value) for key, value in measure(hosts).items() if value > limits[key]}
 
+    def lasting_growth() -> dict:
+        """Is empty only after two measurements in a row without growth."""
+        return growth() or time.sleep(2) or growth()
+
     # A periodic backup may be running during any one measurement.
     deadline = time.monotonic() + TIMEOUT
-    while (grown := growth()) and time.monotonic() < deadline:
+    while (grown := lasting_growth()) and time.monotonic() < deadline:
         time.sleep(2)
     print("  " + ", ".join(f"{' '.join(key)} {before[key]} to {value}" for key, value in measure(hosts).items()), flush=True)
     assert not grown, grown
