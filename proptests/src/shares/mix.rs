@@ -31,6 +31,8 @@ pub(super) struct Tenant {
     pub(super) mem: u32,
     /// The mean duration of a task.
     pub(super) seconds: u64,
+    /// Whether all its tasks take exactly that long, so that they end together.
+    pub(super) is_periodic: bool,
     pub(super) has_time_limit: bool,
     pub(super) priority: i32,
     /// The mean time for which a framework keeps an offer.
@@ -50,6 +52,7 @@ impl Tenant {
             cpus: 1,
             mem: 128,
             seconds: 2,
+            is_periodic: false,
             has_time_limit: false,
             priority: 0,
             answer_ms: 0,
@@ -94,7 +97,14 @@ impl Mix {
         let database =
             Tenant { undeclared: Overuse { millicpus: 0, memory_mb: 2048 }, mem: 1000, ..a };
         let disguised = Tenant { undeclared: Overuse { millicpus: 3000, memory_mb: 0 }, ..a };
+        let [large, periodic, array] = [Tenant { cpus: 4, ..a }, framework, b]
+            .map(|tenant| Tenant { is_periodic: true, ..tenant });
         vec![
+            (mix(&[large, array]), Some("LargeTasksRoundUp")),
+            (mix(&[array, Tenant { seconds: 9, ..large }]), Some("LargeTasksRoundUp")),
+            (mix(&[Tenant { seconds: 15, ..large }, array]), None),
+            (mix(&[periodic, large]), None),
+            (mix(&[Tenant { seconds: 15, ..large }, periodic]), None),
             (mix(&[database, Tenant { weight: 2, mem: 1000, ..b }]), Some("OverusePlacedInto")),
             (
                 mix(&[database, Tenant { weight: 2, mem: 1000, ..framework }]),

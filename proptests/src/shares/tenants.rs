@@ -101,6 +101,7 @@ impl<'a> Tenants<'a> {
             }
         }
         self.kept.retain(|id, _| self.leader.cluster.world.state.offers.contains_key(id));
+        self.end_periodic_tasks()?;
         for task in self.leader.cluster.world.state.tasks.clone().values() {
             if task.state == TaskState::Staging {
                 self.start(task)?;
@@ -117,6 +118,22 @@ impl<'a> Tenants<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Finishes the periodic tasks that are due, so that one allocation has all their resources.
+    fn end_periodic_tasks(&mut self) -> Result<(), String> {
+        let world = &self.leader.cluster.world;
+        let due = self.running.iter().filter(|(_, (position, end))| {
+            self.mix.tenants[*position].is_periodic && *end <= world.now
+        });
+        let tasks: Vec<_> =
+            due.filter_map(|(key, _)| world.state.tasks.get(key).cloned()).collect();
+        for task in &tasks {
+            self.running.remove(&task.key);
+            let update = self.send_update(task, TaskState::Finished)?;
+            self.acknowledge(task, update)?;
+        }
+        if tasks.is_empty() { Ok(()) } else { self.leader.iterate() }
     }
 
     /// Returns each tenant's running tasks, and its dominant share in tasks. As in DRF, that includes the offers that it keeps.
@@ -183,10 +200,11 @@ impl<'a> Tenants<'a> {
         let builtin = owner.and_then(|owner| self.workloads.get(&owner.workload()));
         let position =
             *builtin.or(self.frameworks.get(&task.key.framework)).ok_or("a task has no tenant")?;
-        let (Tenant { work, seconds, .. }, cluster) =
+        let (Tenant { work, seconds, is_periodic, .. }, cluster) =
             (self.mix.tenants[position], &mut self.leader.cluster);
         let end = match work {
             Work::Service(_) => Time(u64::MAX),
+            _ if is_periodic => cluster.world.now.after_ms(seconds * 1000),
             Work::Gangs(_) => cluster.world.now.after_ms(seconds * 1000 + cluster.rng.below(100)),
             Work::Array | Work::Framework => {
                 cluster.world.now.after_ms(seconds * cluster.rng.between(700, 1300))
@@ -197,6 +215,12 @@ impl<'a> Tenants<'a> {
     }
 
     fn report(&mut self, task: &Task, latest: TaskState) -> Result<(), String> {
+        let update = self.send_update(task, latest)?;
+        self.leader.iterate()?;
+        self.acknowledge(task, update)
+    }
+
+    fn send_update(&mut self, task: &Task, latest: TaskState) -> Result<UpdateId, String> {
         let update = UpdateId(u128::from(self.leader.cluster.rng.next_u64()).to_le_bytes());
         let (world, agent, framework) =
             (&self.leader.cluster.world, task.agent, task.key.framework);
@@ -216,7 +240,12 @@ impl<'a> Tenants<'a> {
             latest,
         };
         self.leader.call(command)?;
-        self.leader.iterate()?;
+        Ok(update)
+    }
+
+    /// Acknowledges an update, unless the built-in scheduler does.
+    fn acknowledge(&mut self, task: &Task, update: UpdateId) -> Result<(), String> {
+        let (agent, framework) = (task.agent, task.key.framework);
         if self.frameworks.contains_key(&framework) {
             self.leader.call(Acknowledge {
                 framework,

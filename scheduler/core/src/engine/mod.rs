@@ -21,6 +21,7 @@ mod lending;
 mod lifecycle;
 mod loans;
 mod matcher;
+mod mean_shares;
 mod moves;
 mod notices;
 mod offers;
@@ -373,6 +374,7 @@ impl Step<'_> {
                 self.use_offers();
                 self.recall_loans();
                 self.lend();
+                self.sample_shares();
                 return self.follow_hooks();
             }
         }

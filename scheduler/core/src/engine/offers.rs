@@ -1,14 +1,15 @@
 //! Answers the scheduler's offers. Every offer is accepted or declined in the entry that made it, if it fits.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use statemachine::allocator::{Allocate, OfferProposal, ProposeOffers, Recipient};
+use statemachine::allocator::{Allocate, Exclusions, OfferProposal, ProposeOffers, Recipient};
 use statemachine::framework::Revive;
 use statemachine::maintenance::AnswerInverseOffers;
 use statemachine::offer::{Decline, Offer};
 use statemachine::quota::Amounts;
-use statemachine::{AgentId, OfferId, Role};
+use statemachine::{AgentId, FrameworkId, OfferId, Role};
 
 use super::holds::HOLD_SEARCHES_MAX;
 use super::matcher::{End, Match, Matched, Matcher, Scope};
@@ -16,8 +17,9 @@ use super::relocation::PROSPECTIVE;
 use super::search::Gate;
 use super::sharing::outranks;
 use super::{Scheduler, Step};
-use crate::model::Workload;
+use crate::model::{State, Workload};
 use crate::placement::Demand;
+use crate::queue::Shares;
 
 /// The duration of the filter on an offer that suits nothing. New demand clears it.
 const DECLINE_SECONDS: f64 = 120.0;
@@ -25,6 +27,11 @@ const DECLINE_SECONDS: f64 = 120.0;
 const GANG_DECLINE_SECONDS: f64 = 5.0;
 /// The scheduler reads the maintenance schedule itself, so it needs no further inverse offer.
 const INVERSE_FILTER_SECONDS: f64 = 86_400.0;
+
+/// Returns a recipient that gets all that its quota allows.
+pub(super) fn uncapped(framework: FrameworkId, role: &Role) -> Recipient {
+    Recipient { framework, role: role.clone(), at_most: Amounts::new() }
+}
 
 impl Step<'_> {
     pub(super) fn use_offers(&mut self) {
@@ -171,19 +178,17 @@ impl Step<'_> {
         );
     }
 
-    /// Moves offers to another of the scheduler's roles if work there [`outranks`] theirs and fits. What that role's
-    /// quota withholds returns to the first role.
+    /// Moves offers to another of the scheduler's roles if work there [`outranks`] theirs and fits, or else to the
+    /// [rivals that are behind](Self::rivals_behind).
     fn hand_over(&mut self) {
-        let Some(own) =
-            self.framework().filter(|it| !it.offers.is_empty() && it.description.roles.len() > 1)
-        else {
-            return;
-        };
+        let Some(own) = self.framework().filter(|it| !it.offers.is_empty()) else { return };
         let (framework, view) = (own.id, self.host.view());
         let (state, queue) = (&self.scheduler.state, &self.scheduler.agenda.waiting);
         let first = |role: &Role| Some(&queue.head(queue.first_ready(role)?.class)?.1.demand);
         let firsts: Vec<&Demand> = own.description.roles.iter().filter_map(first).collect();
-        let (mut offers, mut proposals) = (Vec::new(), Vec::new());
+        let shares = LazyCell::new(|| Shares::new(state, view));
+        let whole = LazyCell::new(|| Shares::with_whole_offers(state, view));
+        let (mut to_urgent, mut to_rivals) = (Vec::new(), Vec::new());
         for offer in own.offers.iter().filter_map(|id| view.cluster.offers.get(id)) {
             let Some((offered, agent)) =
                 first(&offer.role).zip(view.cluster.agents.get(&offer.agent))
@@ -194,19 +199,37 @@ impl Step<'_> {
                 outranks(state, it.urgency(), (&offer.role, offered.urgency()))
                     && it.fit(view, agent, &offer.resources, 0).is_ok()
             });
-            let Some(urgent) = fitting.max_by_key(|it| it.urgency()) else { continue };
-            let recipient =
-                |role: &Role| Recipient { framework, role: role.clone(), at_most: Amounts::new() };
-            let recipients = vec![recipient(&urgent.needs.role), recipient(&offer.role)];
-            proposals.push(OfferProposal { agents: vec![offer.agent], recipients });
-            offers.push(offer.id);
+            if let Some(urgent) = fitting.max_by_key(|it| it.urgency()) {
+                to_urgent.push((offer.clone(), vec![uncapped(framework, &urgent.needs.role)]));
+                continue;
+            }
+            let rivals = self.rivals_behind(offer, (offered, &firsts), &shares, &whole);
+            to_rivals.extend((!rivals.is_empty()).then(|| (offer.clone(), rivals)));
         }
-        drop(own);
-        if !offers.is_empty() {
-            let cycle = Allocate::of(proposals.iter().map(|it| it.agents[0]).collect());
-            self.send(Decline { framework, offers, refuse_seconds: Some(0.0) });
-            self.host.propose(ProposeOffers { cycle, proposals }, self.scheduler.state.loans());
+        drop((shares, whole, own));
+        for (offer, _) in &to_rivals {
+            self.scheduler.agenda.mean_shares.note_passed(offer.agent);
         }
+        self.pass_on(to_urgent, State::loans);
+        self.pass_on(to_rivals, State::exclusions);
+    }
+
+    /// Declines offers, and proposes each to its recipients. What those cannot get returns to the offer's role.
+    fn pass_on(
+        &mut self,
+        passed: Vec<(Arc<Offer>, Vec<Recipient>)>,
+        exclusions: fn(&State) -> Exclusions,
+    ) {
+        let Some(framework) = passed.first().map(|(offer, _)| offer.framework) else { return };
+        let offers = passed.iter().map(|(offer, _)| offer.id).collect();
+        let cycle = Allocate::of(passed.iter().map(|(offer, _)| offer.agent).collect());
+        let proposals = passed.into_iter().map(|(offer, mut recipients)| {
+            recipients.push(uncapped(framework, &offer.role));
+            OfferProposal { agents: vec![offer.agent], recipients }
+        });
+        let proposed = ProposeOffers { cycle, proposals: proposals.collect() };
+        self.send(Decline { framework, offers, refuse_seconds: Some(0.0) });
+        self.host.propose(proposed, exclusions(&self.scheduler.state));
     }
 
     fn accept_inverse_offers(&mut self) {

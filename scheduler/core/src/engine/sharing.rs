@@ -151,11 +151,19 @@ impl Step<'_> {
         let mut firsts: Vec<(f64, Position)> = firsts.collect();
         firsts.sort_by(|one, other| one.0.total_cmp(&other.0).then(one.1.cmp(&other.1)));
         let holders = firsts.into_iter().take(HOLDS_MAX).filter_map(|(_, first)| {
-            let bound = self.larger_roles(shares, foreign, queue.head(first.class)?.0);
+            let (id, Waiting { demand, .. }) = queue.head(first.class)?;
+            let bound = self.larger_roles(shares, foreign, id);
+            let own = &demand.needs.role;
+            let must_wait = |role| {
+                self.scheduler.agenda.mean_shares.defers(&shares, demand, role)
+                    && !crate::planted("HoldsIgnoreShares")
+            };
+            let is_needed =
+                shares.is_idle(own) && !bound.is_empty() || !bound.iter().all(must_wait);
             let has_precedence = first.urgency.0.is_replacement
                 && queue.roles().nth(1).is_some()
                 && !crowded.contains(&first.class);
-            (has_precedence || !bound.is_empty()).then_some((first.class, bound))
+            (has_precedence || is_needed).then_some((first.class, bound))
         });
         holders.take(HOLD_SEARCHES_MAX).collect()
     }
@@ -222,7 +230,7 @@ impl Step<'_> {
     }
 
     /// Returns whether another service or job would get the resources that one task of a workload frees on an agent.
-    /// Between equal shares the workload keeps them, unless the other has nothing.
+    /// Between equal shares the workload keeps them, unless the other has nothing, or has smaller tasks and has had less.
     pub(super) fn is_contested(
         &self,
         workload: &Workload,
@@ -255,7 +263,14 @@ impl Step<'_> {
                 return other > urgency
                     || other == urgency && queue.usage(rival.used) < (*usage).max(1);
             }
+            let is_behind = || {
+                self.scheduler.agenda.mean_shares.leads(own, role)
+                    && shares.is_larger(spec.needs.total(), rival.demand.needs.total())
+                    && shares.compare(own, Amounts::default(), role).is_gt()
+                    && !shares.is_guaranteed(own, role)
+            };
             let is_preferred = shares.is_idle(role)
+                || is_behind()
                 || shares.compare(own, freed, role).is_gt()
                 || shares.is_guaranteed(role, own)
                 || outranks(state, other, (own, urgency));

@@ -11,4 +11,4 @@ mod shares;
 pub(crate) use hold::{Awaited, Proposal, Wait, eventual_copies, limit_hold, propose};
 pub use listing::{Cause, Entry, Listing, list};
 pub(crate) use order::waiting_since;
-pub(crate) use shares::{Shares, shared_total, used_by};
+pub(crate) use shares::{Shares, Side, shared_total, used_by};

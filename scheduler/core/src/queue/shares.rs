@@ -57,6 +57,33 @@ fn lineage(role: &str) -> impl Iterator<Item = &str> {
     role.match_indices('/').map(move |(end, _)| &role[..end]).chain([role])
 }
 
+/// One of the shares with which a role competes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Side {
+    /// Against a role with this many common ancestors.
+    Depth(usize),
+    /// The built-in scheduler against the other frameworks of its role.
+    Builtin,
+    /// Those frameworks against the built-in scheduler.
+    Foreign,
+}
+
+impl Side {
+    /// Iterates over all sides of a role.
+    pub(crate) fn all(role: &str) -> impl Iterator<Item = Self> {
+        (0..=lineage(role).count()).map(Self::Depth).chain([Self::Builtin, Self::Foreign])
+    }
+
+    /// Returns the sides with which a role of the built-in scheduler and another compete.
+    pub(crate) fn of_pair(role: &str, other: &str) -> [Self; 2] {
+        if role == other {
+            return [Self::Builtin, Self::Foreign];
+        }
+        let common = lineage(role).zip(lineage(other)).take_while(|(one, two)| one == two);
+        [Self::Depth(common.count()); 2]
+    }
+}
+
 impl<'a> Shares<'a> {
     /// Counts only the CPUs and GPUs of other frameworks' offers. An offer also has all free memory and disk space of its
     /// agent, of which its framework uses little.
@@ -110,17 +137,27 @@ impl<'a> Shares<'a> {
     /// Compares the share of `role`, once it also uses `more`, with that of `other`. Nested roles compete where their
     /// paths part. A role is compared with itself as the built-in scheduler against its other frameworks.
     pub(crate) fn compare(&self, role: &str, more: Amounts, other: &str) -> Ordering {
-        let none = Amounts::default();
-        if role == other {
-            let Some(usage) = self.roles.get(role) else { return Ordering::Equal };
-            let mut foreign = usage.direct.clone();
-            foreign.remove_all(&usage.builtin);
-            return self
-                .dominant(Some(&usage.builtin), more)
-                .total_cmp(&self.dominant(Some(&foreign), none));
+        let [own, theirs] = Side::of_pair(role, other);
+        self.of(role, own, more).total_cmp(&self.of(other, theirs, Amounts::default()))
+    }
+
+    /// Returns one of a role's shares, once it also uses `more`.
+    pub(crate) fn of(&self, role: &str, side: Side, more: Amounts) -> f64 {
+        match (side, self.roles.get(role)) {
+            (Side::Depth(depth), _) => self.at_depth(role, depth, more),
+            (_, None) => 0.0,
+            (Side::Builtin, Some(usage)) => self.dominant(Some(&usage.builtin), more),
+            (Side::Foreign, Some(usage)) => {
+                let mut foreign = usage.direct.clone();
+                foreign.remove_all(&usage.builtin);
+                self.dominant(Some(&foreign), more)
+            }
         }
-        let depth = lineage(role).zip(lineage(other)).take_while(|(one, two)| one == two).count();
-        self.at_depth(role, depth, more).total_cmp(&self.at_depth(other, depth, none))
+    }
+
+    /// Returns whether one task has a larger dominant share than another.
+    pub(crate) fn is_larger(&self, task: Amounts, other: Amounts) -> bool {
+        self.dominant(None, task) > self.dominant(None, other)
     }
 
     /// Returns the weighted share with which a role competes below this many common ancestors.
