@@ -104,6 +104,10 @@ impl Mix {
             (mix(&[array, Tenant { seconds: 9, ..large }]), Some("LargeTasksRoundUp")),
             (mix(&[Tenant { seconds: 15, ..large }, array]), None),
             (mix(&[periodic, large]), None),
+            (Self { agents: 1, ..mix(&[Tenant { cpus: 4, ..a }, b]) }, Some("LargeTasksRoundUp")),
+            (Self { agents: 1, ..mix(&[array, Tenant { seconds: 9, ..large }]) }, None),
+            (Self { agents: 1, ..mix(&[Tenant { seconds: 8, ..array }, large]) }, None),
+            (Self { agents: 1, ..mix(&[framework, Tenant { cpus: 4, ..a }]) }, None),
             (mix(&[Tenant { seconds: 15, ..large }, periodic]), None),
             (mix(&[database, Tenant { weight: 2, mem: 1000, ..b }]), Some("OverusePlacedInto")),
             (

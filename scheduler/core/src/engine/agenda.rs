@@ -8,6 +8,7 @@ use statemachine::{AgentId, Event as ClusterEvent, FrameworkId, TaskId, Time};
 
 use super::gangs::Formation;
 use super::lending::Lending;
+use super::mean_shares::MeanShares;
 use super::overdue::OfferAges;
 use super::queue::{Class, ClassId, Queue, Waiting};
 use super::unsurveyed::Survey;
@@ -59,7 +60,7 @@ pub(super) struct Agenda {
     pub(super) lending: Lending,
     pub(super) postponed: super::postponed::Postponed,
     pub(super) offer_ages: OfferAges,
-    pub(super) mean_shares: super::mean_shares::MeanShares,
+    pub(super) mean_shares: MeanShares,
     /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
     pub(super) unrelocatable: BTreeSet<statemachine::Role>,
     /// The gangs whose offers are being accepted.
@@ -212,7 +213,7 @@ impl Agenda {
 
     /// Notes a launch, which can delay the start that a hold promises, or take the capacity that a search has found.
     fn note_launch(&mut self, state: &State, framework: FrameworkId, agent: AgentId) {
-        self.mean_shares.note_launch(agent);
+        self.mean_shares.note_launch(framework, agent);
         if Some(framework) != state.framework {
             self.waiting.search_ready();
         }

@@ -16,6 +16,7 @@ mod holds;
 mod hooks;
 mod images;
 mod jobs;
+mod large_tasks;
 mod launch;
 mod lending;
 mod lifecycle;

@@ -2,6 +2,7 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use statemachine::allocator::{Allocate, Exclusions, OfferProposal, ProposeOffers, Recipient};
@@ -207,11 +208,17 @@ impl Step<'_> {
             to_rivals.extend((!rivals.is_empty()).then(|| (offer.clone(), rivals)));
         }
         drop((shares, whole, own));
-        for (offer, _) in &to_rivals {
-            self.scheduler.agenda.mean_shares.note_passed(offer.agent);
-        }
+        let agents: Vec<AgentId> = to_rivals.iter().map(|(offer, _)| offer.agent).collect();
         self.pass_on(to_urgent, State::loans);
+        let earlier = self.host.view().cluster.offers.get_max().map(|(id, _)| *id);
         self.pass_on(to_rivals, State::exclusions);
+        if !agents.is_empty() {
+            let later = (earlier.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+            let made = self.host.view().cluster.offers.range(later).map(|(_, it)| it.framework);
+            let means = &mut self.scheduler.agenda.mean_shares;
+            means.served_frameworks.extend(made.filter(|it| *it != framework));
+            means.passed_agents.extend(agents);
+        }
     }
 
     /// Declines offers, and proposes each to its recipients. What those cannot get returns to the offer's role.

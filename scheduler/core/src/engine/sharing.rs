@@ -153,13 +153,7 @@ impl Step<'_> {
         let holders = firsts.into_iter().take(HOLDS_MAX).filter_map(|(_, first)| {
             let (id, Waiting { demand, .. }) = queue.head(first.class)?;
             let bound = self.larger_roles(shares, foreign, id);
-            let own = &demand.needs.role;
-            let must_wait = |role| {
-                self.scheduler.agenda.mean_shares.defers(&shares, demand, role)
-                    && !crate::planted("HoldsIgnoreShares")
-            };
-            let is_needed =
-                shares.is_idle(own) && !bound.is_empty() || !bound.iter().all(must_wait);
+            let is_needed = bound.iter().any(|role| !self.has_turn(shares, demand, role));
             let has_precedence = first.urgency.0.is_replacement
                 && queue.roles().nth(1).is_some()
                 && !crowded.contains(&first.class);
@@ -264,8 +258,9 @@ impl Step<'_> {
                     || other == urgency && queue.usage(rival.used) < (*usage).max(1);
             }
             let is_behind = || {
-                self.scheduler.agenda.mean_shares.leads(own, role)
-                    && shares.is_larger(spec.needs.total(), rival.demand.needs.total())
+                !is_preemptible
+                    && self.scheduler.agenda.mean_shares.leads(own, role)
+                    && shares.cmp_tasks(spec.needs.total(), rival.demand.needs.total()).is_gt()
                     && shares.compare(own, Amounts::default(), role).is_gt()
                     && !shares.is_guaranteed(own, role)
             };

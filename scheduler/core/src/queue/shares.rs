@@ -155,9 +155,9 @@ impl<'a> Shares<'a> {
         }
     }
 
-    /// Returns whether one task has a larger dominant share than another.
-    pub(crate) fn is_larger(&self, task: Amounts, other: Amounts) -> bool {
-        self.dominant(None, task) > self.dominant(None, other)
+    /// Compares the dominant shares of two tasks.
+    pub(crate) fn cmp_tasks(&self, task: Amounts, other: Amounts) -> Ordering {
+        self.dominant(None, task).total_cmp(&self.dominant(None, other))
     }
 
     /// Returns the weighted share with which a role competes below this many common ancestors.
