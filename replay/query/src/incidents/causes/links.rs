@@ -215,10 +215,14 @@ fn suspect<'a>(
     all: &'a Workloads,
 ) -> Option<&'a Update> {
     let lead = episode.lead();
+    // The masters record both updates and conditions, so no skew of clocks can reverse their order.
+    let conditions = episode.symptoms.iter().filter(|own| own.incident.clues.condition.is_some());
+    let noticed_at = conditions.map(|own| own.start).min().unwrap_or(u64::MAX);
     let latest = |workload: &'a Workload, version: Option<u64>| {
         workload.updates.iter().rfind(|update| {
             let at = update.action.first;
             at < lead.start.min(episode.start.saturating_add(SKEW_MS))
+                && at <= noticed_at
                 && version.is_none_or(|own| at <= own)
         })
     };

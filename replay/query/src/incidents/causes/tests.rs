@@ -106,6 +106,14 @@ fn an_update_is_blamed_only_if_it_has_never_worked() {
 }
 
 #[test]
+fn an_update_is_not_blamed_for_a_condition_that_began_just_before_it() {
+    for (noticed_at, principal) in [(879, None), (881, Some("ann"))] {
+        let failing = related(condition(WEB, "requests-failing", noticed_at, &[]));
+        check(&explain(vec![requests(886, 870)], vec![failing]), (WEB, "requests", principal));
+    }
+}
+
+#[test]
 fn a_dead_host_is_the_root_although_it_is_noticed_last() {
     let lost = Incident { host: Some("host3".into()), ..failure(DB, "lost", 935, 935) };
     let others = [
