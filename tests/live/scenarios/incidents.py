@@ -36,6 +36,8 @@ PLANNED = ("evacuated", "waiting")
 @dataclass
 class Result:
     is_outage: bool
+    # Whether the site itself was scaled to 0. That is planned work, which must have a condition but no notification.
+    is_planned: bool
     has_condition: bool
     is_notified: bool
     is_named: bool
@@ -129,6 +131,7 @@ def play(cluster: Cluster, seed: int, *, is_alone: bool) -> Result:
     notified = [outage for outage in outages if any(map(concerns, outage["problems"]))]
     result = Result(
         is_outage=seconds >= OUTAGE_SECONDS,
+        is_planned=(cause.name, cause.kinds) == (application.id("web"), ("scaled",)),
         has_condition=any(concerns(each) and each["state"] == "open" and each["code"] != "backups-off" for each in current),
         is_notified=bool(notified),
         is_named=bool(report["causes"]) and cause.is_named_by(report["causes"][0]),
@@ -172,14 +175,17 @@ def run(mesolith: str, rng: Random) -> None:
 
 def score(results: list[Result], count: int) -> None:
     """Fails within the cluster's block, which then keeps the journal and the logs."""
-    outages = [result for result in results if result.is_outage]
+    outages = [result for result in results if result.is_outage and not result.is_planned]
+    planned = [result for result in results if result.is_planned]
+    quiet = sum(result.has_condition and not result.is_notified for result in planned)
     noticed = sum(result.has_condition and result.is_notified for result in outages)
     named, unjust = sum(result.is_named for result in results), sum(result.is_unjust for result in results)
     print(f"outages of {OUTAGE_SECONDS} s with a condition and a notification: {noticed} of {len(outages)}")
+    print(f"sites that were scaled to 0, with a condition and no notification: {quiet} of {len(planned)}")
     print(f"`why` names the injected cause first: {named} of {len(results)}")
     print(f"it blames a harmless change: {unjust} of {len(results)}")
     assert len(results) == count, f"{count - len(results)} seeds were not completed"
-    assert noticed == len(outages) and named >= NAMED_SHARE * len(results) and not unjust
+    assert noticed == len(outages) and quiet == len(planned) and named >= NAMED_SHARE * len(results) and not unjust
 
 
 def run_quiet(mesolith: str, rng: Random) -> None:
