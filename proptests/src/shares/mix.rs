@@ -155,6 +155,9 @@ impl Mix {
             (Self::generate(540_573_281_213), None),
             // A silent framework has few CPUs, and most of the memory.
             (Self::generate(243), None),
+            // Memory dominates the array's tasks, and a slow or silent framework keeps much of it.
+            (Self::generate(174_000_352_371), None),
+            (Self::generate(174_000_352_442), None),
         ]
     }
 

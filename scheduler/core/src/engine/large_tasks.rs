@@ -20,6 +20,11 @@ use crate::queue::Shares;
 /// The number of rivals that an offer is passed to.
 const RECIPIENTS_MAX: usize = 32;
 
+/// Returns whether work can use a single offer, and competes for it. A gang needs several, and a borrower is evicted.
+fn takes_turns(demand: &Demand) -> bool {
+    !demand.is_gang && !demand.is_preemptible
+}
+
 impl Step<'_> {
     /// Adds the current shares to the means, while a waiting role has a rival.
     pub(super) fn sample_shares(&mut self) {
@@ -64,15 +69,16 @@ impl Step<'_> {
         roles.sort_by(|one, other| share(one).total_cmp(&share(other)));
         // Equal tasks divide the cluster evenly without this.
         let has_other_size = |role: &Role| {
-            let mut own = firsts.iter().filter(|it| it.needs.role == *role && !it.is_preemptible);
+            let mut own = firsts.iter().filter(|it| it.needs.role == *role && takes_turns(it));
             own.any(|it| shares.cmp_tasks(job.needs.total(), it.needs.total()).is_ne() && fits(it))
         };
         let may_have_work =
             |id: FrameworkId| Some(id) != state.framework && !means.served_frameworks.contains(&id);
         let recipients = roles.into_iter().flat_map(|role| {
             let builtin = state.framework.filter(|_| has_other_size(role));
-            // A framework that the allocator ranks first has declined the agent.
-            let is_next = whole.compare(own, Amounts::default(), role).is_le();
+            // A framework that the allocator ranks first has declined the agent. One with many offers needs no more.
+            let is_next = whole.compare(own, Amounts::default(), role).is_le()
+                && whole.compare(own, job.needs.total(), role).is_gt();
             let others = is_next.then(|| view.cluster.frameworks.values()).into_iter().flatten();
             let others = others.filter(|it| may_have_work(it.id) && it.wants(role));
             builtin.into_iter().chain(others.map(|it| it.id)).map(|id| uncapped(id, role))
@@ -86,7 +92,7 @@ impl Step<'_> {
         let can_launch = || {
             let first = agenda.waiting.first_ready(rival).filter(|_| *rival != job.needs.role);
             let first = first.and_then(|it| agenda.waiting.head(it.class));
-            first.is_some_and(|(_, it)| !self.is_limited(&it.demand))
+            first.is_some_and(|(_, it)| takes_turns(&it.demand) && !self.is_limited(&it.demand))
         };
         self.is_behind(&shares, job, rival)
             && !agenda.offer_ages.keeps_offers(self.host.view(), rival)
@@ -95,7 +101,7 @@ impl Step<'_> {
     }
 
     /// Returns whether a job's next task would take its role past a rival that it already leads. A service would keep
-    /// its share, and a gang needs several offers, so neither waits for the means.
+    /// its share, so it does not wait for the means.
     fn is_behind<'a>(
         &self,
         shares: &impl Deref<Target = Shares<'a>>,
@@ -104,8 +110,7 @@ impl Step<'_> {
     ) -> bool {
         let own = &job.needs.role;
         matches!(job.workload, Some(Workload::Job(_)))
-            && !job.is_gang
-            && !job.is_preemptible
+            && takes_turns(job)
             && self.scheduler.agenda.mean_shares.leads(own, rival)
             && shares.compare(own, job.needs.total(), rival).is_gt()
             && !shares.is_guaranteed(own, rival)
