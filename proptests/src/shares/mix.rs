@@ -97,18 +97,8 @@ impl Mix {
         let database =
             Tenant { undeclared: Overuse { millicpus: 0, memory_mb: 2048 }, mem: 1000, ..a };
         let disguised = Tenant { undeclared: Overuse { millicpus: 3000, memory_mb: 0 }, ..a };
-        let [large, periodic, array] = [Tenant { cpus: 4, ..a }, framework, b]
-            .map(|tenant| Tenant { is_periodic: true, ..tenant });
-        vec![
-            (mix(&[large, array]), Some("LargeTasksRoundUp")),
-            (mix(&[array, Tenant { seconds: 9, ..large }]), Some("LargeTasksRoundUp")),
-            (mix(&[Tenant { seconds: 15, ..large }, array]), None),
-            (mix(&[periodic, large]), None),
-            (Self { agents: 1, ..mix(&[Tenant { cpus: 4, ..a }, b]) }, Some("LargeTasksRoundUp")),
-            (Self { agents: 1, ..mix(&[array, Tenant { seconds: 9, ..large }]) }, None),
-            (Self { agents: 1, ..mix(&[Tenant { seconds: 8, ..array }, large]) }, None),
-            (Self { agents: 1, ..mix(&[framework, Tenant { cpus: 4, ..a }]) }, None),
-            (mix(&[Tenant { seconds: 15, ..large }, periodic]), None),
+        let mut known = Self::of_unequal_tasks();
+        known.extend([
             (mix(&[database, Tenant { weight: 2, mem: 1000, ..b }]), Some("OverusePlacedInto")),
             (
                 mix(&[database, Tenant { weight: 2, mem: 1000, ..framework }]),
@@ -158,6 +148,27 @@ impl Mix {
             // Memory dominates the array's tasks, and a slow or silent framework keeps much of it.
             (Self::generate(174_000_352_371), None),
             (Self::generate(174_000_352_442), None),
+        ]);
+        known
+    }
+
+    /// Returns the known mixes whose shares can only be equal over time, because one tenant's tasks fill an agent.
+    fn of_unequal_tasks() -> Vec<(Self, Option<&'static str>)> {
+        let mix = |tenants: &[Tenant]| Self { agents: 3, cpus: 4, tenants: tenants.to_vec() };
+        let [a, b] = ["a", "b"].map(|role| Tenant::new(role, Work::Array));
+        let framework = Tenant::new("c", Work::Framework);
+        let [large, periodic, array] = [Tenant { cpus: 4, ..a }, framework, b]
+            .map(|tenant| Tenant { is_periodic: true, ..tenant });
+        vec![
+            (mix(&[large, array]), Some("LargeTasksRoundUp")),
+            (mix(&[array, Tenant { seconds: 9, ..large }]), Some("LargeTasksRoundUp")),
+            (mix(&[Tenant { seconds: 15, ..large }, array]), None),
+            (mix(&[periodic, large]), None),
+            (Self { agents: 1, ..mix(&[Tenant { cpus: 4, ..a }, b]) }, Some("LargeTasksRoundUp")),
+            (Self { agents: 1, ..mix(&[array, Tenant { seconds: 9, ..large }]) }, None),
+            (Self { agents: 1, ..mix(&[Tenant { seconds: 8, ..array }, large]) }, None),
+            (Self { agents: 1, ..mix(&[framework, Tenant { cpus: 4, ..a }]) }, None),
+            (mix(&[Tenant { seconds: 15, ..large }, periodic]), None),
         ]
     }
 
