@@ -1,10 +1,11 @@
 //! Makes all instances of a version run the image that its first instance ran, and likewise the tasks of a run.
 
-use statemachine::{Status, TaskId, TaskState};
+use statemachine::task::Task;
+use statemachine::{Reason, Source, Status, TaskId, TaskState};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Images, Owner, StopCause, Stopping};
+use crate::model::{Images, Instance, Owner, Service, StopCause, Stopping};
 
 impl Step<'_> {
     /// Records the digest that a starting task reports, or stops its instance if the version has another.
@@ -16,6 +17,21 @@ impl Step<'_> {
         if status.state == TaskState::Running {
             self.check_run_image(task, status);
         }
+    }
+
+    /// Returns whether only the masters have reported that a task with an image runs. They do so when its agent returns,
+    /// before the agent resends the updates that have the digest.
+    pub(super) fn awaits_digest(&self, service: &Service, instance: &Instance) -> bool {
+        let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
+        // The masters that a restore has replaced may have acknowledged those updates.
+        if instance.is_adopted || state.restored_at.is_some_and(|at| instance.launched_at <= at) {
+            return false;
+        }
+        let containers = &service.version_of(instance).spec.template.containers;
+        instance.tasks.iter().zip(containers).any(|(own, container)| {
+            container.image.is_some()
+                && state.task(cluster, &own.id).is_some_and(|task| has_only_returned(task))
+        })
     }
 
     /// Records the digest of a run's first task. The tasks of a gang start together, and start again if they differ.
@@ -65,4 +81,10 @@ impl Step<'_> {
             }),
         }
     }
+}
+
+fn has_only_returned(task: &Task) -> bool {
+    let mut running = task.statuses.iter().filter(|status| status.state == TaskState::Running);
+    task.statuses.iter().any(|status| status.reason == Some(Reason::AGENT_REREGISTERED))
+        && running.all(|status| status.source == Source::Master)
 }

@@ -60,6 +60,7 @@ impl Step<'_> {
         let is_ready = instance.ready_at.is_none()
             && instance.stopping.is_none()
             && condition(state, view.cluster, instance) == Condition::Running
+            && !self.awaits_digest(service, instance)
             && passes_checks(state, view, &service.version_of(instance).spec, instance);
         let (service, instance) = (service.id.clone(), instance.id);
         (is_ready && self.admit_adopted_images(task)).then(|| {
