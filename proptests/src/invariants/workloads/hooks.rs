@@ -103,7 +103,7 @@ impl Oracle {
         if self.newest.contains(&"MachinesDowned") {
             all.retries.maintained(&self.scheduled.1);
         }
-        all.root.observe(states.cluster);
+        all.root.observe(states.cluster, self.newest.contains(&"RestoreDetected"));
         let mut exact = Ok(());
         for process in all.processes.values_mut() {
             let had_served = process.has_served;

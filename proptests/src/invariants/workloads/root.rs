@@ -13,6 +13,8 @@ pub struct Root {
     /// The last event that such a leader may have decided.
     last_allowed: EventNumber,
     is_forbidden: bool,
+    /// Whether masters with the flag have restored a backup. Their terms may be lower than `after_term`.
+    is_restored: bool,
 }
 
 impl Root {
@@ -21,16 +23,18 @@ impl Root {
         self.after_term.get_or_insert(term);
     }
 
-    pub(super) fn observe(&mut self, cluster: &State) {
+    pub(super) fn observe(&mut self, cluster: &State, detects_restore: bool) {
         if !self.is_forbidden {
-            self.is_forbidden = self.after_term.is_some_and(|it| cluster.cluster.term > it);
+            self.is_forbidden = self.after_term.is_some_and(|it| cluster.cluster.term > it)
+                || self.is_restored && detects_restore;
             self.last_allowed = cluster.cluster.events;
         }
     }
 
-    /// Starts again from the restored master's first entry, because a backup may have launches that are older.
+    /// Starts again from the restored master's first entry, because a backup may have launches that are older. Its log may
+    /// have some that no master had committed.
     pub(super) fn restored(&mut self) {
-        (self.after_term, self.is_forbidden) = (self.after_term.map(|_| 0), false);
+        (self.is_restored, self.is_forbidden) = (self.after_term.is_some(), false);
     }
 
     pub(super) fn started(
