@@ -10,21 +10,41 @@ use crate::model::{Images, Instance, Owner, Service, StopCause, Stopping};
 impl Step<'_> {
     /// Records the digest that a starting task reports, or stops its instance if the version has another.
     pub(super) fn check_image(&mut self, task: &TaskId, status: &Status) {
-        let event = self.image_event(task, status).filter(|_| !crate::planted("DigestIgnored"));
-        if let Some(event) = event {
-            self.record(&event);
-        }
+        self.check_instance_image(task, status);
         if status.state == TaskState::Running {
             self.check_run_image(task, status);
         }
     }
 
+    /// Returns whether the images of a task's instance let it become ready. Restored masters get some digests only with
+    /// an agent's registration, and not in an update.
+    pub(super) fn admit_images(&mut self, task: &TaskId) -> bool {
+        let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
+        let Some((_, instance)) = state.instance_of(task) else { return true };
+        let tasks: Vec<_> =
+            instance.tasks.iter().filter_map(|own| state.task(cluster, &own.id).cloned()).collect();
+        for own in &tasks {
+            for status in &own.statuses {
+                self.check_instance_image(&own.key.task, status);
+            }
+        }
+        let instance = self.scheduler.state.instance_of(task);
+        instance.is_some_and(|(_, instance)| instance.stopping.is_none())
+            && self.admit_adopted_images(task)
+    }
+
+    fn check_instance_image(&mut self, task: &TaskId, status: &Status) {
+        let event = self.image_event(task, status).filter(|_| !crate::planted("DigestIgnored"));
+        if let Some(event) = event {
+            self.record(&event);
+        }
+    }
+
     /// Returns whether only the masters have reported that a task with an image runs. They do so when its agent returns,
-    /// before the agent resends the updates that have the digest.
+    /// before the agent resends or repeats the update that has the digest.
     pub(super) fn awaits_digest(&self, service: &Service, instance: &Instance) -> bool {
         let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
-        // The masters that a restore has replaced may have acknowledged those updates.
-        if instance.is_adopted || state.restored_at.is_some_and(|at| instance.launched_at <= at) {
+        if instance.is_adopted {
             return false;
         }
         let containers = &service.version_of(instance).spec.template.containers;

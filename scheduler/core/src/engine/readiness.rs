@@ -63,7 +63,7 @@ impl Step<'_> {
             && !self.awaits_digest(service, instance)
             && passes_checks(state, view, &service.version_of(instance).spec, instance);
         let (service, instance) = (service.id.clone(), instance.id);
-        (is_ready && self.admit_adopted_images(task)).then(|| {
+        (is_ready && self.admit_images(task)).then(|| {
             if waives_ports {
                 self.record(&Event::PortsWaived { service: service.clone(), instance });
             }

@@ -201,3 +201,27 @@ fn adopted_instances_of_one_version_serve_one_image() {
 fn adopted_instances_of_different_versions_keep_their_images() {
     assert_eq!(adopt(&mut Harness::new(&[]), 2, &[(0, "sha256:a"), (1, "sha256:b")]), [true, true]);
 }
+
+#[test]
+fn an_instance_that_started_after_the_backup_serves_only_its_versions_image() {
+    for (digest, serves) in [("sha256:old", true), ("sha256:new", false)] {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.deploy("web", with_image(1, false), Scale::Count(2));
+        start(&mut harness, "sha256:old");
+        let (late, _) = harness.due_reports().remove(0);
+        let backup = harness.backup();
+        start(&mut harness, "sha256:old");
+        let restore = harness.restore(&backup, true);
+        let mut hello = restore.hello(&mut harness.host.world, AgentId(0));
+        for framework in hello.inventory.as_mut().expect("an inventory").frameworks.values_mut() {
+            let status =
+                Status::by_master(TaskState::Running, Reason(0), digest, harness.host.world.now);
+            framework.tasks.get_mut(&late).expect("reported").status = Some(Arc::new(status));
+        }
+        harness.call(hello);
+        // A new leader examines every task, possibly before the agent has repeated its update.
+        harness.restart_scheduler();
+        let (_, instance) = harness.state().instance_of(&late).expect("an instance");
+        assert_eq!((instance.accepts_traffic(), instance.stopping.is_none()), (serves, serves));
+    }
+}
