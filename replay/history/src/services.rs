@@ -153,6 +153,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::MoveEnded { instance, failure, .. } => {
             it.text("instance", instance).maybe("message", failure.as_ref())
         }
+        Event::LaunchCountKept { launches } => it.number("launches", *launches),
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),
         Event::RestoreConfirmationRequired {} => it.text("new_volumes", "held"),

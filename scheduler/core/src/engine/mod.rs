@@ -402,10 +402,12 @@ impl Step<'_> {
             .extend(crate::releases::concerned(&self.scheduler.state, event));
         self.scheduler.failures.note(&self.scheduler.state, now, event);
         let notice = crate::jobs::notice(&self.scheduler.state, now, event);
+        let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event)
+            .filter(|_| self.host.view().has_level_7());
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
-        if let Some(notice) = notice {
-            self.record(&notice);
+        for consequence in notice.iter().chain(&launch_count) {
+            self.record(consequence);
         }
     }
 

@@ -133,7 +133,7 @@ impl Step<'_> {
     }
 
     fn survey_volumes(&mut self, agent: &Agent) {
-        for (id, found) in found_on(self.host.view().cluster, agent) {
+        for (id, found) in found_on(&self.scheduler.state, self.host.view().cluster, agent) {
             let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
             let retained = match (state.stateful.get(&id), state.retained.get(&id)) {
                 (Some(service), _) => {

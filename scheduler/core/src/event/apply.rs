@@ -165,6 +165,7 @@ impl State {
                 self.releases.remove(instance);
                 self.retained.remove(instance);
             }
+            Event::LaunchCountKept { launches } => self.kept_launch_count = Some(*launches),
             Event::InstanceIndexed { service, instance, index } => {
                 self.instance_mut(service, *instance)?.index = Some(*index);
             }

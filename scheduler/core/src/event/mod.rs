@@ -169,6 +169,8 @@ events! {
     ReplicaReleased { service: Path, agent: AgentId, replica: Uuid },
     /// The reservation of a removed instance no longer exists.
     ReservationReleased { instance: Uuid },
+    /// A stateful instance that is being forgotten was launched more often than any forgotten before. Requires feature level 7.
+    LaunchCountKept { launches: u32 },
     /// An instance was rebuilt from what an agent has: its volumes, its tasks or both.
     InstanceAdopted { service: Path, instance: Arc<Instance> },
     /// A stateful instance from before feature level 5 got its index.

@@ -74,6 +74,9 @@ pub struct State {
     /// The volumes that belong to no instance, by the instance that they belonged to.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub retained: OrdMap<Uuid, Arc<VolumeRecord>>,
+    /// The most launches of a stateful instance that has no record any more. A backup can bring its id back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_launch_count: Option<u32>,
     /// The removed services that a rollback can restore.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub archive: OrdMap<Path, Archived>,

@@ -38,6 +38,7 @@ mod sharing;
 mod stateful;
 mod supervision;
 mod takeover;
+mod task_ids;
 mod task_slots;
 mod transfers;
 mod unprotected;

@@ -21,6 +21,7 @@ use crate::placement::volume_name;
 
 /// Describes every reservation that the scheduler made on an agent, as if it belonged to no instance.
 pub(crate) fn found_on(
+    state: &State,
     cluster: &statemachine::State,
     agent: &Agent,
 ) -> BTreeMap<Uuid, VolumeRecord> {
@@ -44,6 +45,7 @@ pub(crate) fn found_on(
             volumes: holding.volumes().map(|it| volume_name(it).into()).collect(),
             instance: Instance {
                 index,
+                incarnation: state.kept_launch_count.unwrap_or(1),
                 reservation: Some(reservation.labels.clone()),
                 ..Instance::new(id, agent.id, Time(0), Time(0))
             },
@@ -56,6 +58,21 @@ pub(crate) fn found_on(
         found.insert(id, retained);
     }
     found
+}
+
+/// Returns the event that keeps the launch count of the instance that `event` forgets. If its volumes are found again,
+/// they continue from that count, and so repeat no task id.
+pub(crate) fn kept_launch_count(state: &State, event: &Event) -> Option<Event> {
+    let launches = match event {
+        Event::InstanceRemoved { service, instance } => {
+            state.services.get(service)?.instances.get(instance)?.incarnation
+        }
+        Event::ReservationReleased { instance } => {
+            state.retained.get(instance)?.instance.incarnation
+        }
+        _ => return None,
+    };
+    (launches > state.kept_launch_count.unwrap_or(1)).then_some(Event::LaunchCountKept { launches })
 }
 
 /// Returns the group volume whose place a found one has taken on its agent. It was destroyed after a restored backup.

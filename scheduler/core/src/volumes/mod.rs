@@ -28,7 +28,9 @@ pub mod units;
 pub mod unprotected;
 pub(crate) mod users;
 
-pub(crate) use adopt::{adoptions, destroyed_namesake, found_on, retention, strays};
+pub(crate) use adopt::{
+    adoptions, destroyed_namesake, found_on, kept_launch_count, retention, strays,
+};
 pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
 pub(crate) use former::{former_frameworks, former_tasks, resembles};
