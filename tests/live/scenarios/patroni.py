@@ -29,15 +29,21 @@ def deploy(site: Site) -> None:
     site.compose("bank", "up", "--wait")
 
 
+def primary_known_to(site: Site, member: str) -> str | None:
+    """Returns the primary if `member` reports that the others follow its timeline."""
+    output = site.compose("bank", "exec", member, "wget", "-qO-", "http://127.0.0.1:8008/cluster", check=False).stdout
+    members = {it["role"]: it for it in json.loads(output or "{}").get("members", []) if it["state"] == "running"}
+    is_whole = set(members) == {"leader", "sync_standby", "replica"} and len({it.get("timeline") for it in members.values()}) == 1
+    return members["leader"]["name"] if is_whole else None
+
+
 def primary(site: Site) -> str:
-    """Waits until one member is the primary, and the others follow its timeline."""
+    """Waits until all members name the same primary. A member that was cut off reports its old view at first."""
 
     def find() -> str | None:
         time.sleep(2)
-        output = site.compose("bank", "exec", "db1", "wget", "-qO-", "http://127.0.0.1:8008/cluster", check=False).stdout
-        members = {it["role"]: it for it in json.loads(output or "{}").get("members", []) if it["state"] == "running"}
-        is_whole = set(members) == {"leader", "sync_standby", "replica"} and len({it.get("timeline") for it in members.values()}) == 1
-        return members["leader"]["name"] if is_whole else None
+        names = {primary_known_to(site, f"db{it}") for it in "123"}
+        return names.pop() if len(names) == 1 else None
 
     return wait("a primary with two standbys", find, site.timeout)
 
