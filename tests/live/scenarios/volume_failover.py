@@ -22,6 +22,7 @@ from data_loss.site import Site, hosts_with
 from managed import Host
 from soak.machines import power_off, power_on
 
+from .backups_faults import finish, start
 from .backups_proof import CREDENTIALS, REPOSITORY, keys_in_s3, start_s3
 
 # Longer than a lease and the wait for its expiry.
@@ -36,6 +37,7 @@ def run(mesolith: str, _: Random) -> None:
         check_rejections(site)
         site.admin("backup", "enable", hosts.directory / "repository")
         with protected(database):
+            check_requested_backup(site)
             check_maintenance(database)
             check_power_cut(database)
             check_partition(database, "agent")
@@ -80,6 +82,28 @@ def check_rejections(site: Site) -> None:
             assert cause in str(error), error
         else:
             raise AssertionError(f"it was accepted, but {cause}")
+
+
+def check_requested_backup(site: Site) -> None:
+    """`backup now` does not wait for the journal to follow the volume's scheduled backups, which takes up to an hour."""
+
+    def requests() -> str:
+        return site.admin("events", "--json", "--event=BackupRequested")
+
+    def is_overtaken() -> bool:
+        time.sleep(1)
+        saved = {it["name"]: it["lastMs"] or 0 for it in site.status()["subjects"]}
+        return requested < saved["(cluster)"] < saved["/team/shop/data"]
+
+    site.step("a scheduled backup overtakes a requested one")
+    earlier = requests()
+    requested, command = time.time() * 1000, start(site, "backup", "now")
+    wait("the request", lambda: requests() != earlier)
+    command.send_signal(signal.SIGSTOP)
+    wait("a scheduled backup", is_overtaken, site.timeout)
+    command.send_signal(signal.SIGCONT)
+    status, output = finish(command)
+    assert status == 0, output
 
 
 def other(database: Database, host: Host) -> Host:

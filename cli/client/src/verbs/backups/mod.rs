@@ -4,20 +4,22 @@ mod copies;
 pub(super) mod drain;
 mod drills;
 pub(super) mod extract;
+mod now;
 mod report;
 pub mod restore;
 pub mod secrets;
 pub mod transfers;
 pub(super) mod unkept;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
-use backup::api::{self, Overview, Selection, Settings, Subject, Unprotected};
+use anyhow::Context;
+use backup::api::{self, Overview, Selection, Settings};
 use clap::{Args, Subcommand};
 
+use self::now::back_up;
 use self::secrets::KeyFlag;
 use super::Masters;
 use crate::client::Leader;
@@ -26,8 +28,6 @@ use crate::table;
 use crate::times::parse_duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A backup is polled at a fiftieth of its duration so far, between this interval and [`POLL_INTERVAL`].
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(40);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
@@ -300,53 +300,4 @@ pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()>
         ));
     }
     Ok(())
-}
-
-/// Waits for new backups of everything under a path, and returns the time of the last.
-async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
-    for Unprotected { workload, path, reason } in read(leader, path.as_deref()).await?.unprotected {
-        say(&format!("{workload}: {path} is not saved: {reason}"));
-    }
-    let selection = Selection { path, ..Selection::default() };
-    let since = Some(leader.call(routes::REQUEST_BACKUP.with(&selection)).await?.at_ms);
-    let (began, mut shown) = (Instant::now(), BTreeMap::new());
-    loop {
-        let Overview { mut subjects, is_enabled, .. } =
-            read(leader, selection.path.as_deref()).await?;
-        ensure!(is_enabled, "backups were turned off");
-        subjects.retain(|it| !it.is_excluded && it.name != api::VERIFICATION);
-        ensure!(!subjects.is_empty(), "it has no volume that backups include");
-        // The cluster's backup counts once it lists those of the volumes.
-        let newest = subjects.iter().filter_map(|it| it.last_ms).max().max(since);
-        let is_done = |it: &Subject| match it.name.as_str() {
-            // The journal is saved even if an image is not.
-            api::CLUSTER => it.last_ms >= newest && it.failure.is_none(),
-            _ => it.last_ms >= since,
-        };
-        let has_failed = |it: &Subject| {
-            !is_done(it)
-                && it.failure.is_some()
-                && (it.failed_ms >= since || it.failed_ms.is_none())
-        };
-        for subject in &subjects {
-            let progress =
-                if is_done(subject) { Some("saved") } else { subject.progress.as_deref() };
-            if let Some(progress) = progress.filter(|it| {
-                shown.insert(subject.name.clone(), (*it).to_owned()).as_deref() != Some(it)
-            }) {
-                say(&format!("{}: {progress}", subject.name));
-            }
-        }
-        if subjects.iter().all(|it| is_done(it) || has_failed(it)) {
-            let failed = subjects
-                .iter()
-                .filter(|it| has_failed(it))
-                .map(|it| format!("{}: {}", it.name, it.failure.as_deref().unwrap_or_default()));
-            match failed.collect::<Vec<_>>().as_slice() {
-                [] => return Ok(newest.unwrap_or_default()),
-                causes => bail!("{}", causes.join("; ")),
-            }
-        }
-        tokio::time::sleep((began.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL)).await;
-    }
 }
