@@ -40,7 +40,7 @@ SETUP = {
     "compose-benchmark": "docker_compose",
     "compose-proof": "docker_compose",
     "grpc": "python_packages grpcio",
-    "ingress-sites": '"$(tests/live/setup)" -m pip install -q django gunicorn uvicorn websockets requests python-socketio websocket-client',
+    "ingress-sites": '"$(tests/live/setup)" -m pip install -q django gunicorn uvicorn websockets requests python-socketio aiohttp',
     "rollouts-applications": "conda_package gitea; python_packages django gunicorn; "
     'export GITEA="$TOOLS/gitea/bin/gitea" DJANGO_PATH="$TOOLS/django"',
     "volume-failover-partitions": "conda_package seaweedfs",

@@ -1,11 +1,13 @@
 """Django and Socket.IO run on two instances behind two proxies, and each connection goes to the other proxy."""
 
+import asyncio
 import hashlib
 import importlib
 import importlib.util
 import itertools
 import shutil
 import socket
+import ssl
 import sys
 from pathlib import Path
 from random import Random
@@ -19,7 +21,7 @@ from scenarios.node_changes import RESOURCES
 
 # The PyPI package of each module.
 PACKAGES = {"django": "django", "gunicorn": "gunicorn", "uvicorn": "uvicorn", "websockets": "websockets", "requests": "requests"}
-PACKAGES |= {"socketio": "python-socketio", "websocket": "websocket-client"}
+PACKAGES |= {"socketio": "python-socketio", "aiohttp": "aiohttp"}
 DJANGO, CHAT = "https://django.test", "https://chat.test"
 
 
@@ -83,21 +85,27 @@ def check_django(hosts: Hosts, rng: Random) -> None:
     wait("the update", is_updated)
 
 
-def check_socketio(hosts: Hosts) -> None:
-    def chat(transports: list[str]) -> str:
-        """Exchanges messages, and returns the instance."""
-        client = importlib.import_module("socketio").Client(reconnection=False, http_session=browser(hosts, CHAT), request_timeout=TIMEOUT)
-        client.connect(CHAT, transports=transports, wait_timeout=TIMEOUT)
+async def chat(hosts: Hosts, transports: list[str]) -> str:
+    """Exchanges messages, and returns the instance. Socket.IO's threaded client sometimes hangs on TLS, also behind HAProxy."""
+    aiohttp, context = importlib.import_module("aiohttp"), ssl.create_default_context(cafile=hosts.directory / "sites.pem")
+    connector = aiohttp.TCPConnector(ssl=context, force_close=True, use_dns_cache=False, resolver=aiohttp.ThreadedResolver())
+    async with aiohttp.ClientSession(connector=connector, headers={"Origin": CHAT}) as session:
+        client = importlib.import_module("socketio").AsyncClient(reconnection=False, http_session=session, request_timeout=TIMEOUT)
+        await client.connect(CHAT, transports=transports, wait_timeout=TIMEOUT)
         try:
             assert client.transport() == transports[-1]
-            instances, texts = zip(*[client.call("echo", text, timeout=TIMEOUT) for text in "abc"], strict=True)
+            instances, texts = zip(*[await client.call("echo", text, timeout=TIMEOUT) for text in "abc"], strict=True)
             assert texts == tuple("abc") and len(set(instances)) == 1
             return instances[0]
         finally:
-            client.disconnect()
+            # An orderly close would wait 30 seconds for the pending poll.
+            await client.eio.disconnect(abort=True)
 
+
+def check_socketio(hosts: Hosts) -> None:
     def instances() -> set[str]:
-        return {chat(transports) for transports in (["polling"], ["polling", "websocket"], ["websocket"]) for _ in range(4)}
+        choices = (["polling"], ["polling", "websocket"], ["websocket"])
+        return {asyncio.run(chat(hosts, transports)) for transports in choices for _ in range(4)}
 
     server = "uvicorn --host=0.0.0.0 --port=8080 socketio_app:application"
     deploy(hosts, "chat", server, "--health-http=/up", "--sticky=cookie")
