@@ -38,6 +38,8 @@ def run(mesolith: str, rng: random.Random, outage_seconds: float = 0, encryption
         b.join(token)
         c.join(token)
         wait_joined(hosts)
+        # The first handshakes of wireguard-go can cross, and it repeats them only after some seconds.
+        wait("the tunnels", lambda: not encryption or all(it["isCurrent"] and not it["problems"] for it in overview(hosts)["hosts"]))
         hosts.cli("namespace", "create", "shop")
         hosts.cli("namespace", "create", "pay")
         with occupied(b, 8081):
