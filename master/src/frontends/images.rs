@@ -122,13 +122,6 @@ async fn push(call: &Call<'_>, image: api::Push) -> Result<api::Pushed, ApiError
     // The limits apply before the first upload.
     let checked = master.committed.machines().scheduler.platform.decide(master.now(), &command);
     checked.map_err(Rejection::from)?;
-    if master.committed.load().state.cluster.feature_level
-        < statemachine::cluster::FeatureLevel::WORKLOADS
-    {
-        return Err(ApiError::Conflict(
-            "Pushed images require feature level 5; finish upgrading the masters".into(),
-        ));
-    }
     master.images.catch_up(agents(master)).await;
     let missing = master.images.missing(keys).await;
     if missing.is_empty() {

@@ -132,10 +132,6 @@ fn settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> 
         health_path: given.health_path.or(current.health_path).filter(|it| !it.is_empty()),
         timeouts,
     };
-    if settings.requires_level_6() && !Snapshot::latest(master).view().has_level_6() {
-        let cause = "the PROXY protocol, a health path and timeouts require feature level 6; finish upgrading the masters";
-        return Err(ApiError::Conflict(cause.into()));
-    }
     Ok(Command::ConfigureIngress { settings })
 }
 

@@ -9,13 +9,12 @@ use platform_state::Sealed;
 use platform_state::audit::{
     Access, COMMAND_CONTEXT, Command, Event, REASON_HEADER, TEXT_CHARS_MAX,
 };
-use statemachine::cluster::FeatureLevel;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::audit_backlog::Occurrence;
-use super::builtin::{Snapshot, decide_platform};
+use super::builtin::decide_platform;
 use super::master::Master;
 use super::{keys, secrets};
 use crate::leader::{Caller, REASON};
@@ -41,11 +40,6 @@ pub(crate) const BACKUP: &str = "backup";
 #[derive(Debug)]
 pub(crate) struct CommitFailure;
 
-/// Returns whether all masters know the audit events.
-pub(crate) fn is_enabled(master: &Master) -> bool {
-    master.committed.load().state.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
-}
-
 /// Records an authorized access before it begins.
 pub(crate) async fn granted(
     master: &Master,
@@ -63,9 +57,6 @@ pub(crate) async fn granted(
         task,
         "granting access"
     );
-    if !is_enabled(master) {
-        return Ok(());
-    }
     let is_aggregated = action == PORT_FORWARD || action == DOWNLOAD;
     let first =
         if is_aggregated { master.audit.backlog().count_repetition(new) } else { Some(new) };
@@ -88,13 +79,11 @@ pub(crate) async fn granted(
 
 /// Queues a refusal.
 pub(crate) fn refused(master: &Master, caller: Caller, access: Access) {
-    if is_enabled(master) {
-        let mut backlog = master.audit.backlog();
-        if let Some(first) =
-            backlog.count(Occurrence { is_refused: true, ..occurrence(caller, access) })
-        {
-            backlog.push(first, 1);
-        }
+    let mut backlog = master.audit.backlog();
+    if let Some(first) =
+        backlog.count(Occurrence { is_refused: true, ..occurrence(caller, access) })
+    {
+        backlog.push(first, 1);
     }
 }
 
@@ -139,8 +128,7 @@ async fn commit(master: &Master, occurrence: Occurrence, count: u64) -> bool {
 
 /// Encrypts a command line that has arguments. Without a key, the event has only the program.
 async fn seal_command(master: &Master, term: u64, access: &Access) -> Option<Sealed> {
-    let has_level_7 = Snapshot::latest(master).view().has_level_7();
-    if !has_level_7 || access.public_detail() == access.detail {
+    if access.public_detail() == access.detail {
         return None;
     }
     let sealed = keys::seal(master, term, COMMAND_CONTEXT, access.detail.as_bytes()).await;
@@ -175,9 +163,7 @@ fn quorum_change(master: &Master, headers: &HeaderMap, detail: String) -> Occurr
 async fn accept(master: &Master, (report, confirm): Delivery) {
     let decoded = match report {
         Report::Event(body) => serde_json::from_slice(&body).ok(),
-        Report::QuorumChange(headers, change) => {
-            is_enabled(master).then(|| (quorum_change(master, &headers, change), 1))
-        }
+        Report::QuorumChange(headers, change) => Some((quorum_change(master, &headers, change), 1)),
     };
     if let Some((occurrence, count)) = decoded
         && commit(master, occurrence, count).await

@@ -11,8 +11,9 @@ use futures::future::join_all;
 use journal::MemberStatus;
 use platform_state::Sealed;
 use platform_state::secrets::{Command, Replacement};
+use scheduler_core::services::Rejection;
 
-use super::builtin::{Snapshot, decide_platform};
+use super::builtin::decide_platform;
 use super::master::Master;
 use crate::leader::Caller;
 
@@ -23,8 +24,8 @@ const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Why a value was not sealed, or a key not activated.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyError {
-    #[error("this requires feature level 5; finish upgrading the masters")]
-    FeatureLevel,
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
     #[error(
         "cannot copy a new encryption key to a majority of the masters; check `mesolith quorum show`"
     )]
@@ -119,9 +120,6 @@ async fn activate(
     caller: Caller,
     next: &mut Option<u64>,
 ) -> Result<u64, KeyError> {
-    if !Snapshot::latest(master).view().has_workloads_level() {
-        return Err(KeyError::FeatureLevel);
-    }
     let key = if let Some(key) = *next {
         key
     } else {
@@ -151,5 +149,5 @@ async fn commit(
     command: Command,
 ) -> Result<(), KeyError> {
     let decided = decide_platform(master, term, caller, command.into()).await;
-    decided.map_err(|_| KeyError::Deposed)?.map_err(|_| KeyError::FeatureLevel)
+    decided.map_err(|_| KeyError::Deposed)?.map_err(KeyError::from)
 }

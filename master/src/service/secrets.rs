@@ -40,7 +40,7 @@ pub(crate) async fn attachment(
     } else {
         let sealed = keys::seal(master, term, &context(&name), &body).await;
         Some(sealed.map_err(|error| match error {
-            keys::KeyError::FeatureLevel | keys::KeyError::Keyring(_) => {
+            keys::KeyError::Rejected(_) | keys::KeyError::Keyring(_) => {
                 Error::Conflict(error.to_string())
             }
             _ => Error::Unavailable(error.to_string()),

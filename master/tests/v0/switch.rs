@@ -86,12 +86,9 @@ async fn an_invalid_or_premature_switch_changes_nothing() {
         assert_eq!(post(&address, "/takeover/switch", body).await.status, 400, "{body}");
     }
     assert_standby(&address).await;
-    let cases = [(&[AWAIT, "--max-feature-level=4"][..], "feature level 5"), (&[][..], AWAIT)];
-    for (flags, cause) in cases {
-        let (_cluster, address) = start(flags).await;
-        let response = post(&address, "/takeover/switch", "{}").await;
-        assert!(response.status == 400 && response.text().contains(cause), "{}", response.text());
-    }
+    let (_cluster, address) = start(&[]).await;
+    let response = post(&address, "/takeover/switch", "{}").await;
+    assert!(response.status == 400 && response.text().contains(AWAIT), "{}", response.text());
 }
 
 #[tokio::test]

@@ -13,7 +13,6 @@ pub mod conditions;
 pub mod failover;
 pub mod images;
 pub mod ingress;
-mod level;
 pub mod logs;
 pub mod namespaces;
 pub mod network;

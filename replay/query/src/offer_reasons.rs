@@ -7,9 +7,8 @@ use history::Moment;
 use history::explanation::explain_with;
 use protocol::explanation::{AgentExplanation, Explanation};
 use serde_json::json;
-use statemachine::allocator::Exclusion;
+use statemachine::Context;
 use statemachine::quota::Amounts;
-use statemachine::{AgentId, Context};
 
 use crate::request::{Error, Request, encode};
 use crate::store::Store;
@@ -22,8 +21,6 @@ pub struct AllocatorInputs<'a> {
     pub context: Context,
     /// The resources that an offer must contain.
     pub needs: Amounts,
-    /// The faults that the leader has received, which are not journaled below feature level 5.
-    pub reported: Vec<(AgentId, Exclusion)>,
     /// Changes the verdicts before they are counted and paged.
     pub annotate: &'a dyn Fn(&mut Explanation),
 }
@@ -64,8 +61,7 @@ pub(crate) fn answer(
     };
     let mut origins = Origins::new(&journal, question.framework, frame.index, context.now);
     let mut times = BTreeMap::new();
-    let mut exclusions = frame.scheduler.exclusions();
-    exclusions.extend(inputs.reported.iter().cloned());
+    let exclusions = frame.scheduler.exclusions();
     let mut explanation = explain_with(&frame.state, &exclusions, &context, &question, |setting| {
         let origin = origins.find(setting)?;
         times

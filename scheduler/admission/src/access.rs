@@ -8,7 +8,6 @@ use scheduler_core::model::releases::Release;
 use scheduler_core::model::{JobName, Path, Service, Spec, StopCause};
 use scheduler_core::{Event, jobs, services};
 use statemachine::Principal;
-use statemachine::cluster::FeatureLevel;
 use statemachine::framework::Framework;
 
 use crate::context::Context;
@@ -388,7 +387,6 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
         let service = state.services.get(id).filter(|it| it.current.spec.needs.is_stateful());
         service.filter(|_| !operates(id)).map_or(Ok(()), |it| may_destroy_of(it.owner.as_ref()))
     };
-    let can_keep = context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS;
     for event in events {
         event.service().map_or(Ok(()), may_run)?;
         match event {
@@ -402,11 +400,7 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
                 }
             }
             Event::PreemptibilitySet { role, .. } => check(Action::UpdateQuotas, role)?,
-            Event::ServiceDeleted { service, keeps_volumes, .. }
-                if !(*keeps_volumes && can_keep) =>
-            {
-                may_destroy(service)?;
-            }
+            Event::ServiceDeleted { service, keeps_volumes: false, .. } => may_destroy(service)?,
             // Assigning volumes to another service or owner gives their data away.
             Event::VolumesRetained { retained } => {
                 let earlier = state.retained.get(&retained.instance.id).unwrap_or(retained);

@@ -282,21 +282,6 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Rejects a feature of level 6 until every master knows its events.
-    pub fn require_level_6(&self, feature: &str) -> Result<(), Error> {
-        if self.view.has_level_6() {
-            return Ok(());
-        }
-        let remedy = "finish upgrading the masters";
-        Err(Error::Conflict(format!("{feature} requires feature level 6; {remedy}")))
-    }
-
-    /// Rejects a feature that masters of release 0.4.0 lack, until all masters are upgraded.
-    pub fn require_level_7(&self, feature: &str) -> Result<(), Error> {
-        let cause = || format!("{feature} requires feature level 7; finish upgrading the masters");
-        if self.view.has_level_7() { Ok(()) } else { Err(Error::Conflict(cause())) }
-    }
-
     /// Returns whether the principal may view the tasks of every user.
     pub fn may_view_all(&self) -> bool {
         self.permissions.may_all(Action::ViewTasks)

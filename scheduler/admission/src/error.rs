@@ -111,7 +111,6 @@ impl From<Rejection> for Error {
                 Self::Conflict(cause)
             }
             Rejection::Platform(Platform::Invalid(cause)) => Self::BadRequest(cause),
-            Rejection::FeatureLevel => Self::Unavailable(rejection.to_string()),
         }
     }
 }

@@ -8,7 +8,6 @@ use protocol::access::{Action, Rights};
 use scheduler_core::model::Spec;
 use scheduler_core::services;
 use scheduler_core::services::pushed::named;
-use statemachine::cluster::FeatureLevel;
 
 use crate::context::Context;
 use crate::error::Error;
@@ -68,18 +67,6 @@ fn check<'a>(
     earlier: impl Iterator<Item = &'a Spec>,
     is_dry_run: bool,
 ) -> Result<(), Error> {
-    let mut containers = spec.template.containers.iter();
-    // Masters and agents of release 0.2.0 would ignore the login.
-    if context.view.cluster.cluster.feature_level < FeatureLevel::WORKLOADS
-        && containers.any(|it| {
-            it.is_docker() && it.image.as_ref().is_some_and(|it| it.pull_secret.is_some())
-        })
-    {
-        return Err(Error::invalid(
-            "/image/pullSecret",
-            "requires type MESOS until the masters are upgraded",
-        ));
-    }
     if named(spec).next().is_none() {
         return Ok(());
     }

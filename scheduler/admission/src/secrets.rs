@@ -166,15 +166,6 @@ fn check_files<'a>(
     earlier: impl Iterator<Item = &'a Spec>,
     is_dry_run: bool,
 ) -> Result<(), Error> {
-    let mut mounts = spec.template.containers.iter().flat_map(|it| &it.mounts);
-    if context.require_level_6("A mount").is_err()
-        && let Some(mount) = mounts.find(|it| it.requires_level_6())
-    {
-        return Err(Error::Conflict(format!(
-            "The mount at {} requires feature level 6; finish upgrading the masters",
-            mount.path
-        )));
-    }
     if spec.template.files().next().is_none() {
         return Ok(());
     }

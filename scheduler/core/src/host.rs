@@ -45,21 +45,6 @@ impl View<'_> {
     pub(crate) fn timeout(&self, since: Time, duration_ms: u64) -> Time {
         since.max(self.cluster.cluster.elected_at).after_ms(duration_ms)
     }
-
-    /// Returns whether the feature level allows the events, fields and messages that release 0.3.0 lacks.
-    pub fn has_level_6(&self) -> bool {
-        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::TYPED_LAUNCH
-    }
-
-    /// Returns whether all masters read the events and fields that release 0.4.0 lacks.
-    pub fn has_level_7(&self) -> bool {
-        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::CONDITIONS
-    }
-
-    /// Returns whether the feature level allows the events that release 0.2.0 lacks.
-    pub fn has_workloads_level(&self) -> bool {
-        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::WORKLOADS
-    }
 }
 
 /// The leader, while it builds one journal entry.
@@ -156,7 +141,7 @@ pub trait Wire: Debug + Sync {
     /// Returns whether a task's latest status passes the readiness check of `spec`.
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool;
 
-    /// Returns whether each probed port of a task has accepted a connection. An older agent probes none.
+    /// Returns whether each probed port of a task has accepted a connection. A Mesos agent probes none.
     fn probed_ports(&self, task: &Task) -> crate::model::PortStates;
 
     /// Returns the digest that the tag of a task's image resolved to, if the update reports it.

@@ -9,12 +9,7 @@ use crate::checks::{named, number, readiness_delay};
 use crate::container::Shared;
 
 /// Returns the plan of a container on the agent `hostname`, or `None` if `TaskInfo.health_check` suffices.
-pub(crate) fn plan(
-    shared: &Shared<'_>,
-    of: &Container,
-    hostname: &str,
-    probes_ports: bool,
-) -> Option<Plan> {
+pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Option<Plan> {
     let is_planned = |check: &HealthCheck| match check.probe {
         Probe::Http { from, .. } | Probe::Tcp { from, .. } => {
             from == Vantage::Client || check.ignores_informational || check.names_host()
@@ -23,7 +18,7 @@ pub(crate) fn plan(
         Probe::Image { .. } => true,
     };
     let (checks, target) = (&of.health_checks, Target { shared, hostname });
-    let probed = if probes_ports { shared.template.probed_ports() } else { Vec::new() };
+    let probed = shared.template.probed_ports();
     let is_needed = checks.len() > 1
         || !probed.is_empty()
         || checks.iter().any(|it| is_planned(it) || it.start_interval.is_some() || it.is_docker())

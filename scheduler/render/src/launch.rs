@@ -7,7 +7,6 @@ use scheduler_core::model::Images;
 use scheduler_core::template::{Command, Container, Pod, Template};
 use scheduler_core::volumes::replica_launch;
 use scheduler_core::{JobLaunch, Launch};
-use statemachine::cluster::FeatureLevel;
 use statemachine::resources::Resources;
 use statemachine::{AgentId, State};
 
@@ -65,19 +64,16 @@ pub fn instance(
         }
         let owner = instance.network_of.as_deref().unwrap_or_default();
         message.network_of = template.network.joined().map(|_| owner.to_owned());
-        let probes_ports = cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
-        message.checks = check_plan::plan(&shared, container, host, probes_ports);
+        message.checks = check_plan::plan(&shared, container, host);
         message.is_gated = instance.is_gated;
         let lease = || task_lease::name(launch.service.as_str(), instance.index);
         message.lease = shared.spec.lifecycle.failover.map(|_| lease());
-        let has_revision =
-            container.image.is_some() && cluster.cluster.feature_level >= FeatureLevel::CONDITIONS;
-        message.revision = has_revision.then_some(launch.version.changed_at.0);
+        message.revision = container.image.is_some().then_some(launch.version.changed_at.0);
         message.replica = instance.replica.map(|replica| {
             let definition = (launch.service, shared.spec);
             Box::new(replica_launch(cluster, definition, instance.agent, &replica))
         });
-        message.attach(message::form(cluster, &shared), &mut rendered, executor.as_mut());
+        message.attach(message::form(&shared), &mut rendered, executor.as_mut());
         v1::TaskInfo {
             task_id: (*own.id).into(),
             agent_id: cluster.agent_text(instance.agent).into(),
@@ -131,7 +127,7 @@ pub fn attempt(
         let values = launch.spec().policy.values.as_deref();
         let volume = container.mounts.iter().position(|mount| Some(mount.path.as_str()) == values);
         message.value = volume.map(|volume| (volume, attempt.index));
-        message.attach(message::form(cluster, &shared), &mut rendered, None);
+        message.attach(message::form(&shared), &mut rendered, None);
         v1::TaskInfo {
             task_id: (*attempt.task).into(),
             agent_id: cluster.agent_text(attempt.agent).into(),

@@ -6,17 +6,14 @@ use prost::Message;
 use protocol::v1;
 use scheduler_core::template::{Container, Hook, MountSource, Variable};
 use scheduler_core::volumes::group_volume_on;
-use statemachine::State;
-use statemachine::cluster::FeatureLevel;
 use task_launch::{CAPABILITY, Form, GroupVolume, LaunchMessage, Mount};
 
 use crate::container::Shared;
 use crate::environment::Variables;
 
-/// Returns the form that the agent and every master read.
-pub(crate) fn form(cluster: &State, shared: &Shared<'_>) -> Form {
-    let is_read = cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
-        && shared.agent.is_some_and(|agent| agent.description.capabilities.has(CAPABILITY));
+/// Returns the form that the agent reads.
+pub(crate) fn form(shared: &Shared<'_>) -> Form {
+    let is_read = shared.agent.is_some_and(|agent| agent.description.capabilities.has(CAPABILITY));
     if is_read { Form::Typed } else { Form::Legacy }
 }
 

@@ -130,7 +130,7 @@ impl Client<'_> {
         };
         let mut response = json!({});
         let has_services = !project.services.is_empty() || !project.remove.is_empty();
-        if project.is_release && (has_services || !project.jobs.is_empty()) {
+        if has_services || !project.jobs.is_empty() {
             let body = json!({
                 "services": definitions(&project.services, absent), "remove": project.remove, "jobs": definitions(&project.jobs, absent),
                 "snapshot": project.snapshot, "source": project.source.as_ref().filter(|_| !is_dry_run),

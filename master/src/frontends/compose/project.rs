@@ -21,8 +21,6 @@ const CONTENT_MODE: u32 = 0o444;
 /// A translated project, and the versions that it would replace.
 pub(super) struct Translated {
     pub(super) group: String,
-    /// Whether all masters carry out releases.
-    pub(super) is_release: bool,
     pub(super) snapshot: bool,
     pub(super) source: Option<String>,
     pub(super) services: Vec<Workload>,
@@ -189,9 +187,6 @@ impl Translated {
     pub(super) fn of(master: &Master, context: Context<'_>, body: &[u8]) -> Result<Self, Error> {
         scheduler_api::authorize_any_change(context)?;
         let (pasted, state) = (parse(body)?, context.state);
-        if pasted.snapshot {
-            context.require_level_7("A snapshot")?;
-        }
         let base = Base::of(master, context, &pasted)?;
         let (project, base) = (load(&pasted, base.as_ref())?, base.as_ref());
         let names = Names::new(pasted.namespace.as_deref(), &project.name);
@@ -241,7 +236,6 @@ impl Translated {
         let declared = project.service_names.iter().map(|name| names.service(name));
         let declared = declared.filter(is_declared).collect();
         Ok(Self {
-            is_release: context.view.has_level_7(),
             snapshot: pasted.snapshot,
             source: Some(json!(project.source).to_string())
                 .filter(|text| text.len() <= platform_state::projects::SOURCE_BYTES_MAX),

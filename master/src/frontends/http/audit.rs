@@ -39,11 +39,6 @@ pub(super) fn reason(master: &Master, parts: &Parts) -> Result<Option<String>, A
             "invalid reason: expected at most {TEXT_CHARS_MAX} characters of UTF-8"
         ))
     })?;
-    if !parts.method.is_safe() && !audit::is_enabled(master) {
-        return Err(ApiError::Conflict(
-            "a reason requires feature level 6; finish upgrading the masters".into(),
-        ));
-    }
     let permissions = master.access.permissions(proven(master, parts).as_ref());
     Ok(Some(secrets::masked(master, &permissions, &reason)))
 }

@@ -9,7 +9,6 @@ use libprocess::Pid;
 use protocol::agents::Hello;
 use protocol::v1::agent_info::Capability;
 use scheduler_core::model::Feature;
-use statemachine::cluster::FeatureLevel;
 use statemachine::task::Update;
 use statemachine::{AgentId, Reason, Session, State, Status, TaskState, Time};
 use tokio::net::TcpStream;
@@ -27,9 +26,6 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Records the features that the agent lacks among its capabilities. If its flags need authentication, those that the
 /// switch imported apply.
 pub(super) async fn add_missing_features(master: &Master, pid: &Pid, hello: &mut Hello) {
-    if master.committed.load().state.cluster.feature_level < FeatureLevel::WORKLOADS {
-        return;
-    }
     let (address, trust) = (pid.address(), proxy::trust(master).filter(|_| hello.speaks_tls));
     let hostname = hello.info.as_ref().map(|it| it.hostname.as_str());
     let request = Box::pin(async {

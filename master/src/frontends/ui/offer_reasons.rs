@@ -1,4 +1,4 @@
-//! "Why no offer?": adds what only the leader knows: the reasons of an allocator module, and faults that are not journaled.
+//! "Why no offer?": adds the reasons of an allocator module, which only the leader knows.
 
 use std::sync::Arc;
 
@@ -8,7 +8,6 @@ use http::request::Parts;
 use modules::api::Reason;
 use protocol::explanation::Explanation;
 use query::Request;
-use statemachine::cluster::FeatureLevel;
 
 use super::{proxy, reads};
 use crate::frontends::http::body::{ApiError, Body};
@@ -25,19 +24,8 @@ pub(super) async fn handle(
     // The query engine rejects a client with a filtered view.
     let allocator = master.modules.allocator.clone().filter(|_| request.viewer.redactor.is_none());
     let is_current = request.get("at").is_none_or(|at| at == "now");
-    let newest = master.committed.load();
-    let reported =
-        if is_current { master.agent_faults.exclusions(&newest.state) } else { Vec::new() };
     let Some(allocator) = allocator else {
-        // Without the leader, the rest of the explanation still holds.
-        if is_current
-            && newest.state.cluster.feature_level < FeatureLevel::WORKLOADS
-            && let LeaderStatus::Following(leader) = master.leadership.now()
-            && let Ok(response) = proxy::to_leader(master, &leader, parts, Bytes::new()).await
-        {
-            return Ok(response);
-        }
-        return reads::handle_annotated(&master.queries, parts, request, reported, |_| {}).await;
+        return reads::handle_annotated(&master.queries, parts, request, |_| {}).await;
     };
     let is_known = |id: &&str| master.committed.load().state.framework_by_wire_id(id).is_some();
     let framework = request.get("framework_id").filter(is_known).map(str::to_owned);
@@ -52,5 +40,5 @@ pub(super) async fn handle(
         _ => Some(vec![Reason { text: NOT_RECORDED.to_owned(), ..Reason::default() }]),
     };
     let annotate = move |it: &mut Explanation| allocator.annotate(it, reasons.as_deref());
-    reads::handle_annotated(&master.queries, parts, request, reported, annotate).await
+    reads::handle_annotated(&master.queries, parts, request, annotate).await
 }

@@ -7,8 +7,7 @@ use http::request::Parts;
 use http::{Method, Response};
 use protocol::explanation::Explanation;
 use query::{AllocatorInputs, Engine, Error, Request, Viewer};
-use statemachine::allocator::Exclusion;
-use statemachine::{AgentId, Context};
+use statemachine::Context;
 
 use crate::config::{clock, quantities};
 use crate::frontends::http::body::{ApiError, Body, json};
@@ -28,15 +27,14 @@ pub(super) async fn handle(
     parts: &Parts,
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
-    handle_annotated(queries, parts, request, Vec::new(), |_| {}).await
+    handle_annotated(queries, parts, request, |_| {}).await
 }
 
-/// Like [`handle`], but `why-not` also excludes the `reported` agents, and applies `annotate` to its result.
+/// Like [`handle`], but `why-not` also applies `annotate` to its result.
 pub(super) async fn handle_annotated(
     queries: &Arc<Queries>,
     parts: &Parts,
     request: Arc<Request>,
-    reported: Vec<(AgentId, Exclusion)>,
     annotate: impl Fn(&mut Explanation) + Send + 'static,
 ) -> Result<Response<Body>, ApiError> {
     if parts.method != Method::GET {
@@ -55,7 +53,7 @@ pub(super) async fn handle_annotated(
         if request.endpoint == "get-state" {
             return Ok(json(to_vec(&crate::get_state(&engine.state(request)?))));
         }
-        let inputs = AllocatorInputs { context, needs, reported, annotate: &annotate };
+        let inputs = AllocatorInputs { context, needs, annotate: &annotate };
         engine.answer(request, &inputs).map(json)
     };
     Ok(queries.run(request, render).await.ok_or_else(busy)??)

@@ -83,9 +83,9 @@ impl scheduler_api::Transaction for Transaction<'_> {
 }
 
 impl Transaction<'_> {
-    pub(crate) fn switch(&mut self, switch: scheduler_core::Switch) -> Result<(), String> {
+    pub(crate) fn switch(&mut self, switch: scheduler_core::Switch) {
         self.host.begin(switch.name(), self.caller.clone());
-        self.scheduler.switch(self.host, switch)
+        self.scheduler.switch(self.host, switch);
     }
 }
 

@@ -13,7 +13,6 @@ use backup::restic::{KEYS, Repository, Secrets, check_location};
 use platform_state::backups::{
     Command, Comparison, Deletion, Listing, Policy, SECRETS_CONTEXT, State, Storage,
 };
-use statemachine::cluster::FeatureLevel;
 
 use super::exclusion::LocationLock;
 use super::tags;
@@ -161,11 +160,7 @@ pub(crate) async fn prepare(
     }
     let (mut policy, secrets) = seal(master, term, settings).await?;
     policy.check()?;
-    let (before, has_level_7) = {
-        let machines = master.committed.machines();
-        let level = machines.cluster.state.cluster.feature_level;
-        (machines.scheduler.platform.backups.clone(), level >= FeatureLevel::CONDITIONS)
-    };
+    let through = master.committed.machines().scheduler.platform.backups.latest_number();
     let (repositories, own) =
         (Repositories::at(&policy.repository, &secrets), master.keyring.ids());
     let is_probed = settings.append_only == Some(true) || settings.pruning.is_some();
@@ -178,12 +173,9 @@ pub(crate) async fn prepare(
         opened.map_err(|error| format!("cannot use the repository: {error}"))?;
     policy.storage.format = format;
     let policy = Arc::new(policy);
-    if !has_level_7 {
-        return Ok(Command::ConfigureBackups { policy, is_copy: before.is_contained_in(&listing) });
-    }
     let comparison = Comparison {
         listing: Arc::new(listing),
-        through: before.latest_number(),
+        through,
         adopts_before: master.now(),
         restored_at: None,
     };

@@ -100,7 +100,7 @@ async fn record(master: &Master, change: &Change, switch: Switch) -> Result<(), 
     master.journal.read_barrier().await.map_err(deposed)?;
     let decided =
         master.inbox.transact(change.term, 0, change.caller.clone(), move |it| it.switch(switch));
-    decided.await.map_err(|_| OperatorError::LeadershipLost)?.map_err(OperatorError::Invalid)
+    decided.await.map_err(|_| OperatorError::LeadershipLost)
 }
 
 impl Import {
@@ -144,7 +144,7 @@ pub(crate) fn check(
     let mut add = |kind, id: &str, checked: Result<(), String>| {
         found.extend(checked.err().map(|reason| Obstacle { kind, id: id.to_owned(), reason }));
     };
-    add("master", &master.config.public_address(), check_master(master, &state));
+    add("master", &master.config.public_address(), check_master(master));
     for agent in &clients.agents {
         add("agent", &agent.id, check_agent(master, agent).map_err(str::to_owned));
     }
@@ -157,8 +157,7 @@ pub(crate) fn check(
     Ok(found)
 }
 
-fn check_master(master: &Master, state: &State) -> Result<(), String> {
-    Switch::check_level(state)?;
+fn check_master(master: &Master) -> Result<(), String> {
     let status = takeover::status(master);
     let reason = match status.zookeeper {
         _ if status.state == "none" => NO_FLAG,

@@ -1,5 +1,4 @@
-//! Access to data, refused requests and the reasons of changes. These events change no state, and require feature
-//! level 6.
+//! Access to data, refused requests and the reasons of changes. These events change no state.
 
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
@@ -32,7 +31,7 @@ pub struct Access {
     pub workload: String,
     pub task: String,
     /// The program, signal, port, volume or file, or the cause of a refusal. Show it with [`Self::public_detail`], because
-    /// release 0.4.0 has recorded whole command lines.
+    /// a stored event may have a whole command line.
     pub detail: String,
 }
 
@@ -69,7 +68,7 @@ named! {
         AccessGranted {
             access: Access,
             count: u64,
-            /// The whole command line, if the detail omits a part of it. Requires feature level 7.
+            /// The whole command line, if the detail omits a part of it.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             command: Option<Sealed>,
         },

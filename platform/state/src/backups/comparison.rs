@@ -92,14 +92,6 @@ impl State {
         self.latest
     }
 
-    /// Returns whether a listing has every backup of the catalog under its id.
-    pub fn is_contained_in(&self, listing: &Listing) -> bool {
-        let index = Index::new(listing);
-        self.catalog
-            .values()
-            .all(|it| index.find(it).is_some_and(|id| id.starts_with(&*it.snapshot)))
-    }
-
     /// Describes the backups that have vanished from the repository.
     pub fn loss(&self) -> Option<Failure> {
         let lost = || self.missing.values().filter(|it| it.is_loss);

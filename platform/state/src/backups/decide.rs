@@ -16,7 +16,7 @@ named! {
     pub enum Command {
         /// Sets the policy. Another repository starts with an empty catalog, unless it `is_copy` of the previous one.
         ConfigureBackups { policy: Arc<Policy>, is_copy: bool },
-        /// Sets the policy, and keeps those backups in the catalog that its repository has. It needs feature level 7.
+        /// Sets the policy, and keeps those backups in the catalog that its repository has.
         AttachRepository { policy: Arc<Policy>, comparison: Comparison, takes_over: bool },
         /// Makes the catalog match the repository.
         CompareCatalog { comparison: Comparison },

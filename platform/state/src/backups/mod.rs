@@ -83,7 +83,7 @@ pub struct Policy {
     pub storage: Storage,
 }
 
-/// What is known about the repository's storage. It needs feature level 7.
+/// What is known about the repository's storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Storage {
@@ -120,7 +120,7 @@ pub struct Backup {
     pub details: Details,
 }
 
-/// What a backup records from feature level 7 on.
+/// The optional facts about a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Details {
@@ -192,7 +192,7 @@ pub enum Source {
         at: Time,
         bytes: u64,
     },
-    /// Copies that the target has kept since this time. A volume's id at the source is that of its copy. Requires feature level 7.
+    /// Copies that the target has kept since this time. A volume's id at the source is that of its copy.
     Kept {
         at: Time,
     },

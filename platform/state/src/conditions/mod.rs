@@ -1,4 +1,4 @@
-//! The record of problems. A condition has an object, a code, a cause, a start and an end. Its events require feature level 7.
+//! The record of problems. A condition has an object, a code, a cause, a start and an end.
 
 mod codes;
 mod decide;

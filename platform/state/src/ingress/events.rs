@@ -28,11 +28,11 @@ named! {
         CertificateOrdered { host: Arc<str>, order: Arc<Order> },
         /// An ACME order failed.
         CertificateOrderFailed { host: Arc<str>, failure: Failure },
-        /// An ACME order continues later. Requires feature level 6.
+        /// An ACME order continues later.
         CertificateOrderDeferred { host: Arc<str>, failure: Failure },
-        /// The ACME server suggested another time for a renewal. Requires feature level 6.
+        /// The ACME server suggested another time for a renewal.
         CertificateRenewalScheduled { host: Arc<str>, renew_at: Time },
-        /// An operator removed an upload, which is served until ACME has replaced it. Requires feature level 6.
+        /// An operator removed an upload, which is served until ACME has replaced it.
         CertificateRetired { host: Arc<str> },
         /// A host has a new certificate.
         CertificateStored { host: Arc<str>, certificate: Arc<Certificate> },

@@ -61,13 +61,6 @@ pub struct Settings {
     pub timeouts: BTreeMap<String, u32>,
 }
 
-impl Settings {
-    /// Returns whether it has a field that masters below feature level 6 would drop.
-    pub fn requires_level_6(&self) -> bool {
-        !self.proxy_protocol.is_empty() || self.health_path.is_some() || !self.timeouts.is_empty()
-    }
-}
-
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -93,7 +86,7 @@ pub struct Acme {
     pub external: Option<ExternalAccount>,
     /// The account's URL and key, once it is registered.
     pub account: Option<Sealed>,
-    /// The server's name of the kind of certificate to order. Requires feature level 6.
+    /// The server's name of the kind of certificate to order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
 }
@@ -141,7 +134,7 @@ pub enum Issuer {
     /// The ACME server with this directory.
     Acme(Arc<str>),
     Uploaded,
-    /// An upload that was removed. It is served until ACME has replaced it. Requires feature level 6.
+    /// An upload that was removed. It is served until ACME has replaced it.
     Retired,
 }
 

@@ -83,7 +83,7 @@ pub(crate) fn decide(
     }
 }
 
-/// Returns the name under which a grant is stored. Release 0.3.0 kept the capitals of an email address.
+/// Returns the name under which a grant is stored. A stored email address may have capitals.
 fn stored_name(member: &Member, is_stored: bool) -> Member {
     if is_stored { member.clone() } else { normalized(member).into() }
 }

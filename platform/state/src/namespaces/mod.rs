@@ -93,13 +93,13 @@ named! {
         MembershipChanged { namespace: Name, member: Member, level: Option<Level> },
         /// An administrator was added or removed.
         AdministratorChanged { member: Member, is_administrator: bool },
-        /// A namespace got or lost a directory of the hosts. Requires feature level 6.
+        /// A namespace got or lost a directory of the hosts.
         ShareChanged { namespace: Name, path: Arc<str>, mode: Option<ShareMode> },
-        /// A principal got or lost the permissions of a framework. Requires feature level 6.
+        /// A principal got or lost the permissions of a framework.
         FrameworkGrantChanged { principal: Member, grant: Option<FrameworkGrant> },
-        /// A namespace got or lost a reserved port. Requires feature level 7.
+        /// A namespace got or lost a reserved port.
         PortGrantChanged { namespace: Name, port: u16, is_granted: bool },
-        /// The projects of a namespace were closed or opened to each other. Requires feature level 7.
+        /// The projects of a namespace were closed or opened to each other.
         NamespaceIsolationChanged { namespace: Name, is_isolated: bool },
     }
 }

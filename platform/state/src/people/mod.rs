@@ -51,9 +51,9 @@ named! {
         GroupsRecorded { principal: Principal, groups: Vec<Arc<str>> },
         /// Single sign-on was configured or removed.
         SsoConfigured { sso: Option<Arc<Sso>> },
-        /// An account signed in for the first time. Requires feature level 6.
+        /// An account signed in for the first time.
         SubjectBound { binding: Arc<Binding> },
-        /// A principal, or with `None` every principal, is free for another account. Requires feature level 6.
+        /// A principal, or with `None` every principal, is free for another account.
         SubjectForgotten { principal: Option<Principal> },
     }
 }

@@ -84,7 +84,7 @@ pub struct Sso {
     pub allowed_groups: Vec<String>,
     /// The lifetime of a session.
     pub session_ms: u64,
-    /// Which email addresses can name a principal. Any but the default requires feature level 6.
+    /// Which email addresses can name a principal.
     #[serde(default, skip_serializing_if = "Addresses::is_default")]
     pub addresses: Addresses,
 }
@@ -92,7 +92,7 @@ pub struct Sso {
 /// Which email addresses can name a principal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Addresses {
-    /// All that the provider does not mark as unverified. The settings of release 0.3.0 have this.
+    /// All that the provider does not mark as unverified. Stored settings without the field have this.
     #[default]
     Undisputed,
     /// Those that the provider marks as verified.

@@ -165,7 +165,7 @@ fn sessions_end_when_the_settings_no_longer_admit_them() {
 fn a_principal_belongs_to_the_issuer_and_subject_that_first_signed_in() {
     let mut cluster = Cluster::default();
     cluster.configure("https://a", &[]);
-    // Release 0.3.0 stored a grant as it was typed.
+    // A stored grant may have capitals.
     let granted = namespaces::Event::AdministratorChanged {
         member: "sso:Ann@x".into(),
         is_administrator: true,

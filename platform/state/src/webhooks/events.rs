@@ -27,7 +27,7 @@ named! {
         NotificationsDelivered { webhook: Arc<str>, numbers: Vec<u64> },
         /// A delivery failed for a new cause. It is retried.
         DeliveryFailed { webhook: Arc<str>, cause: Arc<str> },
-        /// Problems have become an outage for a webhook. This and the following events require feature level 7.
+        /// Problems have become an outage for a webhook.
         OutageBegan { webhook: Arc<str>, outage: Arc<Outage>, members: Vec<Member> },
         /// Problems have joined an outage, or are over.
         OutageChanged { webhook: Arc<str>, outage: Arc<Outage>, joined: Vec<Member>, left: Vec<Arc<str>> },

@@ -52,10 +52,9 @@ pub struct Subscription {
     pub kinds: BTreeSet<Kind>,
     /// Names of jobs and ids of services, each of which may end with `*`. Empty for all.
     pub workloads: Vec<Arc<str>>,
-    /// Requires feature level 7, unless it is JSON.
     #[serde(default, skip_serializing_if = "is_json")]
     pub format: Format,
-    /// The URL of the web UI in links, instead of the leader's. Requires feature level 7.
+    /// The URL of the web UI in links, instead of the leader's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Arc<str>>,
 }
@@ -88,17 +87,17 @@ pub enum Kind {
     /// A user requested it.
     #[default]
     Test,
-    /// Only a webhook that selects it receives it. Requires feature level 6.
+    /// Only a webhook that selects it receives it.
     RunSucceeded,
-    /// A volume or the cluster has no new backup. Requires feature level 6.
+    /// A volume or the cluster has no new backup.
     BackupFailed,
-    /// Only a webhook that selects it receives it. Requires feature level 7.
+    /// Only a webhook that selects it receives it.
     ConditionOpened,
-    /// Only a webhook that selects it receives it. Requires feature level 7.
+    /// Only a webhook that selects it receives it.
     ConditionEnded,
-    /// Only a webhook that selects it receives it. Requires feature level 7.
+    /// Only a webhook that selects it receives it.
     OutageBegan,
-    /// Only a webhook that selects it receives it. Requires feature level 7.
+    /// Only a webhook that selects it receives it.
     OutageEnded,
 }
 
@@ -226,12 +225,6 @@ impl Subscription {
             None => **pattern == *workload,
         };
         self.workloads.is_empty() || self.workloads.iter().any(matches)
-    }
-
-    pub(crate) fn requires_level_7(&self) -> bool {
-        self.kinds.iter().any(|kind| kind.is_of_condition())
-            || self.format != Format::Json
-            || self.link.is_some()
     }
 }
 

@@ -158,7 +158,6 @@ fn settings_that_a_format_cannot_use_are_rejected() {
         let command = Command::SetWebhook { webhook: "a".into(), subscription };
         let events = state.decide(Time(1), &command.into());
         assert_eq!(events.is_ok(), is_valid, "{format:?} {kinds:?} {link:?}");
-        assert!(events.into_iter().flatten().all(|event| event.at_level_6().is_err()));
     }
 }
 

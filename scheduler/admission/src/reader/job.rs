@@ -33,9 +33,6 @@ impl Reader<'_> {
         source: Source<'_>,
     ) -> Option<(JobName, Arc<JobSpec>)> {
         self.require(self.context.authorize_job(&given.name))?;
-        if given.values.is_some() {
-            self.require(self.context.require_level_6("A job with values"))?;
-        }
         self.enter_job(&given.name);
         let (errors, locate) = (self.report.errors.len(), source.locate);
         let mut policy =

@@ -12,8 +12,7 @@ mod service;
 use std::collections::BTreeSet;
 
 use scheduler_core::services::CHANGE_BYTES_MAX;
-use scheduler_core::template::{Mount, Template};
-use statemachine::cluster::FeatureLevel;
+use scheduler_core::template::{Container, Mount, Template};
 
 use self::confine::Refusals;
 use self::home::Home;
@@ -92,11 +91,6 @@ impl<'a> Reader<'a> {
         self.denial.is_some() || self.report.is_full() || self.bytes > CHANGE_BYTES_MAX
     }
 
-    /// Returns whether the cluster may store what release 0.2.0 cannot run.
-    pub fn has_workloads(&self) -> bool {
-        self.context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
-    }
-
     /// Returns whether the request has defined a service or job with this name.
     pub fn has_read(&self, name: &str) -> bool {
         self.names.contains(name)
@@ -122,57 +116,15 @@ impl<'a> Reader<'a> {
         Ok((self.report.ignored, self.ports))
     }
 
-    /// Rejects the settings of a template that the cluster's feature level lacks.
-    fn check_level(&mut self, name: &str, template: &Template, source: &Source<'_>) {
-        let expands = template.containers.iter().any(|it| it.expands_hostname);
-        if (expands || template.has_hooks_or_joins()) && !self.context.view.has_level_6() {
-            let cause = "hooks, a joined network and {{.Node.Hostname}} require feature level 6; finish upgrading the masters";
-            self.report.error((source.locate)("template"), cause);
-        }
-        if template.routes.iter().any(scheduler_core::template::Route::requires_level_7)
-            && !self.context.view.has_level_7()
-        {
-            let cause = "a hold time, an error page and an exact redirect require feature level 7; finish upgrading the masters";
-            self.report.error((source.locate)("template"), cause);
-        }
-        if template.has_project_settings() {
-            self.require(self.context.require_level_7(
-                "A private or shared network, an exposed port, or a volume's kind or pruning,",
-            ));
-        }
-        if template.containers.iter().any(|container| !container.required_paths.is_empty()) {
-            self.require(self.context.require_level_7("requiredPaths"));
-        }
-        if template.has_site_settings() && !self.context.view.has_level_6() {
-            let cause = "these settings of a route or a health check require feature level 6; finish upgrading the masters";
-            self.report.error((source.locate)("template"), cause);
-        }
-        if template.containers.iter().any(|container| container.prints_digest) {
-            if name.starts_with('/')
-                || !template.containers.iter().all(scheduler_core::template::Container::is_docker)
-            {
-                self.report.error(
-                    (source.locate)("template"),
-                    "printsDigest requires a job with the runtime docker",
-                );
-            }
-            self.require(self.context.require_level_7("printsDigest"));
-        }
-        let mut requests = template
-            .containers
-            .iter()
-            .map(|container| container.resources)
-            .chain(template.pod.as_ref().map(|pod| pod.resources));
-        if requests.any(|resources| resources.bandwidth.0.0 > 0) {
-            self.require(self.context.require_level_7("networkBandwidth"));
-        }
-    }
-
     /// Checks the conditions that services and jobs share, and counts the definition.
     fn admit(&mut self, name: &str, template: &Template, source: &Source<'_>, field: &str) {
-        self.check_level(name, template, source);
         let (report, encoded) = (&mut self.report, template.encode().len());
         let mut error = |field: &str, cause: &str| report.error((source.locate)(field), cause);
+        if template.containers.iter().any(|container| container.prints_digest)
+            && (name.starts_with('/') || !template.containers.iter().all(Container::is_docker))
+        {
+            error("template", "printsDigest requires a job with the runtime docker");
+        }
         if !self.names.insert(name.to_owned()) {
             error(field, "occurs more than once in the request");
         }

@@ -41,10 +41,6 @@ impl Reader<'_> {
         placement: &Placement,
         source: &Source<'_>,
     ) -> Needs {
-        let mut placement = placement.clone();
-        if !self.context.view.has_level_7() && placement.preferences.len() <= PREFERENCES_MAX {
-            placement.restrict_to_level_6();
-        }
         let Placement {
             role,
             priority,
@@ -52,7 +48,7 @@ impl Reader<'_> {
             preferences,
             avoids_unreserved,
             avoids_reserved,
-        } = &placement;
+        } = placement;
         let is_stateful = !template.volumes.is_empty();
         let role = self.role(role.as_deref(), is_stateful || template.has_group_volumes());
         let constraints = self.constraints(constraints, source);
@@ -189,11 +185,7 @@ impl Reader<'_> {
                     "a request can have at most {REQUEST_PATTERNS_MAX} regular expressions; split it"
                 ));
             }
-            if Pattern::new(text)?.backtracks() && !self.has_workloads() {
-                return Err(
-                    "this syntax requires feature level 5; finish upgrading the masters".into()
-                );
-            }
+            Pattern::new(text)?;
             self.patterns.insert(text.to_owned());
         }
         Ok(Arc::<str>::from(text).into())

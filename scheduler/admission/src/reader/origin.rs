@@ -18,7 +18,7 @@ pub enum StatedOrigin {
 impl Reader<'_> {
     /// Returns the origin of a definition that replaces `current`.
     pub(super) fn origin_of(&self, spec: &Spec, current: Option<&Spec>) -> Option<Origin> {
-        if !self.context.view.has_level_7() || !spec.definition.is_empty() {
+        if !spec.definition.is_empty() {
             return None;
         }
         match self.origin {

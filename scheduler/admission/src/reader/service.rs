@@ -61,9 +61,6 @@ impl Reader<'_> {
     ) -> Option<Definition> {
         let errors = self.report.errors.len();
         let id = self.id(&given.id, &Path::root(), &(source.locate)("id"))?;
-        if !self.context.view.has_level_6() {
-            given.template.restrict_checks_to_level_5();
-        }
         if let Some(service) = self.context.state.service(&id) {
             self.keep_private(&mut given.template, &service.current.spec.template);
         }
@@ -73,11 +70,8 @@ impl Reader<'_> {
             let field = (source.locate)("template/containers(0)/defaultArguments");
             self.report.error(field, "is allowed only in a job");
         }
-        if given.lifecycle.keeps_containers {
-            self.require(self.context.require_level_6("Keeping containers"))?;
-        }
-        self.check_scaling(&id, &given, &source)?;
-        let failover_field = self.check_failover(&id, &given, &source)?;
+        self.check_scaling(&id, &given, &source);
+        let failover_field = self.check_failover(&id, &given, &source);
         // An older client must not undo it.
         given.lifecycle.keeps_containers |= self
             .context
@@ -116,12 +110,7 @@ impl Reader<'_> {
         is_valid.then_some(Definition { id, spec, scale, restart: false, restores: None })
     }
 
-    fn check_scaling(
-        &mut self,
-        id: &Path,
-        given: &ServiceDefinition,
-        source: &Source<'_>,
-    ) -> Option<()> {
+    fn check_scaling(&mut self, id: &Path, given: &ServiceDefinition, source: &Source<'_>) {
         let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         crate::autoscale::check(given, &mut error);
         let current = self.context.state.service(id).map(|service| &service.current.spec);
@@ -135,10 +124,6 @@ impl Reader<'_> {
                 "has autoscaling or a bandwidth, which this CLI would remove; upgrade `mesolith`",
             );
         }
-        given
-            .lifecycle
-            .autoscale
-            .map_or(Some(()), |_| self.require(self.context.require_level_7("Autoscaling")))
     }
 
     /// Returns the place of the setting in the source.
@@ -147,17 +132,14 @@ impl Reader<'_> {
         id: &Path,
         given: &ServiceDefinition,
         source: &Source<'_>,
-    ) -> Option<String> {
+    ) -> String {
         let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         crate::failover::check(given, &mut error);
         let current = self.context.state.service(id).map(|service| &service.current.spec);
         if self.is_older_cli && current.is_some_and(|spec| spec.lifecycle.failover.is_some()) {
             error("id", "has `failover`, which this CLI would remove; upgrade `mesolith`");
         }
-        if given.lifecycle.failover.is_some() {
-            self.require(self.context.require_level_7("Failover"))?;
-        }
-        Some((source.locate)(crate::failover::FIELD))
+        (source.locate)(crate::failover::FIELD)
     }
 
     /// Gives each port on the host network a host port, and each port outside a pod a service port.

@@ -22,7 +22,6 @@ use scheduler_core::model::{Receipt, Reply};
 use scheduler_core::services::{self, Rejection};
 use scheduler_core::{Event, State, View, jobs};
 use serde_json::json;
-use statemachine::cluster::FeatureLevel;
 
 use self::basis::Basis;
 use self::reply::Success;
@@ -103,7 +102,6 @@ pub fn prepare(
     let request = Request { body: json!(null), ..request };
     let checked = reader.finish().and_then(|(ignored, ports)| {
         let Intent { mut command, status, body } = intent?;
-        restrict_to_level(context, &mut command)?;
         if request.flag("forceUnsatisfiable", false)? {
             oversize::unlock(context, &mut command);
         }
@@ -241,38 +239,6 @@ fn next_run(state: &State, command: &Command) -> Reply {
     let Command::Jobs(command) = command else { return Reply::Done };
     let next = |job: &str| Reply::Run(state.jobs.get(job).map_or(0, |it| it.totals.runs) + 1);
     command.started_job().map_or(Reply::Done, |it| next(it))
-}
-
-/// Gives the definitions the form that every master of the cluster can run.
-fn restrict_to_level(context: Context<'_>, command: &mut Command) -> Result<(), Error> {
-    if context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS {
-        return Ok(());
-    }
-    let too_new = |name: &str| {
-        let level = FeatureLevel::WORKLOADS;
-        Error::Conflict(format!(
-            "The definition of {name} requires feature level {level}; finish upgrading the masters"
-        ))
-    };
-    match command {
-        Command::Services(services::Command::Change(change)) => {
-            for it in &mut change.services {
-                let spec = scheduler::view::service_for_level_4(&it.id, &it.spec);
-                it.spec = spec.ok_or_else(|| too_new(it.id.as_str()))?;
-            }
-        }
-        Command::Jobs(jobs::Command::Change { defined, .. }) => {
-            for (name, spec) in defined {
-                *spec =
-                    scheduler::view::job_for_level_4(name, spec).ok_or_else(|| too_new(name))?;
-            }
-        }
-        Command::Jobs(jobs::Command::Submit { job, spec, .. }) => {
-            *spec = scheduler::view::job_for_level_4(job, spec).ok_or_else(|| too_new(job))?;
-        }
-        Command::Services(_) | Command::Jobs(_) => {}
-    }
-    Ok(())
 }
 
 impl Prepared {

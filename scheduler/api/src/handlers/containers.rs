@@ -29,7 +29,6 @@ pub(super) fn control(
 ) -> Result<Intent, Error> {
     let (context, ControlGroup { services, action, signal: name, timeout }) =
         (reader.context, body);
-    context.require_level_6("Keeping containers")?;
     let number = name.as_deref().map_or(Some(SIGKILL), signal);
     let number =
         number.ok_or_else(|| Error::invalid("/signal", "must be a signal, such as SIGHUP"))?;
@@ -130,9 +129,6 @@ pub(super) fn recreate(
     let [recreated, renewed] =
         ["recreate", "renew"].map(|name| request.parameters(name).collect::<BTreeSet<_>>());
     let keeps = request.flag("noRecreate", false)?;
-    if keeps {
-        context.require_level_6("Keeping containers")?;
-    }
     for definition in &mut change.services {
         let Some(service) = context.state.service(&definition.id) else { continue };
         let id = service.id.as_str();

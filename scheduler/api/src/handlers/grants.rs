@@ -9,25 +9,17 @@ use super::namespaces::{check_not_caller, intent};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::change(routes::SHARE, |reader, _, name, body: SharedDirectory| {
+        Route::change(routes::SHARE, |_, _, name, body: SharedDirectory| {
             let mode = if body.read_only { ShareMode::ReadOnly } else { ShareMode::ReadWrite };
-            set_share(reader.context, name, &body.path, Some(mode))
+            Ok(set_share(name, &body.path, Some(mode)))
         }),
-        Route::change(routes::UNSHARE, |reader, _, name, body: SharedDirectory| {
-            set_share(reader.context, name, &body.path, None)
+        Route::change(routes::UNSHARE, |_, _, name, body: SharedDirectory| {
+            Ok(set_share(name, &body.path, None))
         }),
-        Route::change(routes::GRANT_PORTS, |reader, _, name, body| {
-            set_ports(reader.context, name, body, true)
-        }),
-        Route::change(routes::REVOKE_PORTS, |reader, _, name, body| {
-            set_ports(reader.context, name, body, false)
-        }),
-        Route::action(routes::ISOLATE_NAMESPACE, |reader, _, name| {
-            isolate(reader.context, name, true)
-        }),
-        Route::action(routes::OPEN_NAMESPACE, |reader, _, name| {
-            isolate(reader.context, name, false)
-        }),
+        Route::change(routes::GRANT_PORTS, |_, _, name, body| Ok(set_ports(name, body, true))),
+        Route::change(routes::REVOKE_PORTS, |_, _, name, body| Ok(set_ports(name, body, false))),
+        Route::action(routes::ISOLATE_NAMESPACE, |_, _, name| Ok(isolate(name, true))),
+        Route::action(routes::OPEN_NAMESPACE, |_, _, name| Ok(isolate(name, false))),
         Route::get(routes::FRAMEWORK_GRANTS, |context, _| {
             let all = context.state.platform.namespaces.frameworks().iter();
             let principals = all.map(|(name, grant)| (name.to_string(), render(grant))).collect();
@@ -42,34 +34,21 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn set_ports(
-    context: Context<'_>,
-    name: &str,
-    body: GrantedPorts,
-    is_granted: bool,
-) -> Result<Intent, Error> {
-    context.require_level_7("A granted port")?;
-    Ok(intent(Command::SetPortGrants {
+fn set_ports(name: &str, body: GrantedPorts, is_granted: bool) -> Intent {
+    intent(Command::SetPortGrants {
         namespace: name.into(),
         ports: body.ports.into_iter().collect(),
         is_granted,
-    }))
+    })
 }
 
-fn isolate(context: Context<'_>, name: &str, is_isolated: bool) -> Result<Intent, Error> {
-    context.require_level_7("Isolation")?;
-    Ok(intent(Command::SetIsolation { namespace: name.into(), is_isolated }))
+fn isolate(name: &str, is_isolated: bool) -> Intent {
+    intent(Command::SetIsolation { namespace: name.into(), is_isolated })
 }
 
-fn set_share(
-    context: Context<'_>,
-    name: &str,
-    path: &str,
-    mode: Option<ShareMode>,
-) -> Result<Intent, Error> {
-    context.require_level_6("A shared directory")?;
+fn set_share(name: &str, path: &str, mode: Option<ShareMode>) -> Intent {
     let path = path.trim_end_matches('/').into();
-    Ok(intent(Command::SetShare { namespace: name.into(), path, mode }))
+    intent(Command::SetShare { namespace: name.into(), path, mode })
 }
 
 fn grant_framework(
@@ -78,7 +57,6 @@ fn grant_framework(
     body: types::FrameworkGrant,
 ) -> Result<Intent, Error> {
     check_not_caller(context, name)?;
-    context.require_level_6("A framework's principal")?;
     protocol::role::validate(&body.role)
         .map_err(|error| Error::invalid("/role", error.to_string()))?;
     if prefix_of(&body.role) == "marathon" {

@@ -76,9 +76,8 @@ pub(super) fn read(
     group: &Path,
     body: DefineGroup,
 ) -> Result<Change, Error> {
-    let (keeps_volumes, archives) =
-        (!request.flag("destroyVolumes", false)?, reader.has_workloads());
-    let mut change = Change { keeps_volumes, archives, ..Change::default() };
+    let keeps_volumes = !request.flag("destroyVolumes", false)?;
+    let mut change = Change { keeps_volumes, archives: true, ..Change::default() };
     for (index, mut definition) in body.services.into_iter().enumerate() {
         let locate = |field: &str| format!("/services({index})/{field}");
         if reader.is_exhausted() {

@@ -17,8 +17,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn group(context: Context<'_>, id: &str) -> Result<Path, Error> {
-    context.require_level_7("A project's record")?;
+fn group(id: &str) -> Result<Path, Error> {
     let group: Path =
         id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))?;
     if group.is_root() {
@@ -30,7 +29,7 @@ fn group(context: Context<'_>, id: &str) -> Result<Path, Error> {
 
 /// Shows a project that the principal may not view like one without records.
 fn show(context: Context<'_>, id: &str) -> Result<ProjectRecords, Error> {
-    let (group, mut records) = (group(context, id)?, ProjectRecords::default());
+    let (group, mut records) = (group(id)?, ProjectRecords::default());
     let stored = context.state.platform.projects.projects.get(group.as_str());
     if let Some(project) = stored.filter(|_| context.may_view_project(group.as_str())) {
         records.isolated = project.is_isolated;
@@ -48,7 +47,7 @@ fn change(
     id: &str,
     body: ChangeProject,
 ) -> Result<Intent, Error> {
-    let group = group(reader.context, id)?;
+    let group = group(id)?;
     reader.context.authorize_path(&group)?;
     let images = body.images.into_iter().map(|(name, digest)| Record::Image { name, digest });
     let stored = |HostPaths { paths, hosts }| Home { paths, hosts };
@@ -73,7 +72,7 @@ fn authorize_owner(context: Context<'_>, group: &Path) -> Result<(), Error> {
 }
 
 fn delete(reader: &mut Reader<'_>, _: &Request, id: &str) -> Result<Intent, Error> {
-    let group = group(reader.context, id)?;
+    let group = group(id)?;
     authorize_owner(reader.context, &group)?;
     let command = Command::DeleteProject { project: group.as_str().into() };
     Ok(Intent::services(services::Command::Platform(command.into()), 204, Body::Empty))

@@ -19,8 +19,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn project(context: Context<'_>, id: &str) -> Result<Path, Error> {
-    context.require_level_7("A release")?;
+fn project(id: &str) -> Result<Path, Error> {
     let project: Path =
         id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))?;
     if project.is_root() {
@@ -31,7 +30,7 @@ fn project(context: Context<'_>, id: &str) -> Result<Path, Error> {
 }
 
 fn list(context: Context<'_>, request: &Request, id: &str) -> Result<Releases, Error> {
-    let project = project(context, id)?;
+    let project = project(id)?;
     let wanted = request.parameters("number").last().map(str::parse::<u64>).transpose();
     let wanted = wanted.map_err(|_| {
         Error::BadRequest("Invalid parameter 'number': expected the number of a release".into())
@@ -52,7 +51,7 @@ fn start(
     id: &str,
     body: DefineRelease,
 ) -> Result<Intent, Error> {
-    let (context, project) = (reader.context, project(reader.context, id)?);
+    let (context, project) = (reader.context, project(id)?);
     context.authorize_releases(&project)?;
     if body.services.len() + body.remove.len() + body.jobs.len() + body.remove_jobs.len() == 0 {
         return Err(Error::invalid("/services", "must not be empty"));
@@ -121,7 +120,7 @@ fn roll_back(
     id: &str,
     body: RollBackRelease,
 ) -> Result<Intent, Error> {
-    let (context, project) = (reader.context, project(reader.context, id)?);
+    let (context, project) = (reader.context, project(id)?);
     context.authorize_releases(&project)?;
     let with_data = body.with_data || body.snapshot_of.is_some();
     if with_data {

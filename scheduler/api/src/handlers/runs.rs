@@ -44,7 +44,6 @@ pub(super) fn routes() -> Vec<Route> {
         }),
         Route::action(routes::SCALE_RUN, |reader, request, id| {
             let (job, run) = find(reader.context, id)?;
-            reader.context.require_level_6("Scaling a run")?;
             let parallelism =
                 number(request, "parallelism")?.unwrap_or(job.spec_of(&run).parallelism);
             let command = Command::ScaleRun { job: job.name.clone(), run: run.number, parallelism };

@@ -29,8 +29,8 @@ pub(super) fn routes() -> Vec<Route> {
 fn list(context: Context<'_>, _: &str) -> Result<Volumes, Error> {
     Ok(Volumes {
         volumes: views::visible(context).map(|it| views::volume(context, &it)).collect(),
-        accepts_metadata: context.view.has_level_6(),
-        has_level_7: context.view.has_level_7(),
+        accepts_metadata: true,
+        has_level_7: true,
     })
 }
 

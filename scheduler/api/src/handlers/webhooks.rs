@@ -30,12 +30,7 @@ fn intent(command: Command) -> Intent {
     Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
 }
 
-fn set(
-    reader: &mut Reader<'_>,
-    _: &Request,
-    name: &str,
-    body: SetWebhook,
-) -> Result<Intent, Error> {
+fn set(_: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<Intent, Error> {
     let kind = |text: &String| {
         let names = Kind::SELECTABLE.map(Kind::as_str).join(", ");
         let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);
@@ -55,9 +50,6 @@ fn set(
     };
     if subscription.kinds.is_empty() && !matches!(format, Format::Json | Format::Heartbeat) {
         subscription.kinds.extend(Kind::OF_OUTAGES);
-    }
-    if subscription.kinds.iter().any(|it| matches!(it, Kind::RunSucceeded | Kind::BackupFailed)) {
-        reader.context.require_level_6("The kind run-succeeded")?;
     }
     Ok(intent(Command::SetWebhook { webhook: name.into(), subscription }))
 }

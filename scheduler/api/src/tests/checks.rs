@@ -1,9 +1,8 @@
 //! Health checks, readiness checks and Docker parameters, from a definition to its task.
 
 use protocol::v1::{TaskInfo, check_info};
-use scheduler_core::testing::{Harness, path};
+use scheduler_core::testing::path;
 use serde_json::{Value, json};
-use statemachine::cluster::FeatureLevel;
 use task_checks::{Address, CHECKS_MAX, Plan, Probe};
 
 use super::{Client, error_paths};
@@ -71,19 +70,4 @@ fn too_many_checks_are_rejected() {
     let fields = json!({"healthChecks": vec![json!({}); CHECKS_MAX + 1]});
     let (status, body) = Client::new(Api::Marathon).send("POST /apps", app(fields));
     assert_eq!((status, error_paths(&body)), (422, vec!["/healthChecks"]));
-}
-
-#[test]
-fn checks_that_a_released_master_would_not_run_need_level_5() {
-    let ready = json!({"portName": "http"});
-    for (fields, expected) in [
-        (json!({"healthChecks": [{}, {"protocol": "TCP"}]}), 409),
-        (json!({"readinessChecks": [ready, ready]}), 409),
-        (json!({"readinessChecks": [{"portName": "http", "protocol": "HTTPS"}]}), 409),
-        (json!({"healthChecks": [{"ignoreHttp1xx": true}], "readinessChecks": [ready]}), 201),
-    ] {
-        let mut api = Client::new(Api::Marathon);
-        api.harness = Harness::at_level(FeatureLevel::SCHEDULER, &[super::AGENT; 2]);
-        assert_eq!(api.send("POST /apps", app(fields.clone())).0, expected, "{fields}");
-    }
 }

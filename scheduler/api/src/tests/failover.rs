@@ -8,7 +8,6 @@ use scheduler_core::services::{self, prepared_on};
 use scheduler_core::testing::{Harness, path};
 use scheduler_core::{Host, State};
 use serde_json::{Value, json};
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, TaskId, Time};
 
 use super::{AGENT, Client};
@@ -77,8 +76,6 @@ fn a_cluster_that_cannot_honour_it_gives_the_reason() {
     enable_backups(&mut client);
     add_agent(&mut client);
     check(&mut client, 422, "two upgraded agents");
-    client.harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[AGENT]);
-    check(&mut client, 409, "feature level 7");
 }
 
 #[test]

@@ -3,15 +3,14 @@
 use protocol::v1::TaskInfo;
 use scheduler_core::testing::Harness;
 use serde_json::json;
-use statemachine::cluster::FeatureLevel;
 use task_launch::{CAPABILITY, Form, LaunchMessage};
 
 use super::{AGENT, Client};
 use crate::Api;
 
 /// Returns the client of a cluster with one agent, which has a further capability.
-fn client(api: Api, level: FeatureLevel, capability: i32) -> Client {
-    let mut harness = Harness::at_level(level, &[]);
+fn client(api: Api, capability: i32) -> Client {
+    let mut harness = Harness::new(&[]);
     let mut register = harness.host.world.hello(None, AGENT);
     register.description.capabilities = register.description.capabilities.with(capability);
     harness.call(register);
@@ -25,13 +24,9 @@ fn launched(client: &Client, id: &str) -> (TaskInfo, LaunchMessage) {
 }
 
 #[test]
-fn the_typed_form_needs_the_feature_level_and_the_capability() {
-    for (level, capability, form) in [
-        (FeatureLevel::TYPED_LAUNCH, CAPABILITY, Form::Typed),
-        (FeatureLevel::TYPED_LAUNCH, 1, Form::Legacy),
-        (FeatureLevel::WORKLOADS, CAPABILITY, Form::Legacy),
-    ] {
-        let mut client = client(Api::Workloads, level, capability);
+fn the_typed_form_needs_the_capability() {
+    for (capability, form) in [(CAPABILITY, Form::Typed), (1, Form::Legacy)] {
+        let mut client = client(Api::Workloads, capability);
         client.apply("PUT /namespaces/shop", json!({}));
         let container = json!({"image": {"name": "nginx"}, "resources": {"cpus": 0.1, "mem": 32}});
         let template = json!({"containers": [container], "network": {"bridge": {}}});
@@ -48,7 +43,7 @@ fn the_typed_form_needs_the_feature_level_and_the_capability() {
 
 #[test]
 fn marathons_variables_yield_to_the_image_only_in_a_typed_definition() {
-    let mut client = client(Api::Workloads, FeatureLevel::TYPED_LAUNCH, CAPABILITY);
+    let mut client = client(Api::Workloads, CAPABILITY);
     let container = json!({
         "image": {"name": "nginx"}, "resources": {"cpus": 0.1, "mem": 32}, "environment": {"MARATHON_APP_ID": "own"},
     });

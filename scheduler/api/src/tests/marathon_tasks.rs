@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use scheduler_admission::json::Fields;
-use scheduler_core::testing::Harness;
+use scheduler_core::model::Spec;
+use scheduler_core::testing::path;
 use serde_json::{Value, json};
-use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::resources::{Disk, DiskKind, DiskSource, Resource};
 
 use super::{Client, error_paths};
@@ -83,16 +83,29 @@ fn port_and_label_variables_have_marathons_names_and_order() {
 
 #[test]
 fn corrected_defaults_apply_to_new_services_and_restart_no_existing_one() {
-    let mut api = Client::new(Api::Marathon);
-    api.harness = Harness::at_level(FeatureLevel::SCHEDULER, &[super::AGENT; 2]);
     let apply = |api: &mut Client| {
         api.apply("PUT /apps/web?partialUpdate=false", routed_app());
         api.apply("PUT /pods/pod", bridged_pod());
         api.task_ids()
     };
-    let tasks = apply(&mut api);
-    let term_start = api.harness.cluster().cluster.events;
-    api.harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start });
+    let (mut translator, mut api) = (Client::new(Api::Marathon), Client::new(Api::Marathon));
+    apply(&mut translator);
+    // The stored definitions have the former defaults: no port mapping, no extraction and no host port.
+    for id in ["web", "pod"] {
+        let version = &translator.harness.state().services[&path(id)].current;
+        let mut spec = Spec::clone(&version.spec);
+        let container = &mut Arc::make_mut(&mut spec.template).containers[0];
+        if id == "web" {
+            container.ports.clear();
+            container.artifacts[0].extract = false;
+        } else {
+            container.ports[0].host = None;
+            Arc::make_mut(&mut spec.needs).ports.clear();
+        }
+        api.harness.deploy(id, spec, version.scale);
+    }
+    api.harness.run(8, |_| ());
+    let tasks = api.task_ids();
     assert_eq!((tasks.len(), apply(&mut api)), (2, tasks));
     assert_eq!(api.get("/apps/web")["app"]["container"]["portMappings"], json!([]));
 

@@ -1,10 +1,9 @@
-//! The stored origin of a definition, across clients and feature levels.
+//! The stored origin of a definition, across clients .
 
 use routes::types::PROBLEM_JSON;
-use scheduler_core::model::{Origin, Service};
-use scheduler_core::testing::{Harness, path};
+use scheduler_core::model::{Origin, Service, Spec};
+use scheduler_core::testing::path;
 use serde_json::{Value, json};
-use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 
 use super::Client;
 use crate::Api;
@@ -23,21 +22,25 @@ fn stored(client: &Client) -> &Service {
     &client.harness.state().services[&path("shop/web")]
 }
 
-/// Deploys at level 6, and then upgrades the cluster.
-fn upgraded(body: Value) -> Client {
+/// Runs a project whose definition is stored without an origin.
+fn without_origin(body: Value) -> Client {
+    let mut translator = Client::new(Api::Workloads);
+    translator.apply(UP, body);
+    let version = &stored(&translator).current;
     let mut client = Client::new(Api::Workloads);
-    client.harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[super::AGENT; 2]);
-    client.apply(UP, body);
-    assert_eq!(stored(&client).current.spec.origin, None);
-    let term_start = client.harness.cluster().cluster.events;
-    client.harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start });
+    client.harness.deploy(
+        "shop/web",
+        Spec { origin: None, ..Spec::clone(&version.spec) },
+        version.scale,
+    );
+    client.harness.run(8, |_| ());
     client
 }
 
 #[test]
 fn a_grace_period_does_not_make_a_typed_service_keep_its_containers() {
     for route in ["PUT services", "PUT groups/shop"] {
-        for mut client in [Client::new(Api::Workloads), upgraded(web(None))] {
+        for mut client in [Client::new(Api::Workloads), without_origin(web(None))] {
             client.apply(route, web(Some(5)));
             assert!(
                 !stored(&client).needs_replicas() && !stored(&client).current.spec.is_compose(),
@@ -51,7 +54,7 @@ fn a_grace_period_does_not_make_a_typed_service_keep_its_containers() {
 fn a_project_of_release_0_3_keeps_its_containers() {
     let mut fresh = Client::new(Api::Workloads);
     fresh.become_older_cli("");
-    for mut client in [fresh, upgraded(web(Some(5)))] {
+    for mut client in [fresh, without_origin(web(Some(5)))] {
         client.apply("PUT groups/shop", web(Some(6)));
         assert!(stored(&client).needs_replicas());
     }
@@ -61,7 +64,7 @@ fn a_project_of_release_0_3_keeps_its_containers() {
 fn no_client_makes_a_version_of_an_unchanged_definition() {
     let mut fresh = Client::new(Api::Workloads);
     fresh.apply(UP, web(Some(5)));
-    for mut client in [fresh, upgraded(web(Some(5)))] {
+    for mut client in [fresh, without_origin(web(Some(5)))] {
         let before = (client.task_ids(), stored(&client).current.at);
         client.apply(UP, web(Some(5)));
         client.apply("PUT services", web(Some(5)));
@@ -75,7 +78,7 @@ fn no_client_makes_a_version_of_an_unchanged_definition() {
 
 #[test]
 fn an_update_stores_the_origin_and_a_typed_edit_keeps_it() {
-    let mut client = upgraded(web(Some(5)));
+    let mut client = without_origin(web(Some(5)));
     for (route, seconds) in [(UP, 6), ("PUT services?force=true", 7)] {
         client.apply(route, web(Some(seconds)));
         assert_eq!(stored(&client).current.spec.origin, Some(Origin::Compose));

@@ -2,9 +2,7 @@
 
 use routes::types::PROBLEM_JSON;
 use scheduler_admission::json::Fields;
-use scheduler_core::testing::Harness;
 use serde_json::{Value, json};
-use statemachine::cluster::FeatureLevel;
 
 use super::Client;
 use super::namespaces::{member, shop};
@@ -78,21 +76,5 @@ fn only_a_docker_job_prints_its_digest_and_older_clis_see_no_such_key() {
             is_shown,
             "{header}"
         );
-    }
-}
-
-#[test]
-fn level_6_stores_none_of_it() {
-    let mut client = Client::new(Api::Workloads);
-    client.harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[super::AGENT; 2]);
-    for (line, body) in [
-        ("GET projects/shop", Value::Null),
-        ("POST projects/shop", records()),
-        ("PUT jobs", pull("docker")),
-        ("DELETE projects/shop", Value::Null),
-        ("POST namespaces/shop/isolate", Value::Null),
-        ("POST namespaces/shop/grant-ports", json!({"ports": [25]})),
-    ] {
-        assert_eq!(client.send(line, body).0, 409, "{line}");
     }
 }

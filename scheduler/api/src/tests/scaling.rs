@@ -3,11 +3,10 @@
 use scheduler_core::model::{BANDWIDTH, Metric, ScaleStep};
 use scheduler_core::services::{Autoscaling, Command};
 use scheduler_core::template::Amount;
-use scheduler_core::testing::{Harness, path};
+use scheduler_core::testing::path;
 use serde_json::{Value, json};
-use statemachine::cluster::FeatureLevel;
 
-use super::{AGENT, Client, error_paths};
+use super::{Client, error_paths};
 use crate::Api;
 
 fn scaled(command: &str) -> Value {
@@ -70,10 +69,10 @@ fn contradictions_are_rejected_with_their_fields() {
 }
 
 #[test]
-fn older_masters_get_neither_setting_and_older_clients_remove_neither() {
+fn older_clients_remove_neither_setting() {
     for body in [scaled("one"), limited()] {
         let mut client = Client::new(Api::Workloads);
-        client.apply("PUT services", body.clone());
+        client.apply("PUT services", body);
         client.become_older_cli(routes::types::PROBLEM_JSON);
         let read = client.get("services/shop/web")["spec"].take();
         assert!(
@@ -81,8 +80,6 @@ fn older_masters_get_neither_setting_and_older_clients_remove_neither() {
             "{read}"
         );
         assert_eq!(client.send("PUT services?force=true", json!({"services": [read]})).0, 422);
-        client.harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[AGENT]);
-        assert_eq!(client.send("PUT services", body).0, 409);
     }
 }
 

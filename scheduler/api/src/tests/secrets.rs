@@ -230,25 +230,17 @@ fn other_formats_lose_no_file() {
 }
 
 #[test]
-fn files_with_metadata_must_form_a_tree_and_need_level_6() {
-    use statemachine::cluster::FeatureLevel;
-
+fn files_with_metadata_must_form_a_tree() {
     let entry = |link: Option<&str>| json!({"mode": 493, "metadata": {"uid": 1, "gid": 2, "mtime": 3, "link": link}});
     let (directory, link) = (entry(None), entry(Some("/etc")));
     let valid = json!({"": directory, "a": directory, "a/b": link});
-    for (level, files, cause) in [
-        (FeatureLevel::TYPED_LAUNCH, valid.clone(), ""),
-        (FeatureLevel::WORKLOADS, valid, "feature level 6"),
-        (FeatureLevel::TYPED_LAUNCH, json!({"": link}), "the empty path"),
-        (
-            FeatureLevel::TYPED_LAUNCH,
-            json!({"": directory, "a": link, "a/b": directory}),
-            "listed directory",
-        ),
-        (FeatureLevel::TYPED_LAUNCH, json!({"": directory, "..": directory}), "must be relative"),
+    for (files, cause) in [
+        (valid, ""),
+        (json!({"": link}), "the empty path"),
+        (json!({"": directory, "a": link, "a/b": directory}), "listed directory"),
+        (json!({"": directory, "..": directory}), "must be relative"),
     ] {
         let mut client = Client::new(Api::Workloads);
-        client.harness = scheduler_core::testing::Harness::at_level(level, &[super::AGENT; 1]);
         let container = json!({
             "command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32},
             "mounts": [{"path": "files", "source": {"directory": files}}],
@@ -287,42 +279,25 @@ fn a_routes_password_is_a_stored_secret_whose_change_restarts_nothing() {
 }
 
 #[test]
-fn the_settings_of_a_site_are_validated_and_need_level_6() {
-    use statemachine::cluster::FeatureLevel;
-
-    for (level, mut route, cause) in [
-        (FeatureLevel::LATEST, json!({"allowFrom": ["10.0.0.1", "::/0"], "sticky": "address"}), ""),
-        (FeatureLevel::LATEST, json!({"redirect": "http://b.test:81/c/"}), ""),
-        (FeatureLevel::LATEST, json!({"denyFrom": ["10.0.0/8"]}), "networks such as"),
-        (FeatureLevel::LATEST, json!({"redirect": "a.test/"}), "the route itself"),
-        (FeatureLevel::LATEST, json!({"redirect": "b.test/c?d"}), "no query"),
-        (
-            FeatureLevel::LATEST,
-            json!({"redirect": "b.test", "compress": true}),
-            "cannot be combined",
-        ),
-        (FeatureLevel::LATEST, json!({"redirect": "a.test/new"}), "forms a loop"),
-        (
-            FeatureLevel::LATEST,
-            json!({"path": "/a", "redirect": "a.test/a/b", "redirectExact": true}),
-            "forms a loop",
-        ),
-        (FeatureLevel::LATEST, json!({"path": "/a", "redirect": "a.test/ab"}), ""),
-        (
-            FeatureLevel::LATEST,
-            json!({"path": "/a", "redirect": "a.test/?b", "redirectExact": true}),
-            "",
-        ),
-        (FeatureLevel::LATEST, json!({"redirectExact": true}), "requires a redirect"),
-        (FeatureLevel::LATEST, json!({"hold": 0, "errorPage": "Soon"}), ""),
-        (FeatureLevel::LATEST, json!({"hold": 601}), "10 minutes"),
-        (FeatureLevel::LATEST, json!({"errorPage": "a".repeat(33 << 10)}), "32 KiB"),
-        (FeatureLevel::TYPED_LAUNCH, json!({"hold": 5}), "feature level 7"),
-        (FeatureLevel::WORKLOADS, json!({"allowHttp": true}), ""),
-        (FeatureLevel::WORKLOADS, json!({"allowFrom": ["10.0.0.1"]}), "feature level 6"),
+fn the_settings_of_a_site_are_validated() {
+    for (mut route, cause) in [
+        (json!({"allowFrom": ["10.0.0.1", "::/0"], "sticky": "address"}), ""),
+        (json!({"redirect": "http://b.test:81/c/"}), ""),
+        (json!({"denyFrom": ["10.0.0/8"]}), "networks such as"),
+        (json!({"redirect": "a.test/"}), "the route itself"),
+        (json!({"redirect": "b.test/c?d"}), "no query"),
+        (json!({"redirect": "b.test", "compress": true}), "cannot be combined"),
+        (json!({"redirect": "a.test/new"}), "forms a loop"),
+        (json!({"path": "/a", "redirect": "a.test/a/b", "redirectExact": true}), "forms a loop"),
+        (json!({"path": "/a", "redirect": "a.test/ab"}), ""),
+        (json!({"path": "/a", "redirect": "a.test/?b", "redirectExact": true}), ""),
+        (json!({"redirectExact": true}), "requires a redirect"),
+        (json!({"hold": 0, "errorPage": "Soon"}), ""),
+        (json!({"hold": 601}), "10 minutes"),
+        (json!({"errorPage": "a".repeat(33 << 10)}), "32 KiB"),
+        (json!({"allowHttp": true}), ""),
     ] {
         let mut client = Client::new(Api::Workloads);
-        client.harness = scheduler_core::testing::Harness::at_level(level, &[super::AGENT; 1]);
         route["host"] = "a.test".into();
         let (status, body) = client.send("PUT services", site(&route));
         assert!(

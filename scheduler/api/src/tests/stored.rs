@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use scheduler::{stored, view};
+use scheduler::view;
 use scheduler_core::Record;
-use scheduler_core::testing::{Harness, path};
+use scheduler_core::testing::path;
 use serde_json::{Value, json};
-use statemachine::cluster::FeatureLevel;
 
 use super::Client;
 use super::marathon::{bridged_app, pod};
@@ -14,9 +13,8 @@ use super::typed::{job, service};
 use crate::Api;
 
 /// Defines services and jobs through all three APIs, and leaves a deployment running.
-fn populated(level: FeatureLevel) -> Client {
+fn populated() -> Client {
     let mut client = Client::new(Api::Marathon);
-    client.harness = Harness::at_level(level, &[super::AGENT; 2]);
     client.key = Some("first");
     client.apply("POST /apps", bridged_app());
     client.key = None;
@@ -35,22 +33,8 @@ fn populated(level: FeatureLevel) -> Client {
 }
 
 #[test]
-fn at_level_4_a_released_master_loses_nothing() {
-    let mut client = populated(FeatureLevel::SCHEDULER);
-    let state = client.harness.state();
-    let released = view::state(state).expect("a view").encode();
-    assert!(!released.windows(8).any(|it| it == b"template"));
-    assert_eq!(&stored::state(&released).expect("it loads"), state);
-
-    let mut body = service("typed", "two");
-    body["services"][0]["update"] = json!({"labelsInPlace": true});
-    let (status, body) = client.send("PUT /services?force=true", body);
-    assert!(status == 409 && body.to_string().contains("feature level 5"), "{body}");
-}
-
-#[test]
 fn the_released_view_has_documents_and_follows_the_events() {
-    let client = populated(FeatureLevel::LATEST);
+    let client = populated();
     let viewed = view::state(client.harness.state()).expect("a view");
     let app: Value =
         serde_json::from_slice(&viewed.services[&path("typed")].current.spec.definition)

@@ -55,8 +55,7 @@ impl Comparisons {
 
     fn is_due(&self, context: &mut Context<'_, '_>) -> bool {
         let state = context.state;
-        let Some(policy) = state.policy.as_ref().filter(|_| context.round.view.has_level_7())
-        else {
+        let Some(policy) = &state.policy else {
             return false;
         };
         if !self.has_succeeded && unverified_restore(context).is_some() {

@@ -48,8 +48,7 @@ impl Drills {
     /// A drill gives way to moves and restores, and starts again after them.
     pub(super) fn advance(&mut self, context: &mut Context<'_, '_>, may_start: bool) {
         let reports = context.reports;
-        let is_possible =
-            context.state.running().next().is_none() && context.round.view.has_level_7();
+        let is_possible = context.state.running().next().is_none();
         let Some(access) = reports.access.as_ref().ok().filter(|_| is_possible) else {
             self.0 = None;
             return;

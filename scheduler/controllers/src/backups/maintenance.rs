@@ -167,8 +167,7 @@ fn verification(policy: &Policy, previous: Time) -> Task {
 /// Lists the backups that are beyond the policy at a time.
 pub(super) fn expiring(context: &Context<'_, '_>, at: Time) -> Vec<u64> {
     let state = context.state;
-    // A lower level cannot record that a snapshot awaits its deletion.
-    if state.running().next().is_some() || !context.round.view.has_level_7() {
+    if state.running().next().is_some() {
         return Vec::new();
     }
     let parts: Vec<&Part> = context.reports.units.iter().flat_map(|unit| &unit.parts).collect();

@@ -14,7 +14,7 @@ const UNCLAIMED: &str = "the restored masters leave the repository to the origin
 pub(super) fn advance(context: &mut Context<'_, '_>) -> bool {
     let (scheduler, view, state) = (context.round.state, context.round.view, context.state);
     context.refusal = state.displacement().filter(|_| !crate::planted("DisplacedClusterWrites"));
-    let is_claimable = view.has_level_7() && state.policy.is_some() && !state.is_rehearsal();
+    let is_claimable = state.policy.is_some() && !state.is_rehearsal();
     let unclaimed = scheduler.restored_at.filter(|at| *at > state.epoch() && is_claimable);
     let Some(restored_at) = unclaimed.filter(|_| context.refusal.is_none()) else { return false };
     context.refusal = Some(UNCLAIMED.into());

@@ -248,9 +248,7 @@ impl Attempt {
             }
             // Without a description, its place before that journal's backup would claim that the journal lists it.
             Some(AgentStatus::Done(Some(snapshot)))
-                if Some(self.at) <= journal_at
-                    && (snapshot.allocated_bytes.is_none()
-                        || !context.round.view.has_level_7()) =>
+                if Some(self.at) <= journal_at && snapshot.allocated_bytes.is_none() =>
             {
                 show(context, &self.volumes, "waiting for the cluster's backup");
                 return true;

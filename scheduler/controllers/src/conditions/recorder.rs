@@ -70,9 +70,6 @@ impl<const SECOND_MS: u64> Controller for Recorder<SECOND_MS> {
     const PAUSE_MS: u64 = 1000;
 
     fn step(&mut self, round: &mut Round<'_>, reports: &Findings) {
-        if !round.view.has_level_7() {
-            return;
-        }
         let survey = Survey::new(round.state, round.view, Some(reports));
         if let Some(due) = survey.due() {
             round.is_due(due);

@@ -8,7 +8,6 @@ use scheduler_core::testing::{Harness, job_spec, spec};
 use scheduler_core::{Host, services};
 use statemachine::TaskState;
 use statemachine::agent::{Cause, Disconnect};
-use statemachine::cluster::FeatureLevel;
 
 use super::{Findings, Recorder, Survey};
 
@@ -150,23 +149,6 @@ fn allow_webhooks(rig: &mut Rig) {
         allowed: vec!["hooks.test".into()],
         revoked: Vec::new(),
     });
-}
-
-#[test]
-fn level_6_shows_problems_and_stores_nothing_about_them() {
-    let (mut rig, failing) =
-        (Rig::new(Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[])), reported(Some(&["down"])));
-    hold(&mut rig, &failing, 100);
-    assert_eq!((events(&rig), current(&rig, Some(&failing)).len()), (0, 1));
-    allow_webhooks(&mut rig);
-    let command = services::Command::Platform(webhook("ops", &[Kind::ConditionEnded]).into());
-    assert!(
-        rig.harness
-            .request(&command)
-            .expect_err("a new kind")
-            .to_string()
-            .contains("feature level 7")
-    );
 }
 
 #[test]

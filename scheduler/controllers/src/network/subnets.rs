@@ -75,8 +75,7 @@ impl Controller for Subnets {
         }
         let (network, agents) = (&round.state.platform.network, &round.view.cluster.agents);
         let Some(settings) = network.settings else {
-            if round.view.has_workloads_level() && Self::is_wanted(round.state, reports.activation)
-            {
+            if Self::is_wanted(round.state, reports.activation) {
                 round.commit(Command::Configure { settings: Settings::default() });
             }
             return None;

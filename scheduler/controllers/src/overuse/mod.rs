@@ -89,7 +89,7 @@ impl Controller for OveruseRecorder {
                 *sum = sum.merge(*excess, u64::saturating_add);
             }
         }
-        if measured.is_empty() || !round.view.has_level_7() {
+        if measured.is_empty() {
             return;
         }
         let services = state.services.values().filter(|service| !service.is_removed);

@@ -7,7 +7,6 @@ use scheduler_core::model::{JobSpec, Scale, Spec, Workload};
 use scheduler_core::testing::{Harness, job_spec, path, spec};
 use statemachine::AgentId;
 use statemachine::allocator::Allocate;
-use statemachine::cluster::FeatureLevel;
 use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 
@@ -34,8 +33,8 @@ fn array(role: &str, millicpus: i64, memory_mb: i64) -> JobSpec {
 }
 
 /// Starts a service of the role `shop` that declares nothing.
-fn rig(level: FeatureLevel) -> Rig<OveruseRecorder> {
-    let mut harness = Harness::at_level(level, &["cpus:2;mem:2048"]);
+fn rig() -> Rig<OveruseRecorder> {
+    let mut harness = Harness::new(&["cpus:2;mem:2048"]);
     harness.deploy("/db", sized("shop", 5, 8), Scale::Count(1));
     harness.run(2, |_| ());
     Rig::new(harness)
@@ -50,7 +49,7 @@ fn report(rig: &mut Rig<OveruseRecorder>, millicpus: u64, memory_mb: u64) -> u64
 
 #[test]
 fn jobs_stay_out_of_used_memory_until_it_has_been_free_for_a_minute() {
-    let mut rig = rig(FeatureLevel::CONDITIONS);
+    let mut rig = rig();
     assert_eq!(report(&mut rig, 0, 600), 640);
     rig.harness.start_job("sweep", array("lab", 100, 500));
     rig.fail_over();
@@ -62,7 +61,7 @@ fn jobs_stay_out_of_used_memory_until_it_has_been_free_for_a_minute() {
 
 #[test]
 fn jobs_leave_the_used_part_of_their_quota_to_the_services() {
-    let mut rig = rig(FeatureLevel::CONDITIONS);
+    let mut rig = rig();
     let quota = Quota { limits: [(Name::Mem, Scalar(1_000_000))].into(), ..Quota::default() };
     rig.harness.call(SetQuotas {
         quotas: vec![("shop".into(), quota)],
@@ -77,7 +76,7 @@ fn jobs_leave_the_used_part_of_their_quota_to_the_services() {
 
 #[test]
 fn a_framework_loses_its_offer_of_used_memory_and_gets_the_rest() {
-    let mut rig = rig(FeatureLevel::CONDITIONS);
+    let mut rig = rig();
     rig.harness.host.world.framework(&["spark"]);
     for (used_mb, expected_mb) in [(0, 2040), (600, 1400), (u64::MAX, 0)] {
         report(&mut rig, 0, used_mb);
@@ -89,7 +88,7 @@ fn a_framework_loses_its_offer_of_used_memory_and_gets_the_rest() {
 
 #[test]
 fn busy_services_count_for_the_share_of_their_role() {
-    let mut rig = rig(FeatureLevel::CONDITIONS);
+    let mut rig = rig();
     for _ in 0..2 {
         report(&mut rig, 2000, 0);
         rig.pass_ms(20_000);
@@ -103,7 +102,7 @@ fn busy_services_count_for_the_share_of_their_role() {
 
 #[test]
 fn idle_containers_fit_whatever_is_in_use() {
-    let mut rig = rig(FeatureLevel::CONDITIONS);
+    let mut rig = rig();
     report(&mut rig, 0, 2000);
     rig.harness.checks_snapshots = false;
     rig.harness.deploy("/idle", sized("shop", 5, 8), Scale::Count(250));
@@ -113,16 +112,11 @@ fn idle_containers_fit_whatever_is_in_use() {
 
 #[test]
 fn noise_is_not_journaled() {
-    let mut rig = rig(FeatureLevel::CONDITIONS);
+    let mut rig = rig();
     let before = rig.harness.host.events.len();
     for sample in 0..100 {
         report(&mut rig, sample % 2 * 200, 600 - sample % 4 * 30);
         rig.pass_ms(10_000);
     }
     assert_eq!(rig.harness.host.events.len(), before + 1);
-}
-
-#[test]
-fn nothing_is_journaled_while_a_master_of_an_earlier_release_remains() {
-    assert_eq!(report(&mut rig(FeatureLevel::TYPED_LAUNCH), 0, 600), 0);
 }

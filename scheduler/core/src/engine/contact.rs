@@ -88,9 +88,6 @@ impl Step<'_> {
     pub(super) fn review_strays(&mut self, id: AgentId) {
         let (Scheduler { state, contacts, agenda, .. }, view) =
             (&mut *self.scheduler, self.host.view());
-        if !view.has_level_6() {
-            return;
-        }
         let (earlier, mut tasks) = (state.absent_strays.get(&id), Vec::new());
         if let Some(agent) = view.cluster.agents.get(&id).filter(|agent| agent.adoption.is_some())
             && let Some(deadline) = contacts.absent_from(view.cluster, agent, earlier.is_some())

@@ -20,10 +20,7 @@ impl Step<'_> {
     /// Returns the first ready class of each role, if it is crowded and may get a hold.
     pub(super) fn crowded_classes(&mut self) -> BTreeSet<ClassId> {
         let (view, own) = (self.host.view(), self.framework().map_or(0, |own| own.offers.len()));
-        if view.cluster.offers.len() <= own
-            || !view.has_level_6()
-            || crate::planted("HoldsIgnoreOffers")
-        {
+        if view.cluster.offers.len() <= own || crate::planted("HoldsIgnoreOffers") {
             return BTreeSet::new();
         }
         let agenda = &self.scheduler.agenda;

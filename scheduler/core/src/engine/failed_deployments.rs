@@ -92,7 +92,7 @@ impl Step<'_> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let displaced = culprit
             .parent()
-            .and_then(|project| reinstatement(state, view, &project, deployment))
+            .and_then(|project| reinstatement(state, &project, deployment))
             .unwrap_or_default();
         let outlooks = displaced.outlooks.into_iter().chain(self.outlooks(deployment, culprit));
         let parts: Vec<String> =
@@ -120,7 +120,7 @@ impl Step<'_> {
         let state = &self.scheduler.state;
         let services = deployment.actions().filter_map(|action| state.service(&action.service));
         let described = services.filter_map(|service| {
-            let recovery = monitor::recovery(self.host.view(), service)?;
+            let recovery = monitor::recovery(service)?;
             (service.id == *culprit || recovery == Recovery::Keep)
                 .then(|| monitor::describe_recovery(service, recovery))
         });
@@ -158,7 +158,7 @@ impl Step<'_> {
             reason: None,
             message: "Not healthy and ready before the deployment's deadline".into(),
             at: view.now,
-            cause: view.has_level_7().then_some(EndCause::Other),
+            cause: Some(EndCause::Other),
         });
         Some(Event::FailureRecorded { service: service.id.clone(), failure })
     }
@@ -166,9 +166,6 @@ impl Step<'_> {
     /// Returns the events that mark the services which a failing deployment has not finished.
     fn failed_updates(&self, deployment: &Deployment, culprit: &Path, cause: &str) -> Vec<Event> {
         let mut events = Vec::new();
-        if !self.host.view().has_workloads_level() {
-            return events;
-        }
         let services =
             deployment.actions().filter_map(|it| self.scheduler.state.service(&it.service));
         let is_unfinished = |it: Rollout| it.deployment == deployment.id && it.phase != Phase::Done;
@@ -178,7 +175,7 @@ impl Step<'_> {
             } else {
                 format!("{culprit}, which was deployed with it, failed").into()
             };
-            events.extend(monitor::mark_failed(self.host.view(), it, cause));
+            events.extend(monitor::mark_failed(it, cause));
         }
         events
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use statemachine::AgentId;
-use statemachine::cluster::FeatureLevel;
 
 use super::{Scheduler, Step};
 use crate::event::Event;
@@ -18,13 +17,9 @@ pub const HEALTH_CAUSE: &str = "ReportHealth";
 const MESSAGE_INTERVAL_MS: u64 = 60_000;
 
 impl Scheduler {
-    /// Records how the faults of the connected agents, `reported`, differ from the state. Records nothing below
-    /// feature level 5.
+    /// Records how the faults of the connected agents, `reported`, differ from the state.
     pub fn record_health(&mut self, host: &mut dyn Host, reported: &BTreeMap<AgentId, Arc<Fault>>) {
         let (cluster, faults) = (host.view().cluster, &self.state.faults);
-        if cluster.cluster.feature_level < FeatureLevel::WORKLOADS {
-            return;
-        }
         // A disconnected agent cannot report, so it keeps its fault.
         let has_ended = |id: &&AgentId| {
             !reported.contains_key(*id)

@@ -62,7 +62,7 @@ impl Step<'_> {
 
     /// Returns the urgency up to which a role's work gets no hold, because agents are held for its earlier work.
     pub(super) fn protected_urgency(&self, role: &Role) -> Option<Urgency> {
-        if !self.host.view().has_workloads_level() || crate::planted("CapacityNotHeld") {
+        if crate::planted("CapacityNotHeld") {
             return Some(Urgency { priority: i32::MAX, is_replacement: true });
         }
         let holds = self.scheduler.state.holds.values().filter(|it| it.role == *role);
@@ -90,10 +90,8 @@ impl Step<'_> {
         match self.first_proposal(&demand, &bound) {
             Some(proposal) => {
                 let mut hold = proposal.into_hold(&demand, self.now());
-                if self.host.view().has_level_6() {
-                    hold.bound = Some(Arc::new(bound));
-                    hold.ports = demand.needs.ports.len() as u32;
-                }
+                hold.bound = Some(Arc::new(bound));
+                hold.ports = demand.needs.ports.len() as u32;
                 self.hold(&id, hold);
                 self.scheduler.agenda.waiting.promote(&id);
                 self.scheduler.agenda.waiting.search(class);
@@ -165,8 +163,7 @@ impl Step<'_> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let backoff = state.services.get(&service.id).and_then(|it| it.backoff);
         let start = backoff.and_then(|it| it.pending(view.now));
-        let is_useful = view.has_workloads_level()
-            && start.is_some_and(|it| it.since_ms(view.now) <= RESTART_DELAY_MAX_MS)
+        let is_useful = start.is_some_and(|it| it.since_ms(view.now) <= RESTART_DELAY_MAX_MS)
             && instance.reservation.is_none()
             && !self.scheduler.agenda.waiting.is_empty()
             && state.holds.values().filter(|it| it.is_restart).count() < HOLDS_MAX;

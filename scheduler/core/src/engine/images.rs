@@ -83,7 +83,7 @@ impl Step<'_> {
         let view = self.host.view();
         let (owner, instance) = self.scheduler.state.instance_of(task)?;
         let is_starting = instance.ready_at.is_none() && instance.stopping.is_none();
-        if !is_starting || instance.is_adopted || !self.host.view().has_workloads_level() {
+        if !is_starting || instance.is_adopted {
             return None;
         }
         let index = instance.tasks.iter().position(|it| it.id == *task)?;

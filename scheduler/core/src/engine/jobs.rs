@@ -76,7 +76,7 @@ impl Step<'_> {
     fn remove_sandboxes(&mut self, name: &JobName) -> Option<()> {
         let state = &self.scheduler.state;
         let (own, job) = (self.framework()?, state.jobs.get(name)?);
-        (job.spec.definition.is_empty() && self.host.view().has_level_6()).then_some(())?;
+        job.spec.definition.is_empty().then_some(())?;
         let mut agents = BTreeSet::new();
         for run in
             job.history.iter().cloned().chain(job.archive.values().filter_map(|run| run.open()))
@@ -178,7 +178,6 @@ impl Step<'_> {
     /// Records the end of a task if it belongs to a job.
     pub(super) fn end_attempt(&mut self, task: &TaskId, status: &Status) -> Option<()> {
         if status.is_lost_to_maintenance()
-            && self.host.view().has_level_7()
             && let Some(Owner::Attempt(job, run, index)) =
                 self.scheduler.state.owners.get(task).cloned()
         {
@@ -223,14 +222,11 @@ impl Step<'_> {
         };
         let (spec, task) = (job.spec_of(run), task.clone());
         let mut end = end_of(spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
-        if view.has_level_6() {
-            (end.exit_code, end.usage, end.is_in_doubt) =
-                (reported.exit_code, reported.usage, is_in_doubt);
-        }
-        end.cause = end.cause.filter(|_| view.has_level_7() && status.state != TaskState::Finished);
+        (end.exit_code, end.usage, end.is_in_doubt) =
+            (reported.exit_code, reported.usage, is_in_doubt);
+        end.cause = end.cause.filter(|_| status.state != TaskState::Finished);
         if (status.state, status.reason) == (TaskState::Dropped, Some(DISK_LIMIT))
             && run.stopping.is_none()
-            && view.has_level_7()
         {
             (end.verdict, end.awaits_disk) = (Verdict::Displaced, true);
         }

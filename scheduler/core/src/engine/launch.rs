@@ -36,7 +36,6 @@ impl Step<'_> {
             if self.awaits_hooks() && !is_gang {
                 continue;
             }
-            let grounds = if self.host.view().has_level_7() { grounds } else { Vec::new() };
             match (workload, version) {
                 (Workload::Service(service), Some(version)) => {
                     let (instance, error) = self.prepare(
@@ -126,7 +125,7 @@ impl Step<'_> {
         let mut reservation = earlier.and_then(|it| it.reservation.clone());
         let (mut conversions, mut index) = (Vec::new(), earlier.and_then(|it| it.index));
         if spec.needs.is_stateful() && reservation.is_none() {
-            index = known.filter(|_| view.has_workloads_level()).and_then(|it| free_index(it));
+            index = known.and_then(|it| free_index(it));
             let principal = known.and_then(|it| it.owner.as_ref());
             let new = Instance { index, ..Instance::new(id, offer.agent, version.at, view.now) };
             let record =

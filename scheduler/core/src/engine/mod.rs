@@ -58,7 +58,6 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::framework::Framework;
 use statemachine::{Principal, Session, Time};
 
@@ -79,7 +78,6 @@ const ROUNDS_MAX: usize = 4;
 
 /// The master flags that affect the scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Options {
     /// The name of its framework.
     pub framework_name: Arc<str>,
@@ -171,20 +169,11 @@ impl Scheduler {
         caller: Option<&Principal>,
     ) -> Result<Reply, Rejection> {
         let (seed, view) = (host.random(), host.view());
-        if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
-            return Err(Rejection::FeatureLevel);
-        }
-        if matches!(command, Command::Platform(_)) && !view.has_workloads_level() {
-            let cause = "this requires feature level 5; finish upgrading the masters";
-            return Err(Rejection::Conflict(cause.into()));
-        }
         if let Command::StartRelease(proposal) = command {
             return Step { scheduler: self, host }.start_release(proposal, caller);
         }
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
-        let level = view.cluster.cluster.feature_level;
-        services::complete(&self.state, (level, caller), command, &mut decision.events)?;
-        decision.events = services::at_level(view, decision.events)?;
+        services::complete(&self.state, caller, &mut decision.events)?;
         services::keep_writers(&self.state, view.cluster, &mut decision.events);
         let mut step = Step { scheduler: self, host };
         if let Command::Platform(platform_state::Command::Backups(command)) = command {
@@ -220,9 +209,6 @@ impl Scheduler {
         command: &crate::jobs::Command,
     ) -> Result<(), Rejection> {
         let view = host.view();
-        if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
-            return Err(Rejection::FeatureLevel);
-        }
         let events = crate::jobs::decide(&self.state, view, command)?;
         let mut step = Step { scheduler: self, host };
         for event in &events {
@@ -237,12 +223,10 @@ impl Scheduler {
         Step { scheduler: self, host }.record(event);
     }
 
-    /// Records the result of the request that was just decided, if the feature level allows that.
+    /// Records the result of the request that was just decided.
     pub fn remember(&mut self, host: &mut dyn Host, receipt: Receipt) {
-        if host.view().has_workloads_level() {
-            let event = Event::RequestCompleted { receipt: Arc::new(receipt) };
-            Step { scheduler: self, host }.record(&event);
-        }
+        let event = Event::RequestCompleted { receipt: Arc::new(receipt) };
+        Step { scheduler: self, host }.record(&event);
     }
 
     /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use, or
@@ -391,9 +375,7 @@ impl Step<'_> {
 
     fn record(&mut self, event: &Event) {
         let now = self.now();
-        let stores_authors = self.host.view().has_workloads_level();
-        let authored =
-            self.host.author().filter(|_| stores_authors).and_then(|it| event.authored_by(it));
+        let authored = self.host.author().and_then(|it| event.authored_by(it));
         let event = authored.as_ref().unwrap_or(event);
         self.scheduler.agenda.note_event(&self.scheduler.state, event);
         self.scheduler
@@ -402,8 +384,7 @@ impl Step<'_> {
             .extend(crate::releases::concerned(&self.scheduler.state, event));
         self.scheduler.failures.note(&self.scheduler.state, now, event);
         let notice = crate::jobs::notice(&self.scheduler.state, now, event);
-        let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event)
-            .filter(|_| self.host.view().has_level_7());
+        let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event);
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
         for consequence in notice.iter().chain(&launch_count) {

@@ -54,10 +54,7 @@ impl Step<'_> {
         if let Some(moving) = state.moves.get(id).copied() {
             return Some(self.follow_move(id, moving));
         }
-        let service = state
-            .services
-            .get(id)
-            .filter(|service| view.has_level_7() && movable(state, service).is_some());
+        let service = state.services.get(id).filter(|service| movable(state, service).is_some());
         let Some(service) = service.cloned() else {
             move_pauses.remove(id);
             return None;
@@ -185,14 +182,14 @@ impl Step<'_> {
         demand.avoidance.latest = None;
         let crowding = |agent: &Agent| demand.spread.crowding(view, &demand.needs, agent);
         let present = crowding(view.cluster.agents.get(&instance.agent)?);
-        // An upgrade restarts nothing, so what an earlier release has placed moves only to an agent that joins later.
-        let predates_moves = service.instances.values().all(|peer| peer.grounds.is_empty());
+        // Instances without recorded grounds move only to an agent that joins later, so that an upgrade restarts nothing.
+        let lacks_grounds = service.instances.values().all(|peer| peer.grounds.is_empty());
         let better = view.cluster.agents.values().filter(|agent| {
             (crowding(agent) < present
                 || crate::planted("MovesOscillate") && agent.id != instance.agent)
                 && view.now.0.abs_diff(agent.reregistered_at.unwrap_or(agent.registered_at).0)
                     >= SETTLE_MS
-                && (!predates_moves || agent.registered_at > view.cluster.cluster.elected_at)
+                && (!lacks_grounds || agent.registered_at > view.cluster.cluster.elected_at)
         });
         let (gate, scorer) = (Gate { state, view, contacts }, Scorer::new(state));
         // Memory is measured by role, so this is the most that the instance uses if its peers use the same.

@@ -152,9 +152,7 @@ impl Step<'_> {
 
     pub(super) fn abandon_agents(&mut self) {
         self.confirm_restore();
-        if self.host.view().has_level_7() {
-            self.record(&Event::HostsAbandoned { at: self.now() });
-        }
+        self.record(&Event::HostsAbandoned { at: self.now() });
         let cluster = self.host.view().cluster;
         let (kept, lost): (Vec<_>, Vec<_>) = cluster
             .agents

@@ -26,7 +26,7 @@ impl Step<'_> {
 
     fn record_ports(&mut self, task: &TaskId) -> Option<()> {
         let (state, view) = (&self.scheduler.state, self.host.view());
-        let (service, instance) = state.instance_of(task).filter(|_| view.has_level_7())?;
+        let (service, instance) = state.instance_of(task)?;
         let spec = &service.version_of(instance).spec;
         let probed = Some(spec.template.probed_ports()).filter(|probed| !probed.is_empty())?;
         let mut ports = view.wire.probed_ports(state.task(view.cluster, task)?);
@@ -95,7 +95,7 @@ impl Step<'_> {
     /// Records that an update has reached the data of a task's service, if this status shows that.
     pub(super) fn record_data_access(&mut self, task: &TaskId, status: &Status) {
         if let Some((service, instance)) = self.scheduler.state.instance_of(task)
-            && monitor::reaches_data(self.host.view(), (service, instance), status)
+            && monitor::reaches_data(service, instance, status)
         {
             let event = Event::UpdateReachedData { service: service.id.clone() };
             self.record(&event);
@@ -125,7 +125,7 @@ impl Step<'_> {
             return None;
         }
         let is_monitored = (service.updated_by(target).is_some() || is_heir(state, service))
-            && monitor::window_ms(view, &target.spec).is_some();
+            && monitor::window_ms(&target.spec).is_some();
         let obstacle = |instance: &Instance| {
             if let Some(PortWait::Required(port, since)) = port_wait(state, view, service, instance)
             {

@@ -46,8 +46,7 @@ impl Step<'_> {
         let view = self.host.view();
         let is_rescued =
             contents > known.contents && needs_rescue(view, service, instance, contents);
-        let contents =
-            contents.filter(|_| view.has_level_7() && (is_rescued || !status.state.is_terminal()));
+        let contents = contents.filter(|_| is_rescued || !status.state.is_terminal());
         let replica = Replica {
             contents: known.contents.max(contents),
             is_rescued: known.is_rescued || is_rescued,
@@ -135,10 +134,8 @@ impl Step<'_> {
             let place = Instance::new(replica.id, instance.agent, Time(0), replica.created_at);
             let mut record =
                 VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
-            if view.has_level_7() {
-                (record.kind, record.origin) =
-                    (Some(VolumeKind::Anonymous), Some(service.id.to_string()));
-            }
+            (record.kind, record.origin) =
+                (Some(VolumeKind::Anonymous), Some(service.id.to_string()));
             let is_connected = view
                 .cluster
                 .agents
@@ -240,9 +237,7 @@ impl Step<'_> {
             let (Treatment::Signal(number), Some(service)) = (*treatment, service) else {
                 continue;
             };
-            if self.host.view().has_level_6() {
-                self.record(&Event::signalled(id, number));
-            }
+            self.record(&Event::signalled(id, number));
             for instance in service.instances.values() {
                 for task in &instance.tasks {
                     let (framework, task) = (own.wire_id.to_string(), task.id.to_string());

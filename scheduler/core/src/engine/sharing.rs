@@ -66,9 +66,7 @@ impl Step<'_> {
         let shares =
             Shares::with_offers_up_to(state, view, self.scheduler.agenda.offer_ages.overdue);
         let mut extended = Vec::new();
-        for (id, hold) in
-            state.holds.iter().filter(|(_, hold)| !hold.is_restart && view.has_level_6())
-        {
+        for (id, hold) in state.holds.iter().filter(|(_, hold)| !hold.is_restart) {
             let mut bound = self.larger_roles(&shares, &foreign, id);
             bound.extend(self.still_bound(id, hold));
             if hold.bound.as_deref() != Some(&bound) {

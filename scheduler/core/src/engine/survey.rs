@@ -36,16 +36,13 @@ impl Step<'_> {
             agenda.workloads.extend(state.stateful.values().cloned().map(Workload::Service));
         }
         let elected_at = cluster.cluster.elected_at;
-        if self.host.view().has_workloads_level()
-            && std::mem::take(&mut self.scheduler.agenda.survey.is_restored)
-        {
+        if std::mem::take(&mut self.scheduler.agenda.survey.is_restored) {
             self.note_restore(elected_at);
         }
         while !self.host.is_full()
             && let Some(id) = self.scheduler.agenda.survey.agents.pop_first()
         {
-            let agent = self.host.view().cluster.agents.get(&id).cloned();
-            if let Some(agent) = agent.filter(|_| self.host.view().has_workloads_level()) {
+            if let Some(agent) = self.host.view().cluster.agents.get(&id).cloned() {
                 self.survey_adoption(&agent);
                 self.acknowledge_former(&agent);
                 self.follow_lost_transfers(&agent);
@@ -54,24 +51,19 @@ impl Step<'_> {
             }
             self.review_strays(id);
         }
-        if self.host.view().has_level_7()
-            && std::mem::take(&mut self.scheduler.agenda.survey.needs_confirmation)
-        {
-            self.record(&Event::RestoreConfirmationRequired {});
-        }
     }
 
     fn note_restore(&mut self, at: Time) {
         if self.scheduler.state.restored_at < Some(at) {
             self.record(&Event::RestoreDetected { at });
-            self.scheduler.agenda.survey.needs_confirmation =
-                !crate::planted("RestoreNeedsNoConfirmation");
+            if !crate::planted("RestoreNeedsNoConfirmation") {
+                self.record(&Event::RestoreConfirmationRequired {});
+            }
         }
     }
 
-    /// Ends the wait for the agents that a restored backup lacks, also if the feature level has not let it begin.
+    /// Ends the wait for the agents that a restored backup lacks.
     pub(super) fn confirm_restore(&mut self) {
-        self.scheduler.agenda.survey.needs_confirmation = false;
         if self.scheduler.state.is_restore_unconfirmed {
             self.record(&Event::RestoreConfirmed {});
         }
@@ -93,10 +85,8 @@ impl Step<'_> {
         if let Some(at) = lost_history_end(cluster, agent).filter(|_| !state.is_unused()) {
             self.note_restore(at);
         }
-        if self.host.view().has_level_7() {
-            for event in early_runs(&self.scheduler.state, agent) {
-                self.record(&event);
-            }
+        for event in early_runs(&self.scheduler.state, agent) {
+            self.record(&event);
         }
     }
 

@@ -1,7 +1,6 @@
 //! Decides the switch from Apache Mesos and back, and applies the imported marks to agents as they register.
 
 use statemachine::agent::{Deactivate, DrainAgent, MarkGone};
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Command, Reason, Rejection, Status, TaskId, TaskState};
 
 use super::{Scheduler, Step};
@@ -24,34 +23,20 @@ impl Switch {
             Self::HandBack => "HandBackCluster",
         }
     }
-
-    /// Checks that the cluster can record a switch.
-    pub fn check_level(cluster: &statemachine::State) -> Result<(), String> {
-        let (level, required) = (cluster.cluster.feature_level, FeatureLevel::WORKLOADS);
-        if level >= required {
-            return Ok(());
-        }
-        Err(format!(
-            "the switch needs feature level {required}, and the cluster has {level}; upgrade every master and start \
-             it without --max-feature-level"
-        ))
-    }
 }
 
 impl Scheduler {
     /// Records a switch, unless the latest one had the same direction.
-    pub fn switch(&mut self, host: &mut dyn Host, switch: Switch) -> Result<(), String> {
-        Switch::check_level(host.view().cluster)?;
+    pub fn switch(&mut self, host: &mut dyn Host, switch: Switch) {
         let is_handed_back = self.state.takeover.as_ref().map(|it| it.is_handed_back);
         let event = match (switch, is_handed_back) {
-            (Switch::TakeOver(_), Some(false)) | (Switch::HandBack, Some(true)) => return Ok(()),
+            (Switch::TakeOver(_), Some(false)) | (Switch::HandBack, Some(true)) => return,
             (Switch::TakeOver(agents), _) => Event::ClusterTakenOver { agents },
             (Switch::HandBack, _) => Event::ClusterHandedBack {},
         };
         let mut step = Step { scheduler: self, host };
         step.record(&event);
         step.apply_marks();
-        Ok(())
     }
 
     /// Rejects an agent that was marked gone in Mesos.

@@ -83,7 +83,7 @@ impl Step<'_> {
 
     /// Notes the current index of each victim that may be a slot.
     pub(super) fn with_indexes(&self, mut eviction: Eviction) -> Arc<Eviction> {
-        let own = self.scheduler.state.framework.filter(|_| self.host.view().has_level_7());
+        let own = self.scheduler.state.framework;
         for victim in eviction.victims.iter_mut().filter(|it| Some(it.task.framework) == own) {
             let latest = self.latest(&victim.task.task);
             let latest = latest.filter(|it| it.run.count as usize > UNSTARTED_MIN);
@@ -96,10 +96,7 @@ impl Step<'_> {
     pub(super) fn answer_slots(&mut self, agent: AgentId, reports: BTreeMap<String, Report>) {
         let Some(framework) = self.framework().map(|own| own.wire_id.to_string()) else { return };
         let (mut assignments, mut usable) = (Vec::new(), BTreeMap::new());
-        for (task, mut report) in reports {
-            if !self.host.view().has_level_6() {
-                report.earlier.clear();
-            }
+        for (task, report) in reports {
             let (progress, answer) =
                 (report.progress, self.answer_slot(agent, &report, &mut usable));
             let (indexes, next) = match answer {
@@ -203,7 +200,7 @@ impl Step<'_> {
         let (latest, now) = (self.latest(task).filter(|it| it.run.count > 1)?, self.now());
         let view = self.host.view();
         let position = view.wire.slot_position(status);
-        let reported = view.wire.accounting(status).filter(|_| view.has_level_6());
+        let reported = view.wire.accounting(status);
         let advance =
             latest.advance((position.unwrap_or(0), 0), now, &reported.unwrap_or_default().earlier);
         let (is_ahead, attempt) = (advance.is_ahead, latest.attempt.clone());

@@ -23,8 +23,6 @@ pub(super) struct Survey {
     pub(super) has_removals: bool,
     /// Whether this leader is the first after `backup restore` or `quorum recover`, and has not recorded that.
     pub(super) is_restored: bool,
-    /// Whether this leader has recorded a restore, and needs feature level 7 to require its confirmation.
-    pub(super) needs_confirmation: bool,
     /// Whether any agent was ever ahead of the journal. Only then can tasks be without an instance.
     pub(super) has_adoptions: bool,
 }
@@ -77,9 +75,6 @@ impl Survey {
             ClusterEvent::AgentForgotten(_)
             | ClusterEvent::AgentUnregistered(_)
             | ClusterEvent::AgentGone(_) => return self.has_removals |= !state.is_unused(),
-            ClusterEvent::FeatureLevelRaised(_) => {
-                return self.is_complete |= self.is_restored || !state.is_unused();
-            }
             _ => return,
         };
         let is_relevant = |agent: &Arc<Agent>| {

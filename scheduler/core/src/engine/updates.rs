@@ -218,9 +218,16 @@ impl Step<'_> {
         let (task, agent, version, reason) =
             (task.clone(), instance.agent, instance.version, status.reason);
         let cause = if unhealthy.is_some() { EndCause::Unhealthy } else { EndCause::of(status) };
-        let cause = self.host.view().has_level_7().then_some(cause);
-        let failure =
-            Arc::new(Failure { task, agent, version, state, reason, message, at: now, cause });
+        let failure = Arc::new(Failure {
+            task,
+            agent,
+            version,
+            state,
+            reason,
+            message,
+            at: now,
+            cause: Some(cause),
+        });
         self.record(&Event::FailureRecorded { service: service.id.clone(), failure });
 
         // The delay of an instance that is stopping started when it was found to have failed.

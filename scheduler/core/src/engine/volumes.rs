@@ -19,9 +19,7 @@ impl Step<'_> {
     /// Prepares a service for its plan. Returns whether it changed, and must be planned later instead.
     pub(super) fn attach_data(&mut self, id: &Path) -> bool {
         let Some(service) = self.scheduler.state.services.get(id).cloned() else { return false };
-        if self.host.view().has_workloads_level()
-            && (self.adopt_instances(&service) || self.await_restores(&service))
-        {
+        if self.adopt_instances(&service) || self.await_restores(&service) {
             return true;
         }
         if let Some(target) = &launched_version(&service).filter(|_| !service.is_removed) {

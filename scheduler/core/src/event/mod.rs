@@ -74,9 +74,9 @@ events! {
         scale: Scale,
         restarted_at: Time,
     },
-    /// A service adapted the count of its current version to its load. Requires feature level 7.
+    /// A service adapted the count of its current version to its load.
     ServiceAutoscaled { service: Path, step: ScaleStep },
-    /// The load of a service needs more instances than it may have or, with `None`, no longer does. Requires feature level 7.
+    /// The load of a service needs more instances than it may have or, with `None`, no longer does.
     ScaleLimitChanged { service: Path, limit: Option<ScaleLimit> },
     /// Image names of a version, and of the later ones that replaced no instance, got their digests.
     ImagesPinned { service: Path, version: Time, images: Images },
@@ -119,7 +119,7 @@ events! {
     RolloutFinished { deployment: Uuid, service: Path },
     /// A deployment ended and unlocked its services.
     DeploymentEnded { deployment: Uuid, outcome: Outcome },
-    /// A project has a new release, which waits. Like the next three, it requires feature level 7.
+    /// A project has a new release, which waits.
     ReleaseRequested { project: Path, release: u64, kind: Kind, request: Arc<Request>, author: Option<Principal> },
     /// A release got the Compose files and variables that it was translated from.
     ReleaseSourceStored { project: Path, release: u64, source: platform_state::Sealed },
@@ -139,11 +139,11 @@ events! {
         is_healthy: bool,
         cause: Option<Arc<str>>,
     },
-    /// An agent reported which routed and published ports of an instance accept connections. Requires feature level 7.
+    /// An agent reported which routed and published ports of an instance accept connections.
     PortsProbed { service: Path, instance: Uuid, ports: crate::model::PortStates },
-    /// An instance becomes ready without its closed ports, as later ones of its definition do. Requires feature level 7.
+    /// An instance becomes ready without its closed ports, as later ones of its definition do.
     PortsWaived { service: Path, instance: Uuid },
-    /// A version that is not deployed completely has run on the data of a service. Requires feature level 7.
+    /// A version that is not deployed completely has run on the data of a service.
     UpdateReachedData { service: Path },
     /// An instance is running, healthy and ready for the first time.
     InstanceReady { service: Path, instance: Uuid },
@@ -151,9 +151,9 @@ events! {
     InstanceContactChanged { service: Path, instance: Uuid, silence: Option<Silence> },
     /// An instance was withdrawn from discovery, and will be killed.
     InstanceWithdrawn { service: Path, instance: Uuid, stopping: Stopping },
-    /// An instance is replaced on another agent to restore the spread. Requires feature level 7.
+    /// An instance is replaced on another agent to restore the spread.
     MoveStarted { service: Path, instance: Uuid, to: AgentId },
-    /// The instance that moved was withdrawn, or it stays because of `failure`. Requires feature level 7.
+    /// The instance that moved was withdrawn, or it stays because of `failure`.
     MoveEnded { service: Path, instance: Uuid, failure: Option<Arc<str>> },
     /// One task of a pod terminated before the others.
     InstanceTaskEnded { service: Path, instance: Uuid, task: TaskId, state: TaskState },
@@ -169,11 +169,11 @@ events! {
     ReplicaReleased { service: Path, agent: AgentId, replica: Uuid },
     /// The reservation of a removed instance no longer exists.
     ReservationReleased { instance: Uuid },
-    /// A stateful instance that is being forgotten was launched more often than any forgotten before. Requires feature level 7.
+    /// A stateful instance that is being forgotten was launched more often than any forgotten before.
     LaunchCountKept { launches: u32 },
     /// An instance was rebuilt from what an agent has: its volumes, its tasks or both.
     InstanceAdopted { service: Path, instance: Arc<Instance> },
-    /// A stateful instance from before feature level 5 got its index.
+    /// A stateful instance without an index got one.
     InstanceIndexed { service: Path, instance: Uuid, index: u32 },
     /// A stateful instance was removed without its volumes, which are retained next.
     InstanceDetached { service: Path, instance: Uuid },
@@ -183,15 +183,15 @@ events! {
     OwnerAssigned { service: Path, owner: Principal },
     /// The journal resumed from a backup at this time.
     RestoreDetected { at: Time },
-    /// No empty volume is created until an operator confirms the restore. Requires feature level 7.
+    /// No empty volume is created until an operator confirms the restore.
     RestoreConfirmationRequired {},
-    /// An operator declared that no further agent will bring volumes that the backup lacks. Requires feature level 7.
+    /// An operator declared that no further agent will bring volumes that the backup lacks.
     RestoreConfirmed {},
-    /// The restore of the whole cluster gave up the former hosts at this time. Requires feature level 7.
+    /// The restore of the whole cluster gave up the former hosts at this time.
     HostsAbandoned { at: Time },
     /// These tasks of services that a restore has lost are out of contact. None are once their agent has returned.
     StrayContactChanged { agent: AgentId, absent: Vec<TaskId> },
-    /// An agent has a task of a run that a restore has lost, and that is due after that restore. Requires feature level 7.
+    /// An agent has a task of a run that a restore has lost, and that is due after that restore.
     EarlyRunAdopted { job: JobName, due: Time },
     /// A job was created or changed. `next` is its next slot.
     JobDefined {
@@ -223,17 +223,17 @@ events! {
         arguments: Option<Arc<str>>,
         /// The slot that follows `due`.
         next: Option<Time>,
-        /// `None` below feature level 5.
+        /// Without it, the run follows its job's definition and has no round.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         input: Option<Arc<Input>>,
     },
     /// A run launches nothing more, and its tasks will be killed.
     RunStopped { job: JobName, run: u64, outcome: RunOutcome },
-    /// A run got another maximum number of tasks at a time. 0 pauses it. Requires feature level 6.
+    /// A run got another maximum number of tasks at a time. 0 pauses it.
     RunScaled { job: JobName, run: u64, parallelism: u32 },
-    /// A run got the digest of its image, or `awaits` its first task's. Requires feature level 6.
+    /// A run got the digest of its image, or `awaits` its first task's.
     RunImageChanged { job: JobName, run: u64, images: Images, awaits: bool },
-    /// A run launches no more tasks, because it may have done so after a restored backup. Requires feature level 6.
+    /// A run launches no more tasks, because it may have done so after a restored backup.
     RunInterrupted { job: JobName, run: u64 },
     /// A run has no tasks left.
     RunEnded { job: JobName, run: u64, outcome: RunOutcome },
@@ -242,11 +242,11 @@ events! {
         job: JobName,
         run: u64,
         attempt: Attempt,
-        /// Why its agent was chosen. Requires feature level 7.
+        /// Why its agent was chosen.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grounds: Vec<crate::model::Criterion>,
     },
-    /// A task that was launched in this entry runs on lent capacity. Requires feature level 7.
+    /// A task that was launched in this entry runs on lent capacity.
     TaskBorrowed { job: JobName, task: TaskId },
     /// A job's task is killed for a drain.
     AttemptEvacuated { job: JobName, run: u64, index: u32, task: TaskId },

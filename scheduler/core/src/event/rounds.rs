@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::model::{Job, JobName, Round, State};
 
 impl State {
-    /// Counts a success for each child. `round` is `None` for a run from before feature level 5.
+    /// Counts a success for each child. `round` is `None` for a run without an input.
     pub(super) fn satisfy_children(&mut self, parent: &JobName, round: Option<&Arc<Round>>) {
         let children: Vec<JobName> = self.children_of(parent).cloned().collect();
         for child in children {
@@ -24,7 +24,7 @@ impl State {
 impl Job {
     fn receive(&mut self, parent: &JobName, round: Arc<Round>) {
         if self.rounds.arrived.is_empty() {
-            // A success from before feature level 5 has no round, and agrees with every one.
+            // A success without a round agrees with every one.
             for earlier in self.satisfied.iter().filter(|it| *it != parent) {
                 self.rounds.arrive(earlier, Arc::default());
             }

@@ -12,7 +12,7 @@ use super::trigger::{stop_run, stop_runs};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{
-    Job, JobName, JobSpec, Missed, Needs, Parameters, Recurrence, Round, RunOutcome, State, Trigger,
+    Job, JobName, JobSpec, Missed, Needs, Parameters, Recurrence, RunOutcome, State, Trigger,
 };
 use crate::placement::never_fits;
 use crate::services::{CHANGE_BYTES_MAX, Rejection};
@@ -107,7 +107,6 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
             for (name, spec) in defined {
                 let earlier = state.jobs.get(name).map(|it| &**it);
                 if earlier.is_none_or(|it| it.is_removed || it.spec != *spec) {
-                    gang::check_level(view, spec)?;
                     // Suspending a gang must work while agents are missing.
                     let placed =
                         |it: &JobSpec| (it.policy.is_gang, it.count, it.task.needs.clone());
@@ -157,9 +156,7 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
         Command::ScaleRun { job, run, parallelism } => scale(find(job)?, *run, *parallelism),
         Command::MarkSuccessful(job) => {
             let target = Target::of(find(job)?);
-            let round: Option<Arc<Round>> = view
-                .has_workloads_level()
-                .then(|| joined_round(state, target, &Parameters::new(), now).into());
+            let round = Some(joined_round(state, target, &Parameters::new(), now).into());
             Ok(vec![Event::JobMarkedSuccessful { job: target.name.clone(), round }])
         }
     }

@@ -12,7 +12,6 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Attempt, AttemptEnd, EndCause, Job, JobSpec, Needs, Port, Run, State, Verdict};
 use crate::placement::{Demand, Source, fits_when_empty};
-use crate::services::Rejection;
 
 /// The maximum number of tasks in a gang.
 pub const GANG_TASKS_MAX: u32 = 256;
@@ -22,21 +21,6 @@ pub const GANG_BYTES_MAX: usize = 4 << 20;
 /// Returns the name by which the tasks of a gang on the cluster network resolve a peer.
 pub fn peer_name(run: u64, rank: u32) -> String {
     format!("rank-{rank}-run-{run}")
-}
-
-/// Rejects a definition that masters of an earlier release would run differently.
-pub(super) fn check_level(view: View<'_>, spec: &JobSpec) -> Result<(), Rejection> {
-    if spec.policy.is_preemptible && !view.has_level_7() {
-        return Err(Rejection::Conflict(
-            "preemptible requires feature level 7; finish upgrading the masters".into(),
-        ));
-    }
-    if spec.policy.ends_with_leader && !view.has_level_6() {
-        return Err(Rejection::Conflict(
-            "endWithLeader requires feature level 6; finish upgrading the masters".into(),
-        ));
-    }
-    Ok(())
 }
 
 /// Returns why a gang could not start even if nothing else ran.

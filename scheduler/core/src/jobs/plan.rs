@@ -52,10 +52,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
         if plan.events.len() >= EVENTS_MAX {
             break;
         }
-        if !run.is_interrupted
-            && view.has_level_6()
-            && may_have_continued(state, view.cluster, job, run)
-        {
+        if !run.is_interrupted && may_have_continued(state, view.cluster, job, run) {
             plan.events.push(Event::RunInterrupted { job: job.name.clone(), run: run.number });
         }
         plan.events.extend(conclusion(job, run));
@@ -80,10 +77,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
             plan.reached(*at, view.now);
         }
     }
-    if plan.events.is_empty()
-        && view.has_level_6()
-        && job.specs().any(|spec| spec.tagged_image().is_some())
-    {
+    if plan.events.is_empty() && job.specs().any(|spec| spec.tagged_image().is_some()) {
         plan.events
             .extend(launchable(job, view.now).filter_map(|(run, _)| pin_image(state, job, run)));
     }
@@ -176,7 +170,7 @@ fn watch(
         }
     } else if must_stop && task.kill.is_none() {
         plan.kill.push(attempt.task.clone());
-        if is_evacuated && !attempt.is_evacuated && view.has_workloads_level() {
+        if is_evacuated && !attempt.is_evacuated {
             let (job, index, task) = (job.name.clone(), attempt.index, attempt.task.clone());
             plan.events.push(Event::AttemptEvacuated { job, run: run.number, index, task });
         }

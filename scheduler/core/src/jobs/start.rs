@@ -12,8 +12,6 @@ use crate::services::Rejection;
 
 /// The maximum number of active runs of one job, whether they execute or wait.
 pub const ACTIVE_RUNS_MAX: usize = 20_000;
-/// That maximum in release 0.2.0, and below feature level 5.
-pub(super) const RELEASED_RUNS_MAX: usize = 100;
 /// The maximum size of the parameters, arguments and definitions of one job's active runs.
 const ACTIVE_BYTES_MAX: u64 = 64 << 20;
 /// The maximum size of the names and values of the parameters in one definition, or in one request.
@@ -73,14 +71,14 @@ impl<'a> Target<'a> {
             field: "gang",
             cause,
         })?;
-        if let Some(cause) = self.job.and_then(|it| fullness(it, view)) {
+        if let Some(cause) = self.job.and_then(fullness) {
             return Err(Rejection::Conflict(format!(
                 "the queue of job '{}' is full: {cause}; wait for its runs, or stop them",
                 self.name
             )));
         }
         let (job, run, cause) = (self.name.clone(), self.next_run(), RunCause::Manual);
-        let input = view.has_workloads_level().then(|| Arc::new(input));
+        let input = Some(Arc::new(input));
         Ok(Event::RunCreated { job, run, cause, due, arguments, next: None, input })
     }
 
@@ -112,10 +110,9 @@ pub(crate) fn missing_parameter<'a>(spec: &'a JobSpec, values: &Parameters) -> O
 }
 
 /// Returns why a job's queue takes no further run.
-pub(super) fn fullness(job: &Job, view: View<'_>) -> Option<String> {
-    let limit = if view.has_workloads_level() { ACTIVE_RUNS_MAX } else { RELEASED_RUNS_MAX };
-    if job.active.len() >= limit {
-        Some(format!("it has {limit} active runs"))
+pub(super) fn fullness(job: &Job) -> Option<String> {
+    if job.active.len() >= ACTIVE_RUNS_MAX {
+        Some(format!("it has {ACTIVE_RUNS_MAX} active runs"))
     } else if job.active_bytes >= ACTIVE_BYTES_MAX {
         Some(format!("its runs have {} MiB of parameters and definitions", ACTIVE_BYTES_MAX >> 20))
     } else {
@@ -176,7 +173,7 @@ pub(super) fn repeat(
     let run = job.run(number).ok_or_else(|| Rejection::NotFound(subject.clone()))?;
     let conflict = |cause: &str| Err(Rejection::Conflict(format!("{subject} {cause}")));
     let Some(round) = run.round() else {
-        return conflict("is from before feature level 5; start a new run");
+        return conflict("has no recorded input; start a new run");
     };
     let spec = if uses_latest { &job.spec } else { job.spec_of(&run) };
     let store = &state.platform.secrets;

@@ -6,7 +6,7 @@ use platform_state::namespaces::prefix_of_job;
 use statemachine::Time;
 
 use super::calendar::Calendar;
-use super::start::{RELEASED_RUNS_MAX, Target, fullness};
+use super::start::{Target, fullness};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{
@@ -16,6 +16,8 @@ use crate::volumes::rehearsal::is_withheld;
 
 /// The maximum count of one skip. Counting more slots would stall the leader after a long outage.
 pub const COUNTED_SLOTS_MAX: u32 = 100;
+/// The number of waiting runs from which a schedule skips its slots.
+const QUEUED_SLOTS_MAX: usize = 100;
 
 /// Returns the events for the next slot that is due, or for parents that have all succeeded.
 pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
@@ -48,16 +50,16 @@ pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
 /// Starts the oldest round that is ready. If the job skips overlaps, only its latest round waits for an earlier run,
 /// except that a round with parameters always runs: no other stands for it.
 fn handle_round(state: &State, job: &Job, parents: &[JobName], view: View<'_>) -> Vec<Event> {
-    let run = |round| start(job, view, (RunCause::Parents, view.now), round, None);
+    let run = |round| start(job, (RunCause::Parents, view.now), round, None);
     let Some(round) = job.rounds.ready.front() else {
-        // Successes from before feature level 5 have no round.
+        // The success of a run without an input has no round.
         let is_due =
             job.rounds.arrived.is_empty() && parents.iter().all(|it| job.satisfied.contains(it));
         let round = Round { due: view.now, ..Round::default() };
         return if is_due && !is_busy(job) { run(round) } else { Vec::new() };
     };
     let waits = job.spec.overlap == Overlap::Skip && round.parameters.is_empty() && is_busy(job);
-    if waits && job.rounds.ready.len() > 1 || fullness(job, view).is_some() {
+    if waits && job.rounds.ready.len() > 1 || fullness(job).is_some() {
         let skip = Skip { first: round.due, count: 1, is_overlap: true, at: view.now };
         vec![skipped(job, skip, None)]
     } else if waits {
@@ -93,7 +95,7 @@ pub(super) fn skip_until(job: &Job, restored_at: Time, now: Time) -> Option<Even
 fn is_busy(job: &Job) -> bool {
     let limit = match job.spec.policy.concurrent_runs {
         _ if job.spec.overlap == Overlap::Skip => job.spec.concurrency(),
-        limit => RELEASED_RUNS_MAX + limit.unwrap_or(0) as usize,
+        limit => QUEUED_SLOTS_MAX + limit.unwrap_or(0) as usize,
     };
     job.active.len() >= limit
 }
@@ -119,7 +121,7 @@ fn handle_slot(job: &Job, calendar: &Calendar, slot: Time, view: View<'_>) -> Ve
     }
     let handled = if crate::planted("SlotDropped") { calendar.after(slot) } else { None };
     let (round, next) = (Target::of(job).new_round(slot), calendar.after(handled.unwrap_or(slot)));
-    start(job, view, (RunCause::Schedule, slot), round, next)
+    start(job, (RunCause::Schedule, slot), round, next)
 }
 
 fn skipped(job: &Job, skip: Skip, next: Option<Time>) -> Event {
@@ -128,7 +130,6 @@ fn skipped(job: &Job, skip: Skip, next: Option<Time>) -> Event {
 
 fn start(
     job: &Job,
-    view: View<'_>,
     (cause, due): (RunCause, Time),
     round: Round,
     next: Option<Time>,
@@ -137,7 +138,7 @@ fn start(
     if job.spec.overlap == Overlap::Replace {
         events.extend(stop_runs(job, RunOutcome::Replaced));
     }
-    let input = view.has_workloads_level().then(|| Arc::new(target.input(round, None)));
+    let input = Some(Arc::new(target.input(round, None)));
     let (job, run) = (job.name.clone(), target.next_run());
     events.push(Event::RunCreated { job, run, cause, due, arguments: None, next, input });
     events

@@ -28,7 +28,7 @@ pub struct Crashes {
 }
 
 impl Service {
-    /// Records a failure, while its instance still has the task. One from below feature level 7 has no cause, and is not counted.
+    /// Records a failure, while its instance still has the task. One without a cause is not counted.
     pub(crate) fn record_failure(&mut self, failure: &Arc<Failure>) {
         self.last_failure = Some(failure.clone());
         let is_crash = matches!(failure.state, TaskState::Failed | TaskState::Killed)

@@ -10,7 +10,7 @@ pub const DISK_LIMIT: Reason = Reason(20);
 /// `REASON_AGENT_RESTARTED`.
 const AGENT_RESTARTED: Reason = Reason(12);
 
-/// The cause of a task's end. It is stored from feature level 7 on.
+/// The cause of a task's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndCause {
     /// Its process exited, or received a fatal signal.

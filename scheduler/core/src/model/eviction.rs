@@ -44,10 +44,10 @@ pub struct Victim {
     pub task: TaskKey,
     pub role: Role,
     pub priority: i32,
-    /// `None` if its priority or a guarantee decided. Requires feature level 7.
+    /// `None` if its priority or a guarantee decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ground: Option<Ground>,
-    /// The index that it ran last, if it may be a task slot. Requires feature level 7.
+    /// The index that it ran last, if it may be a task slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u32>,
 }

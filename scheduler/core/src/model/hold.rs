@@ -38,7 +38,7 @@ pub struct CapacityHold {
     /// When `agents` were chosen.
     pub moved_at: Time,
     /// The roles that have had a larger share than `role`. It binds their services, jobs and frameworks, and includes
-    /// `role` if it binds that role's other frameworks. With `None`, for a restart and below feature level 6, it binds
+    /// `role` if it binds that role's other frameworks. With `None`, as for a restart, it binds
     /// the services and jobs of all roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Arc<BTreeSet<Role>>>,

@@ -42,7 +42,7 @@ pub struct Job {
     pub next: Option<Time>,
     /// Every slot up to this time has run or was skipped.
     pub handled_until: Time,
-    /// The parents that have succeeded since its last run. From feature level 5 on, `rounds` decides instead.
+    /// The parents that have succeeded since its last run. Once a success has a round, `rounds` decides instead.
     pub satisfied: OrdSet<JobName>,
     /// The runs that have not ended, by number. There can be many; see [`Self::started`].
     pub active: OrdMap<u64, Arc<Run>>,
@@ -217,7 +217,7 @@ pub struct Run {
     /// Whether it launches no more tasks, because they may have run in the history that a restore lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_interrupted: bool,
-    /// `None` for a run from before feature level 5, whose following fields stay empty.
+    /// With `None`, it follows its job's definition, and the following fields stay empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input: Option<Arc<Input>>,
     /// The key of its definition in [`Job::revisions`].
@@ -292,7 +292,7 @@ pub struct AttemptEnd {
     pub state: TaskState,
     pub message: Arc<str>,
     pub verdict: Verdict,
-    /// This and the following fields require feature level 6. Read it with [`Self::code`].
+    /// Read it with [`Self::code`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub exit_code: Option<u8>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -300,10 +300,10 @@ pub struct AttemptEnd {
     /// Whether it was only queued in a task slot that was lost.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_in_doubt: bool,
-    /// Requires feature level 7, and is omitted after a success. Read it with [`Self::cause`].
+    /// Omitted after a success. Read it with [`Self::cause`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<EndCause>,
-    /// Whether its agent has not started it, because of a shortage of disk space. Requires feature level 7.
+    /// Whether its agent has not started it, because of a shortage of disk space.
     #[serde(default, skip_serializing_if = "is_default")]
     pub awaits_disk: bool,
 }

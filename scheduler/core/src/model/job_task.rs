@@ -6,7 +6,7 @@ use statemachine::{TaskId, Time};
 
 /// Separates the parts of an id. It occurs in no name, and unlike Chronos's colon it does not split `PATH`.
 pub(super) const SEPARATOR: char = '~';
-/// The separator of Chronos, and of runs from before feature level 5.
+/// The separator of Chronos, and of runs without an input.
 pub(super) const CHRONOS_SEPARATOR: char = ':';
 
 /// The parts of a task id, such as `ct~1800000000000~0~backup~7.0`.

@@ -36,7 +36,7 @@ pub struct Needs {
     pub volumes: Vec<Volume>,
     /// The placement constraints, which must all hold.
     pub constraints: Vec<Constraint>,
-    /// The fields over whose values instances are spread if possible. Requires feature level 7.
+    /// The fields over whose values instances are spread if possible.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferences: Vec<Field>,
 }
@@ -62,8 +62,8 @@ impl Needs {
         !self.volumes.is_empty()
     }
 
-    /// Returns whether instances that satisfy these needs can stay under `other`. Below feature level 7, a preference
-    /// is stored as `GROUP_BY`.
+    /// Returns whether instances that satisfy these needs can stay under `other`. A preference may be
+    /// stored as `GROUP_BY`.
     pub fn runs_like(&self, other: &Self) -> bool {
         let required = |needs: &Self| {
             let mut needs = Self { preferences: Vec::new(), ..needs.clone() };
@@ -106,7 +106,6 @@ pub struct Amounts {
     pub mem: Scalar,
     pub disk: Scalar,
     pub gpus: Scalar,
-    /// Requires feature level 7.
     #[serde(default, skip_serializing_if = "crate::template::is_default")]
     pub bandwidth: Scalar,
 }

@@ -5,7 +5,7 @@ use statemachine::{AgentId, Time};
 
 use super::id::Uuid;
 
-/// A reason for which an agent was chosen. It is stored from feature level 7 on.
+/// A reason for which an agent was chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Criterion {
     Data,

@@ -23,7 +23,7 @@ pub enum Reply {
     },
     /// The number of a job's new run.
     Run(u64),
-    /// A new release, or the current one if no definition has changed. Requires feature level 7.
+    /// A new release, or the current one if no definition has changed.
     Release {
         number: u64,
         is_new: bool,

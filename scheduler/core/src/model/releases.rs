@@ -60,7 +60,7 @@ pub enum Kind {
         to: u64,
         data_of: Option<u64>,
     },
-    /// It records what was deployed by other means, such as an older CLI, so that a rollback can return to that.
+    /// It records what was deployed by other means, such as `mesolith service apply`, so that a rollback can return to that.
     Found,
 }
 

@@ -27,7 +27,7 @@ pub struct Replica {
     /// Whether it has anonymous volumes that can get data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_volumes: bool,
-    /// The most that its agent has found in the container. This and the next field require feature level 7.
+    /// The most that its agent has found in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<Contents>,
     /// Whether it wrote files while a move stopped it. Its container is then kept until it runs again or is outdated.

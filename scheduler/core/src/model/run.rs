@@ -18,7 +18,7 @@ use crate::template::is_default;
 /// The grace period that agents give a task without a kill policy.
 const KILL_GRACE_MS: u64 = 3000;
 
-/// The settings of a job that release 0.2.0 lacks.
+/// The optional settings of a job's runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunPolicy {
@@ -31,7 +31,7 @@ pub struct RunPolicy {
     /// A run stops once this many indexes have failed.
     #[serde(skip_serializing_if = "is_default")]
     pub max_failures: Option<u32>,
-    /// The path of the mounted file that has a line for each index. Requires feature level 6.
+    /// The path of the mounted file that has a line for each index.
     #[serde(skip_serializing_if = "is_default")]
     pub values: Option<String>,
     /// A task that exits with one of these is not retried.
@@ -43,12 +43,12 @@ pub struct RunPolicy {
     /// Whether a gang succeeds, and its other tasks are killed, once rank 0 has succeeded.
     #[serde(skip_serializing_if = "is_default")]
     pub ends_with_leader: bool,
-    /// Whether its tasks use only idle capacity, and yield to all other work. Requires feature level 7.
+    /// Whether its tasks use only idle capacity, and yield to all other work.
     #[serde(skip_serializing_if = "is_default")]
     pub is_preemptible: bool,
 }
 
-/// What a run was created with, from feature level 5 on.
+/// What a run was created with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Input {
     /// Has its parameters.
@@ -132,7 +132,7 @@ impl Job {
         found.or_else(|| self.archive.get(&number)?.open())
     }
 
-    /// Returns the definition that a run was created with. A run from before feature level 5 follows the job's.
+    /// Returns the definition that a run was created with. A run without an input follows the job's.
     pub fn spec_of(&self, run: &Run) -> &Arc<JobSpec> {
         let earlier = self.revisions.get(&run.revision).and_then(|it| it.spec.as_ref());
         earlier.filter(|_| !crate::planted("RunFollowsDefinition")).unwrap_or(&self.spec)
@@ -273,7 +273,7 @@ impl Run {
         JobTask { due: self.due, attempt, job, run: self.number, index }.id(separator)
     }
 
-    /// Returns the failed indexes. A run from before feature level 5 has only those in its results.
+    /// Returns the failed indexes. A run without an input has only those in its results.
     pub fn failed_indexes(&self) -> Indexes {
         if self.input.is_some() {
             return self.trail.failed.clone();

@@ -41,7 +41,6 @@ pub struct Service {
     pub instances: OrdMap<Uuid, Arc<Instance>>,
     pub backoff: Option<Backoff>,
     pub last_failure: Option<Arc<Failure>>,
-    /// Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crashes: Option<super::crashes::Crashes>,
     /// The principal that first defined it with persistent volumes.
@@ -148,7 +147,7 @@ pub struct Instance {
     /// The host that its volumes were last moved or restored to. Copies on other hosts are outdated, and all are if it is empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<Arc<str>>,
-    /// Why its agent was chosen. Empty if it was launched below feature level 7, or adopted.
+    /// Why its agent was chosen. Empty if that was not recorded, as for an adopted instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grounds: Vec<super::placement::Criterion>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -237,7 +236,7 @@ pub struct Failure {
     pub reason: Option<Reason>,
     pub message: Arc<str>,
     pub at: Time,
-    /// Requires feature level 7. Read it with [`Self::cause`].
+    /// Read it with [`Self::cause`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<EndCause>,
 }

@@ -30,7 +30,6 @@ pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
 /// Everything that the scheduler has decided. Clones share their contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct State {
     /// The scheduler's framework, once it has subscribed.
     pub framework: Option<FrameworkId>,

@@ -46,7 +46,7 @@ pub struct Advance {
     /// Whether it has indexes from a history that a restore lost, which interrupts the run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_ahead: bool,
-    /// The usage of the last of the indexes that have succeeded, in order. Requires feature level 6.
+    /// The usage of the last of the indexes that have succeeded, in order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub usage: Vec<Usage>,
 }

@@ -31,7 +31,7 @@ pub struct VolumeRecord {
     /// What a group volume stands for, from the definition that created it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub origin: Option<String>,
-    /// What a group volume is for. Requires feature level 7.
+    /// What a group volume is for.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: Option<VolumeKind>,
 }

@@ -51,12 +51,6 @@ impl Pattern {
         }
     }
 
-    /// Returns whether only the backtracking matcher accepts it, which release 0.2.0 lacks.
-    pub fn backtracks(&self) -> bool {
-        matches!(self.engine(), Ok(Engine::Backtracking(_)))
-            && offer::Pattern::new(&self.text).is_err()
-    }
-
     fn engine(&self) -> Result<&Engine, &String> {
         let backtracking = || {
             parse::parse(&self.text).and_then(|it| Program::compile(&it)).map(Engine::Backtracking)

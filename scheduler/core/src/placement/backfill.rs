@@ -62,8 +62,7 @@ fn is_batch_task(view: View<'_>, task: &Task) -> bool {
     let Some(framework) = view.cluster.frameworks.get(&task.key.framework) else { return false };
     let half_age_ms = view.now.since_ms(task.launched_at).saturating_sub(OVERRUN_MS) / 2;
     let mut latest = framework.completed.iter().rev().take(COMPLETED_SAMPLE);
-    view.has_level_6()
-        && task.holds()
+    task.holds()
         && latest.any(|earlier| {
             earlier.state == TaskState::Finished
                 && earlier

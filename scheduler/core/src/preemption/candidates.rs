@@ -73,12 +73,11 @@ impl<'a> Candidates<'a> {
         claimant: &'a Workload,
         demand: &Demand,
     ) -> Self {
-        let is_replacement = demand.is_replacement && view.has_level_7();
         Self {
             state,
             view,
             claimant,
-            replacement: is_replacement.then_some(demand.priority),
+            replacement: demand.is_replacement.then_some(demand.priority),
             spare: RefCell::default(),
         }
     }

@@ -34,8 +34,7 @@ pub fn is_withheld(state: &State, view: View<'_>, demand: &Demand) -> bool {
 /// Returns whether a demand may run on lent capacity: that of a preemptible job, or of a job in a preemptible role.
 pub fn may_borrow(state: &State, view: View<'_>, demand: &Demand) -> bool {
     demand.is_preemptible
-        || view.has_level_7()
-            && !view.cluster.quotas.is_empty()
+        || !view.cluster.quotas.is_empty()
             && matches!(demand.workload, Some(Workload::Job(_)))
             && state.preemptible_priority(&demand.needs.role).is_some()
 }

@@ -92,7 +92,7 @@ pub(super) fn deployment_of(
     let command = Command::Change(change);
     let services::Decision { mut events, reply } =
         services::decide(state, view.now, seed, &command)?;
-    services::complete(state, (view.cluster.cluster.feature_level, author), &command, &mut events)?;
+    services::complete(state, author, &mut events)?;
     let Reply::Deployment { id, version } = reply else {
         return Err(Rejection::NotFound("its deployment".into()));
     };
@@ -339,7 +339,7 @@ impl Driver<'_> {
         let is_abandoned = |service: &Service| {
             // A finished update is the stable version, and a step does not serve.
             let is_unfinished = service.updated_by(&service.current).is_some()
-                || monitor::recovery(self.view, service).is_some();
+                || monitor::recovery(service).is_some();
             is_unfinished
                 && !service.current.spec.lifecycle.step
                 && !taken.contains(&service.id)
@@ -355,7 +355,7 @@ impl Driver<'_> {
                         "release {} superseded it before it had finished",
                         self.release.number
                     );
-                    failures.extend(monitor::mark_failed(self.view, service, cause.into()));
+                    failures.extend(monitor::mark_failed(service, cause.into()));
                 }
             }
         }

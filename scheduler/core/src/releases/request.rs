@@ -26,11 +26,6 @@ pub fn decide(
     restored_at: Option<Time>,
 ) -> Result<Decision, Rejection> {
     let Proposal { project, kind, request, source, .. } = proposal;
-    if !view.has_level_7() {
-        return Err(Rejection::Conflict(
-            "a release requires feature level 7; finish upgrading the masters".into(),
-        ));
-    }
     let deployment = deployment_of(state, view, seed, proposal.change(), author)?;
     let jobs = jobs::Command::Change {
         defined: request.jobs.clone(),

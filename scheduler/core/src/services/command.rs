@@ -157,9 +157,6 @@ pub enum Rejection {
     Conflict(String),
     #[error(transparent)]
     Platform(#[from] platform_state::Rejection),
-    /// The cluster's feature level is too low.
-    #[error("the built-in scheduler requires feature level 4; finish upgrading the masters")]
-    FeatureLevel,
 }
 
 /// The events that a command causes, not yet applied, and its reply.

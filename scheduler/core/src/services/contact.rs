@@ -67,9 +67,6 @@ impl Contacts {
         service: &Service,
         ping_timeout_ms: u64,
     ) -> (Vec<Event>, Option<Time>) {
-        if !view.has_workloads_level() {
-            return (Vec::new(), None);
-        }
         let mut timer = Timer { now: view.now, next: None };
         let instances = service.instances.values().filter(|it| !it.is_stopped());
         let contacts: Vec<(&Instance, Contact)> =

@@ -87,7 +87,6 @@ pub(crate) fn needs_rescue(
     contents: Option<Contents>,
 ) -> bool {
     contents == Some(Contents::Files)
-        && view.has_level_7()
         && needs_inspection(service)
         && instance.is_stopped_for(StopCause::Evacuated)
         && view.cluster.agents.get(&instance.agent).is_some_and(|agent| agent.drain.is_none())

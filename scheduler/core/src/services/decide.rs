@@ -106,26 +106,3 @@ fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejecti
     }
     Ok(events)
 }
-
-/// Replaces the platform's events that the cluster's feature level lacks.
-pub(crate) fn at_level(
-    view: crate::host::View<'_>,
-    events: Vec<Event>,
-) -> Result<Vec<Event>, Rejection> {
-    if view.has_level_7() {
-        return Ok(events);
-    }
-    let mut kept = Vec::with_capacity(events.len());
-    for event in events {
-        let Event::Platform(event) = event else {
-            kept.push(event);
-            continue;
-        };
-        let event = match event.at_level_6()? {
-            Some(event) if !view.has_level_6() => event.at_level_5()?,
-            event => event,
-        };
-        kept.extend(event.map(Event::Platform));
-    }
-    Ok(kept)
-}

@@ -48,7 +48,6 @@ pub use command::{
 };
 pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
-pub(crate) use decide::at_level;
 pub use decide::decide;
 pub(crate) use dependants::stops_after;
 pub(crate) use exits::{count_exit, is_rolling_back};

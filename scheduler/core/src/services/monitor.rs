@@ -22,15 +22,10 @@ pub(crate) const START_LIMIT_MS: u64 = 120_000;
 /// How long a database may still reject clients after its health check or its port has made it ready.
 const WARM_UP_MS: u64 = 10_000;
 
-/// Returns how long a definition asks its new instances to stay ready.
-pub(super) fn declared_window_ms(spec: &Spec) -> Option<u64> {
+/// Returns how long new instances must stay ready, if a definition is monitored.
+pub(crate) fn window_ms(spec: &Spec) -> Option<u64> {
     let own = spec.lifecycle.monitor.map(|monitor| monitor.ms);
     own.or_else(|| spec.is_compose().then_some(MONITOR_MS)).filter(|_| !spec.lifecycle.step)
-}
-
-/// Returns how long new instances must stay ready, if a definition is monitored.
-pub(crate) fn window_ms(view: View<'_>, spec: &Spec) -> Option<u64> {
-    declared_window_ms(spec).filter(|_| view.has_level_7())
 }
 
 /// Returns whether the instances of a version must prove themselves: those of an update, of a new service, and all that a release launches.
@@ -44,20 +39,15 @@ pub(super) fn is_on_trial(state: &State, service: &Service, version: &Version) -
 }
 
 /// Returns how long an instance must be ready before its rollout can finish, and others may stop for it.
-pub(super) fn probation_ms(
-    state: &State,
-    view: View<'_>,
-    service: &Service,
-    instance: &Instance,
-) -> u64 {
+pub(super) fn probation_ms(state: &State, service: &Service, instance: &Instance) -> u64 {
     if service.rollout.is_none() && service.failed_update.is_none()
         || crate::planted("MonitorSkipped")
     {
         return 0;
     }
     let version = service.version_of(instance);
-    let window_ms = window_ms(view, service.policy_of(instance))
-        .filter(|_| is_on_trial(state, service, version));
+    let window_ms =
+        window_ms(service.policy_of(instance)).filter(|_| is_on_trial(state, service, version));
     window_ms.map_or(0, |window_ms| window_ms.max(version.spec.update.minimum_ready_ms))
 }
 
@@ -72,7 +62,7 @@ pub(crate) fn is_fatal(
         return false;
     };
     // Instances that wait for their dependants to stop first cannot fail the rollout of a stop.
-    let Some(window_ms) = window_ms(view, &target.spec).filter(|_| !target.runs_nothing()) else {
+    let Some(window_ms) = window_ms(&target.spec).filter(|_| !target.runs_nothing()) else {
         return false;
     };
     let is_crash = match end.state {
@@ -171,24 +161,20 @@ fn takes_over_data(service: &Service, version: &Version) -> bool {
 }
 
 /// Returns whether a status update is the first sign that a new version has run on the service's data.
-pub(crate) fn reaches_data(
-    view: View<'_>,
-    (service, instance): (&Service, &Instance),
-    status: &Status,
-) -> bool {
+pub(crate) fn reaches_data(service: &Service, instance: &Instance, status: &Status) -> bool {
     let version = service.version_of(instance);
     // A hook can fail the launch of a program that has started.
     !service.has_newer_data
         && (!has_failed_to_launch(status)
             || version.spec.template.containers.iter().any(|own| !own.post_start.is_empty()))
         && takes_over_data(service, version)
-        && window_ms(view, &version.spec).is_some()
+        && window_ms(&version.spec).is_some()
 }
 
 /// Chooses what a service runs if its update fails now.
-pub(crate) fn recovery(view: View<'_>, service: &Service) -> Option<Recovery> {
+pub(crate) fn recovery(service: &Service) -> Option<Recovery> {
     let stable = service.stable_version()?;
-    window_ms(view, &service.current.spec)?;
+    window_ms(&service.current.spec)?;
     let is_update = service.updated_by(&service.current).is_some();
     // A return to the stable definition can fail before it has replaced the instances of the update that it superseded.
     let is_superseded = |instance: &Instance| {
@@ -215,8 +201,8 @@ pub(crate) fn recovery(view: View<'_>, service: &Service) -> Option<Recovery> {
 }
 
 /// Returns the events that mark the current version of a service as failed, which starts its recovery.
-pub(crate) fn mark_failed(view: View<'_>, service: &Service, cause: Arc<str>) -> Vec<Event> {
-    let recovery = recovery(view, service);
+pub(crate) fn mark_failed(service: &Service, cause: Arc<str>) -> Vec<Event> {
+    let recovery = recovery(service);
     let failure = Some(Arc::new(FailedUpdate { version: service.current.at, cause, recovery }));
     let mut events = vec![Event::UpdateFailureChanged { service: service.id.clone(), failure }];
     // The delay of the failed version must not hold back replacements that run the stable one.

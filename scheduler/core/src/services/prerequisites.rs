@@ -1,7 +1,7 @@
 //! Finds the service that another one waits for.
 
 use super::exits::exits_of;
-use super::monitor::declared_window_ms;
+use super::monitor::window_ms;
 use super::survey::{Condition, condition};
 use crate::model::{Path, Phase, Scale, Service, State};
 use crate::template::Milestone;
@@ -64,7 +64,7 @@ fn is_only_monitored(service: &Service) -> bool {
     let version = &service.current;
     let running = || service.instances.values().filter(|instance| !instance.is_stopped());
     let desired = if let Scale::Count(count) = version.scale { count as usize } else { 1 };
-    declared_window_ms(&version.spec).is_some()
+    window_ms(&version.spec).is_some()
         && service.updated_by(version).is_none()
         && running().count() >= desired
         && running().all(|instance| instance.is_ready() && !service.is_outdated(instance, version))

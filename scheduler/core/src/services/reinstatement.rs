@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::handover::{Named, shares_data};
 use super::monitor::{recovery, writes_data};
 use super::replicas::LAUNCH_FAILED;
-use crate::host::View;
 use crate::model::releases::History;
 use crate::model::{Action, ActionKind, Deployment, Path, Phase, Recovery, Service, State};
 
@@ -30,9 +29,9 @@ impl Changed<'_> {
     }
 
     /// Returns whether its new version may have changed the data of its old one. A finished update has no record of that.
-    fn has_newer_data(&self, view: View<'_>) -> bool {
+    fn has_newer_data(&self) -> bool {
         let Self { action, service } = *self;
-        recovery(view, service) == Some(Recovery::Keep)
+        recovery(service) == Some(Recovery::Keep)
             || self.is_done()
                 && action.kind == ActionKind::Restart
                 && (writes_data(&service.current.spec.template) || service.has_anonymous_data())
@@ -55,7 +54,6 @@ impl Changed<'_> {
 /// returns to data that a new version may have changed.
 pub(crate) fn reinstatement(
     state: &State,
-    view: View<'_>,
     project: &Path,
     deployment: &Deployment,
 ) -> Option<Reinstatement> {
@@ -78,12 +76,12 @@ pub(crate) fn reinstatement(
             continue;
         }
         let has_written = |rival: &&Changed<'_>| {
-            rival.has_newer_data(view)
+            rival.has_newer_data()
                 || shares_data(&previous.spec, &rival.service.current.spec)
                     && (rival.may_have_run() || earlier.contains(action))
         };
         if rivals.iter().any(has_written)
-            || changed.iter().any(|own| own.service.id == *id && own.has_newer_data(view))
+            || changed.iter().any(|own| own.service.id == *id && own.has_newer_data())
         {
             result.outlooks.push(format!(
                 "{id} does not return, because the new version may have changed the data: `mesolith compose rollback` starts it, \

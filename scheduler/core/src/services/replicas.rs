@@ -22,12 +22,7 @@ pub(super) const LAUNCH_FAILED: Reason = Reason(21);
 
 /// Returns whether an agent can keep containers.
 pub fn keeps_containers(view: View<'_>, agent: AgentId) -> bool {
-    view.has_level_6()
-        && view
-            .cluster
-            .agents
-            .get(&agent)
-            .is_some_and(|it| it.description.capabilities.has(CAPABILITY))
+    view.cluster.agents.get(&agent).is_some_and(|it| it.description.capabilities.has(CAPABILITY))
 }
 
 /// Returns whether the agent of an instance has yet to make it a replica. Until then, it may have data that is deleted

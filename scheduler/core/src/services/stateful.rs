@@ -138,8 +138,6 @@ pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instanc
     service.is_removed && instance.reservation.is_some()
         || instance.is_stopped_for(StopCause::Wiped)
         || view.cluster.gone_agents.contains_key(&instance.agent) && !instance.awaits_restore()
-            // Feature level 4 cannot record that the host has returned with its volumes under a new id.
-            && (view.has_workloads_level() || locate(view.cluster, instance).is_none())
         || crate::planted("UnreachableDataReplaced") && instance.silence.is_some()
 }
 

@@ -55,8 +55,8 @@ fn interleave<K: Ord>(members: &mut [Member<'_>], group: impl Fn(&Member<'_>) ->
 
 /// Returns whether the choice must wait for agents that are about to reconnect or to count as absent. Until then, it
 /// could keep a dead instance and stop a live one that is needed.
-pub(super) fn awaits_contact(view: View<'_>, members: &[Member<'_>], desired: usize) -> bool {
+pub(super) fn awaits_contact(members: &[Member<'_>], desired: usize) -> bool {
     let confirmed = members.iter().filter(|it| it.is_serving && !it.is_unconfirmed).count();
     let is_awaited = |it: &Member<'_>| it.is_unconfirmed && it.instance.silence.is_none();
-    view.has_workloads_level() && confirmed < desired && members.iter().any(is_awaited)
+    confirmed < desired && members.iter().any(is_awaited)
 }

@@ -168,7 +168,7 @@ pub(super) fn survey<'a>(
         let is_new = !service.is_outdated(instance, target);
         let is_lost = unreachable.is_some_and(|policy| match (instance.silence, condition) {
             (Some(silence), _) => silence.is_lost,
-            // The feature level does not allow `Silence`.
+            // The task is unreachable, although no silence of its agent is recorded.
             (None, Condition::Unreachable(since)) => {
                 timer.reached(since.after_ms(policy.replace_after_ms))
             }
@@ -206,11 +206,8 @@ pub(super) fn survey<'a>(
         let is_unconfirmed = is_serving && !is_in_contact(view.cluster, instance)
             || instance.is_ready() && matches!(condition, Condition::Unreachable(_));
         // The instance of a superseded update may still crash, and must not stand in for those that it was to replace.
-        let delay_ms = probation_ms(state, view, service, instance).max(if is_outdated {
-            0
-        } else {
-            delay_ms
-        });
+        let delay_ms =
+            probation_ms(state, service, instance).max(if is_outdated { 0 } else { delay_ms });
         let is_healthy = is_serving
             && !is_unconfirmed
             && instance

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::{Principal, Time};
 
-use super::command::{Command, Rejection};
+use super::command::Rejection;
 use super::stop::withdrawal;
 use crate::event::Event;
 use crate::model::{Needs, Path, Service, State, StopCause, Uuid, Volume, VolumeRecord};
@@ -114,19 +113,15 @@ pub(super) fn check_change(before: &Needs, after: &Needs) -> Result<(), (&'stati
     Ok(())
 }
 
-/// Completes the events of a command with what depends on the feature level and the caller.
+/// Completes the events of a command with the owners of new volumes, which depend on the caller.
 ///
 /// # Errors
-/// If the level is too low for the command, or a service would start empty beside its retained volumes.
+/// If a service would start empty beside its retained volumes.
 pub fn complete(
     state: &State,
-    (level, caller): (FeatureLevel, Option<&Principal>),
-    command: &Command,
+    caller: Option<&Principal>,
     events: &mut Vec<Event>,
 ) -> Result<(), Rejection> {
-    if level < FeatureLevel::WORKLOADS {
-        return restrict(state, command, events);
-    }
     let mut owners = Vec::new();
     for event in events.iter() {
         let Event::ServiceDefined { service: id, spec, .. } = event else { continue };
@@ -150,45 +145,5 @@ pub fn complete(
         owners.extend(owner.map(|owner| Event::OwnerAssigned { service: id.clone(), owner }));
     }
     events.extend(owners);
-    Ok(())
-}
-
-/// Keeps to what a master of release 0.2.0 can continue.
-fn restrict(state: &State, command: &Command, events: &mut [Event]) -> Result<(), Rejection> {
-    let requires = |what: &str| {
-        let level = FeatureLevel::WORKLOADS;
-        format!("{what} requires feature level {level}; finish upgrading the masters")
-    };
-    let reservation = |it: &Needs| Needs { constraints: Vec::new(), ..it.clone() };
-    for event in events {
-        match event {
-            Event::ServiceDeleted { keeps_volumes, service, .. } if *keeps_volumes => {
-                let mut instances =
-                    state.services.get(service).into_iter().flat_map(|it| it.instances.values());
-                if !matches!(command, Command::Rollback(_))
-                    && instances.any(|it| it.reservation.is_some())
-                {
-                    return Err(Rejection::Conflict(requires("keeping volumes")));
-                }
-                *keeps_volumes = false;
-            }
-            Event::ServiceDefined { service, spec: Some(spec), .. } if spec.needs.is_stateful() => {
-                let existing = state.services.get(service).filter(|it| !it.instances.is_empty());
-                if existing.is_some_and(|it| {
-                    reservation(&it.current.spec.needs) != reservation(&spec.needs)
-                }) {
-                    let cause = requires(
-                        "changing the resources, host ports or volumes of a stateful service",
-                    );
-                    return Err(Rejection::Invalid {
-                        id: service.clone(),
-                        field: "volumes",
-                        cause,
-                    });
-                }
-            }
-            _ => {}
-        }
-    }
     Ok(())
 }

@@ -214,32 +214,10 @@ impl Route {
         self.password.is_some() || !self.allow_from.is_empty() || !self.deny_from.is_empty()
     }
 
-    /// Returns whether it has a field that masters below feature level 7 cannot read.
-    pub fn requires_level_7(&self) -> bool {
-        self.redirect_exact || self.hold.is_some() || self.error_page.is_some()
-    }
-
     /// Reads the valid items of an address list.
     pub fn networks(all: &[String]) -> Vec<IpNet> {
         let single = |it: &str| it.parse::<IpAddr>().ok().map(IpNet::from);
         all.iter().filter_map(|it| it.parse::<IpNet>().ok().or_else(|| single(it))).collect()
-    }
-
-    /// Returns whether it has a field that masters below feature level 6 cannot read.
-    fn requires_level_6(&self) -> bool {
-        let Self { host, path, port, .. } = self.clone();
-        let Self { protocol, strip_prefix, allow_http, canary_percent, .. } = *self;
-        *self
-            != Self {
-                host,
-                path,
-                port,
-                protocol,
-                strip_prefix,
-                allow_http,
-                canary_percent,
-                ..Self::default()
-            }
     }
 }
 
@@ -257,13 +235,6 @@ impl FromStr for Route {
 }
 
 impl super::Template {
-    /// Returns whether a route or a health check has a setting for sites that needs feature level 6.
-    pub fn has_site_settings(&self) -> bool {
-        let mut checks = self.containers.iter().flat_map(|it| &it.health_checks);
-        self.routes.iter().any(Route::requires_level_6)
-            || checks.any(super::HealthCheck::names_host)
-    }
-
     /// Returns it without its routes and its settings on the cluster network, which running tasks do not depend on.
     pub fn unrouted(&self) -> Cow<'_, Self> {
         let plain = self.network.cluster().map(|it| {

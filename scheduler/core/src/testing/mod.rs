@@ -233,6 +233,12 @@ impl Harness {
         self.commit(|_, _| ());
     }
 
+    /// Elects a new leader on an edited state, such as a stored one that lacks optional fields.
+    pub fn restart_with(&mut self, edit: impl FnOnce(&mut State)) {
+        edit(&mut self.replica);
+        self.restart_scheduler();
+    }
+
     /// Returns both states, for [`Self::restore`].
     pub fn backup(&self) -> (statemachine::State, State) {
         (self.cluster().clone(), self.state().clone())

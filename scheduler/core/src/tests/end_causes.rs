@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::task::Update;
 use statemachine::{Reason, Source, Status, TaskId, TaskState, UpdateId};
 
@@ -28,13 +27,8 @@ const UPDATES: [(Source, Option<Reason>, &str, EndCause); 4] = [
     (Source::Agent, Some(Reason(21)), "Failed to launch container: no image", EndCause::Other),
 ];
 
-fn fail(
-    level: FeatureLevel,
-    source: Source,
-    reason: Option<Reason>,
-    message: &str,
-) -> Arc<Failure> {
-    let mut harness = Harness::at_level(level, &[AGENT]);
+fn fail(source: Source, reason: Option<Reason>, message: &str) -> Arc<Failure> {
+    let mut harness = Harness::new(&[AGENT]);
     harness.deploy("web", spec(1), Scale::Count(1));
     harness.run(2, |_| ());
     let id: TaskId = harness.instances("web")[0].tasks[0].id.clone();
@@ -58,19 +52,15 @@ fn fail(
 fn no_message_changes_the_stored_cause() {
     for (source, reason, _, expected) in UPDATES {
         for (_, _, message, _) in UPDATES {
-            assert_eq!(
-                fail(FeatureLevel::LATEST, source, reason, message).cause(),
-                expected,
-                "{message}"
-            );
+            assert_eq!(fail(source, reason, message).cause(), expected, "{message}");
         }
     }
 }
 
 #[test]
-fn a_record_of_level_6_has_its_cause_only_in_the_message() {
+fn a_record_without_a_cause_has_it_in_the_message() {
     for (source, reason, message, expected) in UPDATES {
-        let failure = fail(FeatureLevel::TYPED_LAUNCH, source, reason, message);
-        assert_eq!((failure.cause, failure.cause()), (None, expected));
+        let failure = Failure { cause: None, ..Failure::clone(&fail(source, reason, message)) };
+        assert_eq!(failure.cause(), expected);
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use statemachine::agent::MarkGone;
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Time};
 
 use super::AGENT;
@@ -58,10 +57,4 @@ fn a_fault_outlasts_a_failover_but_not_its_agent() {
     harness.call(MarkGone { agent: AgentId(0) });
     assert_eq!(report(&mut harness, None), 2);
     assert!(harness.state().encode().is_empty(), "the snapshot is that of an unused scheduler");
-}
-
-#[test]
-fn nothing_is_recorded_at_level_4() {
-    let mut harness = Harness::at_level(FeatureLevel::SCHEDULER, &[AGENT]);
-    assert_eq!(report(&mut harness, Some(("DISK_FULL", "full"))), 0);
 }

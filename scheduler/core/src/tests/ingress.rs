@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use platform_state::{ingress, namespaces, people};
-use statemachine::cluster::FeatureLevel;
 
 use super::AGENT;
 use crate::model::{Scale, Spec};
@@ -81,40 +80,35 @@ fn a_port_stays_with_the_ingress_or_the_service_that_had_it_first() {
 }
 
 #[test]
-fn subjects_are_bound_only_at_feature_level_6() {
-    for (level, binds) in [(FeatureLevel::WORKLOADS, false), (FeatureLevel::LATEST, true)] {
-        let mut harness = Harness::at_level(level, &[AGENT]);
-        let [issuer, client_id, username_claim, groups_claim] =
-            ["i", "c", "email", "groups"].map(String::from);
-        let (addresses, rest) = (people::Addresses::Verified, people::Sso::default());
-        let sso = Arc::new(people::Sso {
-            issuer,
-            client_id,
-            username_claim,
-            groups_claim,
-            addresses,
-            session_ms: 60_000,
-            ..rest
-        });
-        let mut run =
-            |command: people::Command| harness.request(&Command::Platform(command.into())).is_ok();
-        assert!(run(people::Command::ConfigureSso { sso: Some(sso.clone()) }));
-        let accepted = ["1", "2"].map(|subject| {
-            let user = people::User {
-                subject: subject.into(),
-                name: "ann".into(),
-                groups: Some(Vec::new()),
-            };
-            run(people::Command::SignIn {
-                id: subject.into(),
-                hash: "hash".into(),
-                sso: sso.clone(),
-                user,
-            })
-        });
-        assert_eq!(accepted, [true, !binds]);
-        assert_eq!(harness.state().platform.people.sso() == Some(&sso), binds);
-    }
+fn a_name_is_bound_to_its_first_subject() {
+    let mut harness = Harness::new(&[AGENT]);
+    let [issuer, client_id, username_claim, groups_claim] =
+        ["i", "c", "email", "groups"].map(String::from);
+    let (addresses, rest) = (people::Addresses::Verified, people::Sso::default());
+    let sso = Arc::new(people::Sso {
+        issuer,
+        client_id,
+        username_claim,
+        groups_claim,
+        addresses,
+        session_ms: 60_000,
+        ..rest
+    });
+    let mut run =
+        |command: people::Command| harness.request(&Command::Platform(command.into())).is_ok();
+    assert!(run(people::Command::ConfigureSso { sso: Some(sso.clone()) }));
+    let accepted = ["1", "2"].map(|subject| {
+        let user =
+            people::User { subject: subject.into(), name: "ann".into(), groups: Some(Vec::new()) };
+        run(people::Command::SignIn {
+            id: subject.into(),
+            hash: "hash".into(),
+            sso: sso.clone(),
+            user,
+        })
+    });
+    assert_eq!(accepted, [true, false]);
+    assert_eq!(harness.state().platform.people.sso(), Some(&sso));
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use statemachine::agent::Oversubscribe;
-use statemachine::cluster::FeatureLevel;
 use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::testing::{resources, revocable};
@@ -197,18 +196,9 @@ fn a_gang_borrows_both_kinds_of_cpus_and_yields_as_a_whole() {
 }
 
 #[test]
-fn earlier_masters_and_agents_get_no_preemptible_job() {
+fn an_agent_without_idle_priority_gets_no_preemptible_job() {
     let job = preemptible(array("lab", 1, 1));
     let mut harness = Harness::new(&[AGENT]);
-    harness.start_job("spare", job.clone());
+    harness.start_job("spare", job);
     assert_eq!(settled(&mut harness, ["spare"]), [0]);
-    let command = jobs::Command::Change {
-        defined: vec![("spare".into(), Arc::new(job))],
-        deleted: Vec::new(),
-    };
-    let mut harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[AGENT]);
-    let rejection = harness
-        .commit(|scheduler, host| scheduler.decide_jobs(host, &command))
-        .expect_err("too new");
-    assert!(rejection.to_string().contains("feature level 7"), "{rejection}");
 }

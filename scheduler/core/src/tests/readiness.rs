@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::task::Update;
 use statemachine::{Reason, Source, Status, TaskState, UpdateId};
 
@@ -272,23 +271,6 @@ fn an_instance_may_exit_while_its_deployment_restarts_a_dependency() {
         run(&mut harness, 30, &[80, 81]);
         assert_eq!(end(&harness, id) == "succeeded", succeeds, "{}", end(&harness, id));
     }
-}
-
-#[test]
-fn nothing_is_monitored_or_recorded_below_level_7() {
-    let mut harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[AGENT]);
-    for fingerprint in [1, 2] {
-        let deployment = harness.deploy("web", stopping_first(fingerprint, true), Scale::Count(1));
-        run(&mut harness, 5, &[]);
-        assert_eq!(end(&harness, deployment), "succeeded");
-    }
-    assert!(
-        harness
-            .host
-            .events
-            .iter()
-            .all(|event| !["PortsProbed", "UpdateReachedData"].contains(&event.name()))
-    );
 }
 
 #[test]

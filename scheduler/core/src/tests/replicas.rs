@@ -1,7 +1,8 @@
 //! An instance returns to its container, and anonymous volumes with data stay with their service.
 
+use std::sync::Arc;
+
 use statemachine::agent::Cause;
-use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::{AgentId, TaskState};
 use task_orders::Notice;
 use task_preparation::replica::{CAPABILITY, Order, ReplicaStatus, Unclaimed};
@@ -22,16 +23,14 @@ pub(super) fn kept(fingerprint: u64) -> Spec {
     with_needs(spec(fingerprint).started(), |needs| needs.role = "*".into())
 }
 
-fn running(spec: Spec, scale: Scale) -> Harness {
-    running_at(FeatureLevel::LATEST, spec, scale)
-}
-
-/// Deploys a service at the feature level of release 0.3.0, and raises the level.
-fn upgraded(spec: Spec) -> Harness {
-    let mut harness = running_at(FeatureLevel::WORKLOADS, spec, ONE);
-    harness.run(12, |it| assert_eq!(it.instances(ID)[0].replica, None));
-    let term_start = harness.cluster().cluster.events;
-    harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start });
+/// Runs a service whose instance is stored without a replica.
+fn without_replica(spec: Spec) -> Harness {
+    let mut harness = running(spec, ONE);
+    harness.restart_with(|state| {
+        let service = Arc::make_mut(state.services.get_mut(&path(ID)).expect("it is deployed"));
+        let id = *service.instances.keys().next().expect("an instance");
+        Arc::make_mut(&mut service.instances[&id]).replica = None;
+    });
     let is_adoption = |order: &task_orders::Order| {
         matches!(order, task_orders::Order::Replica(Order::Adopt { .. }))
     };
@@ -39,8 +38,8 @@ fn upgraded(spec: Spec) -> Harness {
     harness
 }
 
-fn running_at(level: FeatureLevel, spec: Spec, scale: Scale) -> Harness {
-    let mut harness = Harness::at_level(level, &[]);
+fn running(spec: Spec, scale: Scale) -> Harness {
+    let mut harness = Harness::new(&[]);
     for number in 0..3 {
         let mut hello = harness.host.world.hello(None, AGENT);
         hello.description.hostname = format!("node-{number}").into();
@@ -286,7 +285,7 @@ fn an_older_service_stays_with_its_host_paths_without_a_deployment() {
     assert!(!older_with_host_path("/runner", true).has_homes());
     let older = older_with_host_path("/runner", false);
     assert!(older.started().has_homes());
-    let mut harness = upgraded(older);
+    let mut harness = without_replica(older);
     let old = harness.instances(ID).remove(0);
     report(&mut harness, &old, TaskState::Running, |_| ());
     harness.report(&old.tasks[0].id, TaskState::Failed, None);
@@ -303,7 +302,7 @@ fn older(fingerprint: u64) -> Spec {
 
 #[test]
 fn an_older_service_keeps_its_data_without_a_deployment() {
-    for mut harness in [upgraded(older(1)), running(older(1), ONE)] {
+    for mut harness in [without_replica(older(1)), running(older(1), ONE)] {
         let old = harness.instances(ID).remove(0);
         report_data(&mut harness, &old, TaskState::Running);
         let before = settle(&mut harness);
@@ -315,7 +314,7 @@ fn an_older_service_keeps_its_data_without_a_deployment() {
 
 #[test]
 fn an_update_by_an_older_client_waits_for_the_adoption() {
-    let mut harness = upgraded(older(1));
+    let mut harness = without_replica(older(1));
     let old = harness.instances(ID).remove(0);
     harness.deploy(ID, older(2), ONE);
     harness.run(12, |it| assert_eq!((fingerprints(it, ID), it.serving(ID)), (vec![1], 1)));

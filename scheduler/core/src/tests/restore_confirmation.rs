@@ -1,6 +1,5 @@
 //! Restored masters create no empty volume until an operator confirms that all agents have reconnected.
 
-use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::testing::Restore;
 
 use super::AGENT;
@@ -71,22 +70,4 @@ fn deployments_without_a_new_volume_need_no_confirmation() {
     harness.run(20, |harness| assert!(harness.state().is_restore_unconfirmed));
     assert_eq!(["db", "web", "external"].map(|id| harness.serving(id)), [1; 3]);
     assert!(harness.state().deployments.is_empty());
-}
-
-#[test]
-fn a_backup_of_an_earlier_release_needs_a_confirmation_once_the_level_rises() {
-    for is_confirmed in [false, true] {
-        let mut harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[]);
-        without_its_agent(&mut harness, database(1, 100));
-        assert!(!harness.state().is_restore_unconfirmed);
-        if is_confirmed {
-            harness.request(&Command::ConfirmRestore).expect("accepted");
-        }
-        harness.call(RaiseFeatureLevel {
-            level: FeatureLevel::CONDITIONS,
-            term_start: statemachine::EventNumber(0),
-        });
-        harness.run(15, |_| ());
-        assert_eq!(harness.serving("a/db"), usize::from(is_confirmed));
-    }
 }

@@ -1,6 +1,5 @@
 //! The delay and the placement of retries, and evictions by workloads that fail.
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::resources::Scalar;
 use statemachine::{AgentId, TaskId, TaskState};
 
@@ -117,24 +116,26 @@ fn a_job_that_fails_everywhere_uses_its_retries_on_alternating_agents() {
     );
 }
 
-/// Without holds, the evicted job returns during each launch delay.
+/// No capacity is held during such a long launch delay, so the evicted job returns each time.
 #[test]
 fn a_failing_service_evicts_ever_more_rarely() {
-    check_evictions(FeatureLevel::SCHEDULER, &[(55, 2), (60, 3), (180, 3), (60, 4)]);
+    check_evictions(31_000, &[(55, 2), (60, 3), (180, 3), (60, 4)]);
 }
 
 #[test]
 fn a_failing_service_evicts_once_while_it_keeps_its_capacity() {
-    check_evictions(FeatureLevel::LATEST, &[(55, 1), (60, 1)]);
+    check_evictions(1000, &[(55, 1), (60, 1)]);
 }
 
 /// Lets a service fail for some periods of seconds, and checks the number of evictions after each.
-fn check_evictions(level: FeatureLevel, periods: &[(u32, usize)]) {
-    let mut harness = Harness::at_level(level, &["cpus:4;mem:4096"]);
+fn check_evictions(delay_ms: u64, periods: &[(u32, usize)]) {
+    let mut harness = Harness::new(&["cpus:4;mem:4096"]);
     let command = Command::SetPreemptible { role: "svc".into(), priority: Some(0) };
     harness.request(&command).expect("accepted");
     let large = |priority, fingerprint| {
-        with_needs(Spec { priority, ..spec(fingerprint) }, |it| it.tasks[0].cpus = Scalar(3000))
+        let mut large = Spec { priority, ..spec(fingerprint) };
+        large.backoff.initial_ms = delay_ms;
+        with_needs(large, |it| it.tasks[0].cpus = Scalar(3000))
     };
     harness.start_job("work", JobSpec { task: large(0, 0).into(), ..job_spec() });
     harness.deploy("bad", large(10, 1), Scale::Count(1));

@@ -1,18 +1,16 @@
 //! A job with parents runs once for each round in which all of them have succeeded.
 
-use statemachine::EventNumber;
 use statemachine::TaskState::{Failed, Finished};
-use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 
 use super::AGENT;
 use super::jobs::{after, end_all, job};
-use super::runs::{repeat, start};
+use super::runs::{repeat, start, start_without_input};
 use crate::Event;
 use crate::model::{JobSpec, Overlap, RunPolicy, Spec};
 use crate::testing::{Harness, job_spec};
 
-fn diamond(level: FeatureLevel) -> Harness {
-    let mut harness = Harness::at_level(level, &[AGENT]);
+fn diamond() -> Harness {
+    let mut harness = Harness::new(&[AGENT]);
     harness.define_job("root", job_spec());
     for name in ["slow", "fast"] {
         harness.define_job(name, JobSpec { overlap: Overlap::Queue, ..after(&["root"]) });
@@ -40,7 +38,7 @@ fn rounds(harness: &Harness, name: &str) -> Vec<String> {
 
 #[test]
 fn a_failure_does_not_mix_rounds_and_its_repeat_completes_the_round() {
-    let mut harness = diamond(FeatureLevel::LATEST);
+    let mut harness = diamond();
     for (fast, before, then) in [(Failed, 0, 0), (Finished, 0, 1), (Finished, 1, 2)] {
         succeed(&mut harness, "root", &[]);
         end_all(&mut harness, "fast", fast);
@@ -56,7 +54,7 @@ fn a_failure_does_not_mix_rounds_and_its_repeat_completes_the_round() {
 
 #[test]
 fn a_manual_run_joins_the_latest_round_and_no_later_one() {
-    let mut harness = diamond(FeatureLevel::LATEST);
+    let mut harness = diamond();
     succeed(&mut harness, "fast", &[]);
     succeed(&mut harness, "root", &[]);
     end_all(&mut harness, "slow", Finished);
@@ -98,16 +96,17 @@ fn a_busy_child_records_its_skips_but_skips_no_parameters() {
 }
 
 #[test]
-fn a_round_that_spans_the_upgrade_is_completed() {
-    let mut harness = diamond(FeatureLevel::SCHEDULER);
-    succeed(&mut harness, "root", &[]);
+fn runs_without_an_input_complete_a_round_of_their_own() {
+    let mut harness = diamond();
+    for name in ["slow", "fast"] {
+        start_without_input(&mut harness, name);
+    }
     end_all(&mut harness, "slow", Finished);
-    harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
     end_all(&mut harness, "fast", Finished);
     succeed(&mut harness, "root", &[]);
     end_all(&mut harness, "fast", Finished);
     end_all(&mut harness, "slow", Finished);
-    assert_eq!(rounds(&harness, "merge"), ["", "root:2"]);
+    assert_eq!(rounds(&harness, "merge"), ["", "root:1"]);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::task::Update;
 use statemachine::{Reason, Source, Status, TaskId, TaskState, UpdateId};
 
@@ -10,7 +9,8 @@ use super::jobs::{end_all, job, outcomes};
 use super::{AGENT, with_needs};
 use crate::jobs::{ACTIVE_RUNS_MAX, Command};
 use crate::model::{
-    HISTORY_MAX, JobSpec, JobTask, Overlap, Parameters, RetryPolicy, RunOutcome, RunPolicy,
+    HISTORY_MAX, JobSpec, JobTask, Overlap, Parameters, RetryPolicy, RunCause, RunOutcome,
+    RunPolicy,
 };
 use crate::services::Rejection;
 use crate::testing::{Harness, job_spec, spec};
@@ -210,20 +210,29 @@ fn attempts_are_found_after_their_run_has_left_the_history() {
     assert_eq!(job(&harness, "a").revisions.len(), 1);
 }
 
+/// Creates a job's first run as a stored event without the optional `input` does.
+pub(super) fn start_without_input(harness: &mut Harness, name: &str) {
+    let event = crate::Event::RunCreated {
+        job: name.into(),
+        run: 1,
+        cause: RunCause::Manual,
+        due: harness.host.world.now,
+        arguments: None,
+        next: None,
+        input: None,
+    };
+    harness.commit(|scheduler, host| scheduler.assume(host, &event));
+}
+
 #[test]
-fn at_level_4_a_run_stores_nothing_new() {
-    let mut harness = Harness::at_level(FeatureLevel::SCHEDULER, &[AGENT]);
+fn a_run_without_an_input_has_chronoss_task_ids_and_cannot_be_repeated() {
+    let mut harness = Harness::new(&[AGENT]);
     let retry = RetryPolicy { retries: 1, delay_ms: Some(0), factor_permille: 1000 };
-    harness.start_job("a", JobSpec { retry, ..job_spec() });
-    harness.define_job("b", super::jobs::after(&["a"]));
+    harness.define_job("a", JobSpec { retry, ..job_spec() });
+    start_without_input(&mut harness, "a");
     assert!(harness.job_tasks("a")[0].starts_with("ct:"));
     work(&mut harness, |_| true);
-    harness.request_jobs(&Command::MarkSuccessful("a".into()));
-    assert_eq!(harness.job_tasks("b").len(), 1);
-    let stored = String::from_utf8_lossy(&harness.state().encode()).into_owned();
-    for field in ["input", "revision", "trail", "superseded", "rounds", "active_bytes"] {
-        assert!(!stored.contains(field), "{field}");
-    }
+    assert!(rejection(&mut harness, &repeat("a", 1)).contains("has no recorded input"));
 }
 
 #[test]

@@ -6,18 +6,17 @@ use platform_state::conditions::{self, Code, Problem};
 use platform_state::usage;
 use statemachine::agent::{Deactivate, Reactivate};
 use statemachine::agent_capability::RELOCATES;
-use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::maintenance::{
     Machine, StartMaintenance, StopMaintenance, Unavailability, UpdateSchedule, Window,
 };
-use statemachine::{AgentId, EventNumber, TaskState, Time};
+use statemachine::{AgentId, TaskState, Time};
 
 use super::stateful::{database, reserved};
 use super::{AGENT, fingerprints, with_needs};
 use crate::Event;
 use crate::model::{Constraint, Criterion, Field, JobSpec, Operator, Scale};
 use crate::services::Command;
-use crate::testing::{Harness, job_spec, spec};
+use crate::testing::{Harness, job_spec, path, spec};
 
 const HOST: &str = "cpus:4;mem:4096";
 
@@ -184,11 +183,16 @@ fn a_move_needs_room_for_the_memory_that_the_instance_really_uses() {
 }
 
 #[test]
-fn an_upgrade_moves_nothing_until_a_host_joins() {
-    let mut harness = Harness::at_level(FeatureLevel::TYPED_LAUNCH, &[AGENT]);
+fn instances_without_grounds_stay_until_a_host_joins() {
+    let mut harness = Harness::new(&[AGENT]);
     harness.deploy("web", spec(1), Scale::Count(2));
     harness.add_agent(AGENT, &[]);
-    harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+    harness.restart_with(|state| {
+        let web = Arc::make_mut(state.services.get_mut(&path("web")).expect("it is deployed"));
+        for id in web.instances.keys().copied().collect::<Vec<_>>() {
+            Arc::make_mut(&mut web.instances[&id]).grounds.clear();
+        }
+    });
     pass_minutes(&mut harness, 2);
     assert_eq!(layout(&harness), [2, 0]);
     harness.add_agent(AGENT, &[]);

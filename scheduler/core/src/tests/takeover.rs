@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use statemachine::adoption::{AdmitAgent, Inventory};
 use statemachine::agent::Reactivate;
-use statemachine::cluster::FeatureLevel;
 use statemachine::task::Update;
 use statemachine::{
     Capabilities, Command, EventNumber, Reason, Rejection, Source, Status, TaskState, UpdateId,
@@ -18,8 +17,8 @@ use crate::testing::{Harness, job_spec, spec};
 
 const DRAINED: Mark = Mark::Drained { max_grace_ns: Some(5), mark_gone: false };
 
-fn switch(harness: &mut Harness, switch: Switch) -> Result<(), String> {
-    harness.commit(|scheduler, host| scheduler.switch(host, switch))
+fn switch(harness: &mut Harness, switch: Switch) {
+    harness.commit(|scheduler, host| scheduler.switch(host, switch));
 }
 
 fn take_over(marks: &[(&str, Mark)]) -> Switch {
@@ -49,7 +48,7 @@ fn arrival(harness: &mut Harness, wire_id: &str) -> Command {
 fn marks_wait_for_their_agents_and_are_applied_once() {
     let mut harness = Harness::new(&[]);
     let marks = [("m-S0", Mark::Gone), ("m-S1", Mark::Deactivated), ("m-S2", DRAINED)];
-    assert_eq!(switch(&mut harness, take_over(&marks)), Ok(()));
+    switch(&mut harness, take_over(&marks));
     harness.restart_scheduler();
     let gone = arrival(&mut harness, "m-S0");
     let admitted = harness.scheduler.protect(harness.cluster(), &gone);
@@ -66,7 +65,8 @@ fn marks_wait_for_their_agents_and_are_applied_once() {
     }
     let agent = harness.cluster().parse_agent("m-S1").expect("registered");
     harness.call(Reactivate { agent });
-    assert_eq!(switch(&mut harness, take_over(&marks)), Ok(()), "a retry changes nothing");
+    // A retry changes nothing.
+    switch(&mut harness, take_over(&marks));
     harness.restart_scheduler();
     harness.pass_ms(1);
     assert!(harness.cluster().agents[&agent].is_active());
@@ -76,22 +76,13 @@ fn marks_wait_for_their_agents_and_are_applied_once() {
 #[test]
 fn a_second_switch_marks_the_agents_of_the_first() {
     let mut harness = Harness::new(&[]);
-    assert_eq!(switch(&mut harness, take_over(&[])), Ok(()));
+    switch(&mut harness, take_over(&[]));
     let command = arrival(&mut harness, "m-S0");
     harness.call(command);
-    assert_eq!(switch(&mut harness, Switch::HandBack), Ok(()));
+    switch(&mut harness, Switch::HandBack);
     assert!(harness.state().takeover.as_ref().is_some_and(|it| it.is_handed_back));
-    assert_eq!(switch(&mut harness, take_over(&[("m-S0", Mark::Gone)])), Ok(()));
+    switch(&mut harness, take_over(&[("m-S0", Mark::Gone)]));
     assert_eq!((harness.cluster().agents.len(), harness.cluster().gone_agents.len()), (0, 1));
-}
-
-#[test]
-fn a_switch_needs_its_feature_level() {
-    let mut harness = Harness::new(&[]);
-    harness.host.world.state.cluster.feature_level = FeatureLevel::SCHEDULER;
-    let rejected = switch(&mut harness, take_over(&[])).expect_err("the level is too low");
-    assert!(rejected.contains("feature level 5"), "{rejected}");
-    assert!(harness.state().is_unused());
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn an_anchor_is_saved_and_restored_only_with_its_files() {
         assert_eq!(own.protected(own.agent().expect("an agent")).len(), saved);
         let all = std::slice::from_ref(&own);
         plan_move(harness.state(), harness.host.view(), all, &own).expect_err("its files stay");
-        // An earlier release has saved every anchor.
+        // A stored backup may have every anchor.
         save(&mut harness, "all", own.parts.iter().flat_map(Part::volumes).collect());
         lose_hosts(&mut harness);
         assert_eq!(restores(&harness, "").iter().map(|it| it.volumes.len()).sum::<usize>(), saved);

@@ -168,7 +168,7 @@ fn relocations(cluster: &statemachine::State, service: &Service) -> Vec<Event> {
     events
 }
 
-/// Numbers the instances that release 0.2.0 or Marathon launched.
+/// Numbers the instances without an index, such as those that Marathon launched.
 fn indexes(service: &Service) -> Vec<Event> {
     let unnumbered = service.instances.values().filter(|it| it.reservation.is_some());
     let mut unnumbered: Vec<_> = unnumbered.filter(|it| it.index.is_none()).collect();

@@ -9,7 +9,7 @@ const INSTANCE: &str = ".instance-";
 const GROUP: &str = "group";
 const UUID_BYTES: usize = 36;
 
-/// Formats the id of a volume, such as `prod_db.instance-<uuid>#data#0`. Release 0.2.0 has no index.
+/// Formats the id of a volume, such as `prod_db.instance-<uuid>#data#0`. The index is optional.
 pub(super) fn persistence_id(
     service: &Path,
     instance: Uuid,

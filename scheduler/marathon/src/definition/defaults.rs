@@ -37,8 +37,7 @@ pub(super) fn apply(
         fill(kind, &mut released, Defaults::Released, (path, &mut Report::default()));
         defaulted_parts(&template::of(&Shape::of(kind, &released))) == defaulted_parts(running)
     });
-    let defaults =
-        if is_kept || !reader.has_workloads() { Defaults::Released } else { Defaults::Marathon };
+    let defaults = if is_kept { Defaults::Released } else { Defaults::Marathon };
     fill(kind, document, defaults, (path, &mut reader.report));
 }
 

@@ -36,9 +36,9 @@ pub struct MoveVolumes {
 body! {
     pub struct Volumes {
         pub volumes: Vec<Volume>,
-        /// Whether the feature level allows files with metadata, and the `origin`, `subpath` and `host` of a group volume.
+        /// Always `true`: files can have metadata, and a group volume an `origin`, a `subpath` and a `host`.
         pub accepts_metadata: bool,
-        /// Whether the cluster has feature level 7, which allows private networks, and the `kind` and `prunes` of a group volume.
+        /// Always `true`: networks can be private, and a group volume can have a `kind` and `prunes`.
         pub has_level_7: bool,
     }
 
@@ -68,7 +68,7 @@ body! {
         pub shared: bool,
         /// What a group volume stands for, from the definition that created it.
         pub origin: Option<String>,
-        /// What a group volume is for. Unset if it was created before feature level 7, or found on an agent.
+        /// What a group volume is for. Unset if that was not recorded, as for a volume that was found on an agent.
         pub kind: Option<VolumeKind>,
     }
 

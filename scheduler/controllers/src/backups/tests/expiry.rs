@@ -19,7 +19,7 @@ fn a_snapshot_is_deleted_after_its_expiry_and_the_next_leader_retries() {
 
 #[test]
 fn a_scheduled_backup_that_satisfies_a_request_is_retained_like_a_requested_one() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     site.rig.pass_ms(1);
     let name = site.agent_order().expect("a scheduled backup");
     site.rig.pass_ms(10);
@@ -48,16 +48,6 @@ fn a_restore_interrupts_a_deletion() {
     site.rig.request(command);
     assert!(site.agent_order().is_some() && site.rig.orders.is_empty());
     assert_eq!((site.state().expired.len(), site.state().failures.len()), (3, 0));
-}
-
-#[test]
-fn nothing_is_deleted_while_a_master_cannot_record_the_expiry() {
-    let mut site = Site::at_level(FeatureLevel::TYPED_LAUNCH);
-    for _ in 0..3 {
-        site.rig.pass_ms(MINUTE_MS);
-        site.work(is_deletion);
-    }
-    assert_eq!((site.state().catalog.len(), site.rig.orders.len()), (9, 0));
 }
 
 #[test]
@@ -96,11 +86,10 @@ fn a_displaced_cluster_neither_writes_nor_deletes_until_it_claims_the_repository
 
 #[test]
 fn backups_expire_without_a_deletion_if_another_program_prunes() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     let storage = Storage { deletion: Deletion::External, format: 2 };
     let policy = Arc::new(Policy { storage, ..Policy::clone(&policy("/a")) });
-    let command = Command::ConfigureBackups { policy, is_copy: false };
-    site.rig.request(command.clone());
+    site.rig.request(Command::ConfigureBackups { policy, is_copy: false });
     for _ in 0..3 {
         site.rig.pass_ms(MINUTE_MS);
         site.work(is_deletion);
@@ -109,10 +98,4 @@ fn backups_expire_without_a_deletion_if_another_program_prunes() {
         (site.state().catalog.len(), site.state().expired.len(), site.rig.orders.len()),
         (3, 0, 0)
     );
-    let mut older = Site::at_level(FeatureLevel::TYPED_LAUNCH);
-    older
-        .rig
-        .harness
-        .request(&services::Command::Platform(command.into()))
-        .expect_err("it needs level 7");
 }

@@ -17,7 +17,6 @@ use scheduler_core::testing::{Harness, spec};
 use scheduler_core::volumes::units::units;
 use scheduler_core::{Host, model, services};
 use statemachine::agent::{Cause, Disconnect};
-use statemachine::cluster::FeatureLevel;
 use statemachine::operation::{Operate, Request};
 use statemachine::resources::Scalar;
 use statemachine::testing::{reserved, resources, volume};
@@ -56,8 +55,8 @@ struct Site {
 }
 
 impl Site {
-    fn at_level(level: FeatureLevel) -> Self {
-        let mut harness = Harness::at_level(level, &["cpus:1;mem:64;disk:64"]);
+    fn new() -> Self {
+        let mut harness = Harness::new(&["cpus:1;mem:64;disk:64"]);
         let disk = reserved(&resources("disk:8"), "other");
         for request in [Request::Reserve(Ok(disk)), Request::Create(Ok(volume("data", "other", 8)))]
         {
@@ -75,7 +74,7 @@ impl Site {
 
     /// Returns a site whose first backups have expired, and are being deleted.
     fn deleting() -> Self {
-        let mut site = Self::at_level(FeatureLevel::LATEST);
+        let mut site = Self::new();
         for _ in 0..2 {
             site.rig.pass_ms(MINUTE_MS);
             site.work(is_deletion);
@@ -161,7 +160,7 @@ fn restore<'a>(mut all: impl Iterator<Item = &'a Arc<backups::Backup>>) -> Comma
 impl Site {
     /// Returns a site with one backup, and no further work within a week.
     fn saved() -> Self {
-        let mut site = Self::at_level(FeatureLevel::LATEST);
+        let mut site = Self::new();
         let (interval_ms, retention_ms) = (u64::MAX / 4, u64::MAX / 4);
         let policy = Arc::new(Policy { interval_ms, retention_ms, ..Policy::clone(&policy("/a")) });
         site.rig.request(Command::ConfigureBackups { policy, is_copy: false });

@@ -8,7 +8,7 @@ fn the_backup_of_a_silent_or_stalled_agent_fails() {
     for (status, wait_ms) in
         [(None, 30_000), (Some(AgentStatus::Running("uploading".into())), volumes::TIMEOUT_MS)]
     {
-        let mut site = Site::at_level(FeatureLevel::LATEST);
+        let mut site = Site::new();
         site.statuses = site.agent_order().zip(status).into_iter().collect();
         for (passed_ms, failures) in [(wait_ms - 1, 0), (1, 1)] {
             site.rig.pass_ms(passed_ms);
@@ -20,7 +20,7 @@ fn the_backup_of_a_silent_or_stalled_agent_fails() {
 
 #[test]
 fn a_backup_waits_for_an_agent_that_restarts() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     site.work(|_| false);
     site.rig.pass_ms(MINUTE_MS);
     let session = site.rig.harness.cluster().agents[&AGENT].session().expect("it is connected");
@@ -34,7 +34,7 @@ fn a_backup_waits_for_an_agent_that_restarts() {
 
 #[test]
 fn a_snapshot_in_the_previous_repository_is_not_recorded() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     let name = site.agent_order().expect("an order");
     site.statuses = [(name, AgentStatus::Done(Some(site.snapshot())))].into();
     site.rig.pass_ms(1);
@@ -44,7 +44,7 @@ fn a_snapshot_in_the_previous_repository_is_not_recorded() {
 
 #[test]
 fn a_stalled_first_backup_is_overdue_after_two_intervals() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     site.statuses =
         [(site.agent_order().expect("an order"), AgentStatus::Running("uploading".into()))].into();
     for (passed_ms, count) in [(2 * MINUTE_MS - 1, 0), (1, 1)] {
@@ -139,7 +139,7 @@ fn the_backup_of_an_older_agent_is_saved_only_with_a_journal_that_lists_it() {
 
 #[test]
 fn a_cancelled_backup_is_withdrawn() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     let name = site.agent_order().expect("an order");
     site.statuses = [(name, AgentStatus::Running("dumping".into()))].into();
     let subjects = site.settle().progress.into_keys().filter(|it| it.contains("data"));

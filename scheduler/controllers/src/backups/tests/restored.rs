@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_restored_cluster_takes_no_backup_before_its_recovery() {
-    let mut site = Site { is_recovering: true, ..Site::at_level(FeatureLevel::LATEST) };
+    let mut site = Site { is_recovering: true, ..Site::new() };
     let (certificate, chain, key) = ("ca".into(), "".into(), policy("/a").secrets.clone());
     let authority =
         nodes::Authority { generation: 1, certificate, chain, key, lifetime_ms: 24 * HOUR_MS };
@@ -77,7 +77,7 @@ fn restored_masters_save_no_idle_copy_while_an_absent_agent_may_have_a_newer_one
 #[test]
 fn restored_masters_stop_listing_deleted_backups_and_miss_only_the_newest_of_a_volume() {
     for missing in 1..=6 {
-        let mut site = Site::at_level(FeatureLevel::LATEST);
+        let mut site = Site::new();
         for _ in 0..2 {
             site.work(is_verification);
             site.rig.pass_ms(MINUTE_MS);

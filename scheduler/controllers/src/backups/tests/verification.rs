@@ -5,7 +5,7 @@ use crate::backups::drills;
 
 #[test]
 fn a_stalled_verification_blocks_no_backup_and_times_out() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     for count in [3, 6, 9] {
         site.work(is_verification);
         assert_eq!((site.state().catalog.len(), site.rig.orders.len()), (count, 1));
@@ -19,7 +19,7 @@ fn a_stalled_verification_blocks_no_backup_and_times_out() {
 #[test]
 fn a_missing_snapshot_is_a_loss_unless_it_expires_and_its_predecessor_stays() {
     for missing in 1..=6 {
-        let mut site = Site::at_level(FeatureLevel::LATEST);
+        let mut site = Site::new();
         site.work(is_deletion);
         site.rig.pass_ms(MINUTE_MS);
         site.work(is_verification);
@@ -65,7 +65,7 @@ fn the_next_leader_repeats_a_requested_drill_and_a_silent_agent_fails_it() {
 
 #[test]
 fn frequent_backups_are_verified_daily() {
-    let mut site = Site::at_level(FeatureLevel::LATEST);
+    let mut site = Site::new();
     let policy = Policy {
         interval_ms: HOUR_MS / 2,
         retention_ms: 336 * HOUR_MS,

@@ -16,7 +16,7 @@ impl Planner<'_> {
         let in_place = is_replaced_in_place(self.service, self.target);
         self.plan.healthy = self.count(|it| self.is_updated(it) && it.is_healthy);
         self.plan.unconfirmed = self.count(|it| self.is_updated(it) && it.is_unconfirmed);
-        self.plan.is_monitoring = window_ms(self.view, &self.target.spec).is_some()
+        self.plan.is_monitoring = window_ms(&self.target.spec).is_some()
             && is_on_trial(self.state, self.service, self.target)
             && self.members.iter().any(|new| {
                 self.is_updated(new) && new.is_serving && !new.is_healthy && !new.is_unconfirmed

@@ -17,7 +17,7 @@ impl Planner<'_> {
             return;
         }
         let mut stopped = self.select(|it| it.standing == Standing::Current);
-        if awaits_contact(self.view, &stopped, desired) {
+        if awaits_contact(&stopped, desired) {
             self.has_deferred = true;
             return;
         }
