@@ -6,7 +6,6 @@
 //! The layers, lowest first, are `runtime`, `types`, `storage`, `reader`, `raft` and `service`. The files are described in
 //! `docs/internals/journal-format.md`.
 
-mod compat;
 mod raft;
 mod reader;
 pub mod runtime;
@@ -19,7 +18,6 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use compat::*;
 pub use raft::closed_entries::serve_closed_entries;
 pub use raft::cluster_clock::ClusterClock;
 pub use raft::lag::{LagCause, LaggingVoter};
@@ -41,7 +39,7 @@ pub use types::chain::Hash;
 pub use types::config::{Config, Retention};
 pub use types::entry::{Entry, EntryError, Kind};
 pub use types::error::{OpenError, ReadError};
-pub use types::format::{FORMAT, MAX_PROPOSAL_BYTES};
+pub use types::format::{FORMAT, LATEST_FORMAT, MAX_PROPOSAL_BYTES};
 pub use types::lease::Lease;
 pub use types::machine::{ApplyError, Committed, Machine, SnapshotSource};
 pub use types::member::Member;

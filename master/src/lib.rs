@@ -7,7 +7,6 @@
 //! `leader`, `sessions`, `service`, `frontends`, `run`.
 
 mod auth;
-mod compat;
 pub mod config;
 mod frontends;
 pub mod leader;
@@ -21,10 +20,9 @@ pub mod testing;
 mod views;
 mod wire;
 
-pub use compat::*;
-pub use config::{Config, Flags, Options};
+pub use config::Flags;
 pub use frontends::mesos_agents::trial::rejected_mesos_agents;
 pub use frontends::ui::offline::serve_journal;
 pub use quorum::replica::{CommittedState, Reader, Replica};
-pub use run::{Error, RunError};
+pub use run::RunError;
 pub use views::response::state as get_state;

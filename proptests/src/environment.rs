@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use agent_channel::ToLeader;
-use statemachine::{Session, Settings};
+use statemachine::{LeaderSettings, Session};
 
 use crate::bug::Bug;
 use crate::cluster::Node;
@@ -45,7 +45,7 @@ pub struct Environment {
     /// The invariants.
     pub oracle: Oracle,
     /// The leader's flags, the same for all masters.
-    pub settings: Arc<Settings>,
+    pub settings: Arc<LeaderSettings>,
     /// The planted bug, if any.
     pub bug: Option<Bug>,
     /// Whether all faults have ended.
@@ -63,7 +63,7 @@ pub struct Environment {
 
 impl Environment {
     /// Creates the environment of one run.
-    pub fn new(plan: &Plan, settings: Settings, bug: Option<Bug>, trace: Trace) -> Self {
+    pub fn new(plan: &Plan, settings: LeaderSettings, bug: Option<Bug>, trace: Trace) -> Self {
         let executor = Rc::new(Executor::new(plan.seed, bug));
         journal::runtime::install(Some(executor.clone()));
         Self {

@@ -1,6 +1,6 @@
 //! The simulation's event loop.
 
-use statemachine::Settings;
+use statemachine::LeaderSettings;
 use statemachine::cluster::FeatureLevel;
 
 use crate::act;
@@ -377,8 +377,8 @@ fn master_of(sim_event: &SimEvent) -> Option<u8> {
 }
 
 /// Returns the leader's flags, with timeouts short enough for all of them to fire in a run.
-fn settings() -> Settings {
-    Settings {
+fn settings() -> LeaderSettings {
+    LeaderSettings {
         agent_reregister_timeout_ms: AGENT_TIMEOUT_MS,
         framework_reconnect_timeout_ms: RECONNECT_TIMEOUT_MS,
         framework_failover_minimum_ms: 20_000,
@@ -390,6 +390,6 @@ fn settings() -> Settings {
             completed_task_age_ms: Some(20_000),
             completed_framework_age_ms: Some(30_000),
         },
-        ..Settings::default()
+        ..LeaderSettings::default()
     }
 }

@@ -6,9 +6,6 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-#[expect(deprecated, reason = "keeps the released path")]
-pub use crate::compat::Lean;
-
 /// Initial buffer size per direction. Most agent messages are small, and connections are many.
 const BUFFER_BYTES: usize = 512;
 

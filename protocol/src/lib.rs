@@ -32,7 +32,6 @@ pub mod time_text;
 pub mod tls;
 pub mod value_text;
 
-mod compat;
 mod report;
 mod task_state;
 

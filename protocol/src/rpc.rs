@@ -17,9 +17,6 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status, transport};
 
-#[expect(deprecated, reason = "keeps the released paths")]
-pub use crate::compat::{Signature, Way};
-
 /// Version of the agent RPC. It increases when a peer can no longer ignore what the other side sends.
 pub const VERSION: u32 = 1;
 

@@ -4,7 +4,6 @@
 //! The event log and past states come from the `history` crate, whose main items are re-exported.
 
 mod compare;
-mod compat;
 mod priority;
 mod step;
 #[cfg(test)]
@@ -13,7 +12,6 @@ mod verify;
 mod what_if;
 
 pub use compare::{Comparison, Divergence, JournalBounds, Side, compare};
-pub use compat::*;
 pub use history::{
     AskError, Bookmark, Change, EmbeddedMessage, Extent, Fact, Facts, Field, Filter, Follow, Gap,
     IndexKey, Journal, JournalError, Kind, Line, LineRenderer, Log, Moment, Newer, NoMoment, Past,

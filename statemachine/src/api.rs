@@ -85,6 +85,7 @@ pub mod maintenance {
 /// Offers, offer constraints and offer filters.
 pub mod offer {
     pub use crate::commands::offer::accept::{Accept, OfferReference, Operation};
+    pub use crate::commands::offer::builtin::{LendResources, PreemptOffers};
     pub use crate::commands::offer::decline::Decline;
     pub use crate::commands::offer::filter::{REFUSE_DEFAULT_MS, REFUSE_MAX_MS, refusal_ms};
     pub use crate::events::offer::{

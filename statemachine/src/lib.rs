@@ -33,7 +33,6 @@ pub mod allocator;
 mod api;
 mod codec;
 mod commands;
-mod compat;
 mod events;
 pub mod invariants;
 mod model;
@@ -50,12 +49,11 @@ pub use codec::{
 pub use commands::Command;
 pub use commands::draft::{Decision, Draft, Reply};
 pub use commands::guard::Guarded;
-pub use compat::{ExtraSettings, decide, decide_with};
 pub use events::{Event, apply};
 pub use model::calls::{CALLS_MAX, CallRemembered, Tag};
 pub use model::context::Context;
 pub use model::effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
-pub use model::settings::{LeaderSettings, RemovalLimit, Retention, Settings, Sorter};
+pub use model::settings::{LeaderSettings, RemovalLimit, Retention, Sorter};
 pub use model::state::State;
 #[cfg(any(test, feature = "testing"))]
 pub use testing::mutation;

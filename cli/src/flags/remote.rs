@@ -204,7 +204,7 @@ fn check_configuration(
         found.push(FlagFinding::new(Verdict::Rejected, &subject, reason));
     };
     let errors = if command.get_name() == "master" {
-        master::Config::from_arg_matches(&matches)?.modules.check()
+        master::Flags::from_arg_matches(&matches)?.modules.check()
     } else {
         let config = agent::Config::from_arg_matches(&matches)?;
         if let Err(error) = protocol::resource::parse(&config.resources, &config.default_role) {

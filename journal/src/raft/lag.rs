@@ -17,7 +17,6 @@ const SAMPLES_MAX: usize = 64;
 
 /// A voter on which the quorum cannot rely for its next commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LaggingVoter {
     /// Its node ID.
     pub node: u64,
@@ -33,7 +32,6 @@ pub struct LaggingVoter {
 
 /// Why a voter is behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LagCause {
     /// It has lost entries that it acknowledged, and is not rebuilt yet.
     Reverted,

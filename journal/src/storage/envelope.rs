@@ -9,12 +9,14 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::identity::{self, Identity, IdentityFile, TYPED_LAUNCH_FORMAT, write_durably};
+use super::identity::{self, Identity, IdentityFile, write_durably};
 use crate::types::error::OpenError;
 use crate::types::format::COMPACT_FORMAT;
 
 /// The latest format that changed the files themselves, and not only their payloads.
 const FILES_FORMAT: u32 = COMPACT_FORMAT;
+/// The first format whose release reads envelopes.
+const FIRST_ENCLOSED_FORMAT: u32 = 8;
 
 #[derive(Serialize, Deserialize)]
 struct Envelope {
@@ -27,7 +29,7 @@ struct Envelope {
 /// Returns the backup's form of an `identity` file. Formats from before envelopes stay plain, so that their releases can restore them.
 pub(crate) fn wrap(file: Vec<u8>) -> io::Result<Vec<u8>> {
     let IdentityFile { identity, .. } = rmp_serde::from_slice(&file).map_err(io::Error::other)?;
-    if identity.format <= TYPED_LAUNCH_FORMAT {
+    if identity.format < FIRST_ENCLOSED_FORMAT {
         return Ok(file);
     }
     let placeholder = Identity { format: FILES_FORMAT, node: 0, ..identity }.into();

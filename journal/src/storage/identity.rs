@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::runtime;
 use crate::storage::store::{RealDisk, Tail};
 use crate::types::error::OpenError;
-use crate::types::format::{COMPACT_FORMAT, FORMAT};
+use crate::types::format::{FORMAT, LATEST_FORMAT, PACKED_FORMAT};
 
 /// Which member a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,16 +45,6 @@ pub(crate) const FILE: &str = "identity";
 /// The remedy for a corrupt identity.
 const REMEDY: &str = "Restore the file from a copy of this member's directory, or start this master with --join \
     and an empty --work-dir and run `mesolith quorum replace`";
-/// The format of a directory whose entries may be unreadable to a version that only accepts [`FORMAT`].
-const FENCED_FORMAT: u32 = 3;
-/// The format of a directory whose entries and snapshots may have parts that earlier versions would skip.
-const EXTENDED_FORMAT: u32 = 5;
-/// The format of a directory whose entries and snapshots may have parts that release 0.2.0 would skip.
-const WORKLOADS_FORMAT: u32 = 6;
-/// The format of a directory whose entries and snapshots may have parts that release 0.3.0 would skip.
-pub(super) const TYPED_LAUNCH_FORMAT: u32 = 7;
-/// The format of a directory whose entries and snapshots may have parts that release 0.4.0 would skip.
-const CONDITIONS_FORMAT: u32 = 8;
 /// Entries that filesystems create, which a data directory may hold before its identity is written.
 const IGNORED: [&str; 1] = ["lost+found"];
 
@@ -104,8 +94,7 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        if identity.format != FORMAT
-            && !(FENCED_FORMAT..=CONDITIONS_FORMAT).contains(&identity.format)
+        if !(FORMAT..=LATEST_FORMAT).contains(&identity.format) || identity.format == PACKED_FORMAT
         {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
@@ -137,55 +126,12 @@ impl Identity {
         self.save(dir)
     }
 
-    /// Marks `dir` so that versions that predate feature levels refuse to open it.
+    /// Raises the format of `dir`, so that versions that would misread its entries refuse to open it. A lower format is
+    /// ignored.
     ///
     /// # Errors
     /// When the identity cannot be read or written.
-    pub fn fence(dir: &Path) -> Result<(), OpenError> {
-        Self::raise_format(dir, FENCED_FORMAT)
-    }
-
-    /// Switches new segments in `dir` to the compact format. Versions without it refuse to open `dir`.
-    ///
-    /// # Errors
-    /// When the identity cannot be read or written.
-    pub fn allow_compact_segments(dir: &Path) -> Result<(), OpenError> {
-        Self::raise_format(dir, COMPACT_FORMAT)
-    }
-
-    /// Marks `dir` so that versions that would skip parts of its entries refuse to open it.
-    ///
-    /// # Errors
-    /// When the identity cannot be read or written.
-    pub fn allow_extended_entries(dir: &Path) -> Result<(), OpenError> {
-        Self::raise_format(dir, EXTENDED_FORMAT)
-    }
-
-    /// Marks `dir` so that versions without typed workloads refuse to open it.
-    ///
-    /// # Errors
-    /// When the identity cannot be read or written.
-    pub fn allow_typed_workloads(dir: &Path) -> Result<(), OpenError> {
-        Self::raise_format(dir, WORKLOADS_FORMAT)
-    }
-
-    /// Marks `dir` so that versions without the launch message refuse to open it.
-    ///
-    /// # Errors
-    /// When the identity cannot be read or written.
-    pub fn allow_typed_launches(dir: &Path) -> Result<(), OpenError> {
-        Self::raise_format(dir, TYPED_LAUNCH_FORMAT)
-    }
-
-    /// Marks `dir` so that versions without conditions refuse to open it.
-    ///
-    /// # Errors
-    /// When the identity cannot be read or written.
-    pub fn allow_conditions(dir: &Path) -> Result<(), OpenError> {
-        Self::raise_format(dir, CONDITIONS_FORMAT)
-    }
-
-    fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {
+    pub fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {
         let older = Self::load(dir)?.filter(|identity| identity.format < format);
         older.map_or(Ok(()), |identity| Self { format, ..identity }.save(dir))
     }

@@ -14,6 +14,8 @@ pub(crate) const PACKED_FORMAT: u32 = 2;
 
 /// The format of compact segments, and of the identity of a directory that may contain them.
 pub(crate) const COMPACT_FORMAT: u32 = 4;
+/// The highest format of a directory's identity. Formats above [`COMPACT_FORMAT`] differ only in their payloads.
+pub const LATEST_FORMAT: u32 = 9;
 
 /// Index to encoded entry.
 pub(crate) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");

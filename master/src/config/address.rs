@@ -6,9 +6,9 @@ use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use protocol::address::{canonical, join, split};
 
-use super::Config;
+use super::Flags;
 
-impl Config {
+impl Flags {
     /// Normalizes `--masters` and, if `--ip` is a wildcard, chooses the address to advertise.
     /// Blocks on DNS.
     pub(crate) fn resolve_addresses(&mut self) {

@@ -2,7 +2,7 @@
 
 use protocol::domain;
 use protocol::v1::DomainInfo;
-use statemachine::{Settings, Sorter};
+use statemachine::{LeaderSettings, Sorter};
 
 use super::minimums::OfferMinimums;
 
@@ -78,17 +78,17 @@ impl From<SorterName> for Sorter {
 
 impl AllocationFlags {
     /// Returns the allocator settings, with defaults for all other settings.
-    pub fn settings(&self) -> Settings {
+    pub fn settings(&self) -> LeaderSettings {
         let unshared = self.fair_sharing_excluded_resource_names.iter();
         let fault_domain = self.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
-        Settings {
+        LeaderSettings {
             offer_minimums: self.min_allocatable_resources.0.clone(),
             role_sorter: self.role_sorter.into(),
             framework_sorter: self.framework_sorter.into(),
             filter_gpu_resources: self.filter_gpu_resources,
             unshared: unshared.map(|name| name.as_str().into()).collect(),
             region: fault_domain.map(|fault_domain| fault_domain.region.name.as_str().into()),
-            ..Settings::default()
+            ..LeaderSettings::default()
         }
     }
 }

@@ -11,7 +11,6 @@ const TTL_MAX: Duration = Duration::from_secs(86_400);
 
 /// Whether and how this master answers DNS queries.
 #[derive(Clone, Debug, clap::Args, serde::Serialize)]
-#[non_exhaustive]
 pub struct DnsFlags {
     /// Answer DNS queries for running tasks, such as web.marathon.mesos, on this UDP and TCP port of --ip
     #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_PORT", value_name = "PORT",
@@ -75,7 +74,7 @@ impl DnsFlags {
         self.dns_forward_networks.iter().any(|network| network.contains(&client))
     }
 
-    pub(super) fn problems(&self, config: &super::Config) -> Vec<String> {
+    pub(super) fn problems(&self, config: &super::Flags) -> Vec<String> {
         let mut problems = Vec::new();
         if self.dns_port == Some(config.port) {
             problems.push("--dns-port must differ from --port".to_owned());

@@ -4,7 +4,6 @@ use clap::Args;
 
 /// The flags for a migration from Apache Mesos.
 #[derive(Clone, Debug, Args, serde::Serialize)]
-#[non_exhaustive]
 pub struct MigrationFlags {
     /// Let Apache Mesos 1.11 agents register, and adopt their running tasks. After an election, reconciliation of
     /// unknown tasks then waits for --agent-reregister-timeout. Without --await-switch, the masters take over as soon as

@@ -1,6 +1,6 @@
 //! Validates `--masters` and `--quorum`.
 
-use super::Config;
+use super::Flags;
 
 /// An invalid `--masters` or `--quorum`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +33,7 @@ pub enum QuorumError {
     },
 }
 
-impl Config {
+impl Flags {
     /// Returns where to find the initial members and how many there are, unless `--masters` lists them.
     pub(crate) fn rendezvous(&self) -> Option<(&zookeeper::Url, usize)> {
         let quorum = self.zookeeper.quorum.filter(|_| self.masters.is_empty())?;

@@ -8,7 +8,6 @@ const HEADING: &str = "Services and jobs";
 
 /// The flags of the built-in scheduler.
 #[derive(Clone, Debug, Args, serde::Serialize)]
-#[non_exhaustive]
 pub struct ServiceFlags {
     /// Framework name of the built-in scheduler. It is part of the DNS names of services
     #[arg(long, help_heading = HEADING, env = "MESOLITH_SERVICES_FRAMEWORK_NAME", value_name = "NAME", default_value = "marathon",

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::Config;
+use super::Flags;
 
 /// The journal's directory in a shared work directory.
 const SUBDIRECTORY: &str = "journal";
@@ -12,7 +12,7 @@ const JOURNAL_FILES: [&str; 4] = ["identity", "tail.redb", "history-", "snapshot
 /// Entries that a Mesos master or any agent creates.
 const SHARED_MARKERS: [&str; 3] = ["replicated_log", "meta", "slaves"];
 
-impl Config {
+impl Flags {
     /// Returns the directory of the existing journal, or the one to create it in.
     ///
     /// A journal needs a private directory. Mesos configurations, which `--quorum` identifies, often share theirs

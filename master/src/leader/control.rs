@@ -14,7 +14,7 @@ use journal::{Journal, Leadership};
 use scheduler_api::Transaction as _;
 use scheduler_core::View;
 use scheduler_core::services::{Command, Rejection};
-use statemachine::Settings;
+use statemachine::LeaderSettings;
 use tokio::sync::{broadcast, mpsc, watch};
 
 use super::clock::calendar_time;
@@ -42,7 +42,7 @@ pub(crate) struct Runner {
     pub(crate) committed: Reader,
     pub(crate) inbox: Inbox,
     pub(crate) leadership: LeadershipWatch,
-    pub(crate) settings: Arc<dyn Fn() -> Arc<Settings> + Send + Sync>,
+    pub(crate) settings: Arc<dyn Fn() -> Arc<LeaderSettings> + Send + Sync>,
 }
 
 impl fmt::Debug for Runner {

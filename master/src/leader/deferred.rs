@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use statemachine::cluster::Tick;
 use statemachine::task::{Question, Reconcile};
 use statemachine::{
-    Command, Connection, FrameworkId, NamedAgent, Settings, State, TaskId, TaskKey, Time,
+    Command, Connection, FrameworkId, LeaderSettings, NamedAgent, State, TaskId, TaskKey, Time,
 };
 
 use super::grace_period::GracePeriod;
@@ -31,7 +31,7 @@ pub(super) struct DeferredReconciliations {
 }
 
 impl DeferredReconciliations {
-    pub(super) fn new(settings: &Settings, accepts_mesos_agents: bool) -> Self {
+    pub(super) fn new(settings: &LeaderSettings, accepts_mesos_agents: bool) -> Self {
         Self {
             window_ms: settings.agent_reregister_timeout_ms,
             next_scan: Time(0),

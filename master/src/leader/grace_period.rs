@@ -9,7 +9,7 @@ use protocol::id::MAX_ID_BYTES;
 use statemachine::cluster::Tick;
 use statemachine::task::{Kill, Question, Reconcile};
 use statemachine::{
-    Command, Connection, FrameworkId, NamedAgent, Settings, State, TaskId, TaskKey, Time,
+    Command, Connection, FrameworkId, LeaderSettings, NamedAgent, State, TaskId, TaskKey, Time,
 };
 
 /// The interval between scans of the deferred tasks.
@@ -39,7 +39,7 @@ struct Request {
 }
 
 impl GracePeriod {
-    pub(super) fn new(is_enabled: bool, settings: &Settings) -> Self {
+    pub(super) fn new(is_enabled: bool, settings: &LeaderSettings) -> Self {
         let duration_ms = if is_enabled { settings.agent_reregister_timeout_ms } else { 0 };
         Self {
             duration_ms,

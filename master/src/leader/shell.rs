@@ -55,7 +55,7 @@ pub(crate) enum Outgoing {
 pub(crate) struct Shell {
     pub(crate) journal: Journal,
     pub(crate) committed: Reader,
-    pub(crate) settings: LeaderSettings,
+    pub(crate) settings: Arc<LeaderSettings>,
     /// Whether tasks may run on Mesos agents that the journal does not know yet.
     pub(crate) accepts_mesos_agents: bool,
     pub(crate) whitelist: Option<Whitelist>,
@@ -129,8 +129,9 @@ impl Shell {
         tracing::info!(term, events = %state.cluster.events, "this master leads");
         let lead = self.first_command(term);
         let (features, journal) = (self.features.clone(), self.journal.clone());
-        let (level, term_start) = (state.cluster.feature_level, state.cluster.events);
-        // Raising the level first keeps ids unique after a restore of a backup from the initial level.
+        // The election itself raises the level to the minimum.
+        let level = state.cluster.feature_level.max(FeatureLevel::MINIMUM);
+        let term_start = state.cluster.events;
         let probed = runtime::timeout(FIRST_PROBE_TIMEOUT, features.probe(&journal, level));
         let raised = probed.await.ok().and_then(Result::ok);
         let mut upgrade = Box::pin(features.next_level(&journal, raised.unwrap_or(level)));
@@ -138,7 +139,7 @@ impl Shell {
         let mut leader = LeaderTerm {
             term,
             clock,
-            core: self.configure(Core::with_settings(state, self.settings.clone())),
+            core: self.configure(Core::new(state, self.settings.clone())),
             meter: self.meter.clone(),
             committed: self.committed.clone(),
             journal: self.journal.clone(),
@@ -148,7 +149,7 @@ impl Shell {
             allocation: JoinSet::new(),
             idle_ticks: 0,
         };
-        let raising = raised.map(|level| raise(level, term_start));
+        let raising = raised.map(raise);
         leader.turn(std::iter::once(lead).chain(raising)).await?;
         let mut tick = Box::pin(runtime::sleep(Duration::ZERO));
         let mut deferred = DeferredReconciliations::new(&self.settings, self.accepts_mesos_agents);
@@ -169,7 +170,7 @@ impl Shell {
                     leader.complete_allocation(command.map_err(|_| Closed)?).await?;
                 }
                 level = &mut upgrade, if !leader.core.is_full() => {
-                    leader.turn([raise(level, term_start)]).await?;
+                    leader.turn([raise(level)]).await?;
                     upgrade.set(features.next_level(&journal, level));
                 }
                 () = &mut tick, if !leader.core.is_full() => {
@@ -275,8 +276,8 @@ impl Shell {
     }
 }
 
-fn raise(level: FeatureLevel, term_start: EventNumber) -> Work<ReplyTo> {
-    internal(RaiseFeatureLevel { level, term_start }.into())
+fn raise(level: FeatureLevel) -> Work<ReplyTo> {
+    internal(RaiseFeatureLevel { level }.into())
 }
 
 /// Wraps a command whose reply no client waits for.

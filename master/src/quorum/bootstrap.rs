@@ -13,7 +13,7 @@ use protocol::quorum::{self, IdentifyRequest, QuorumStatus, ShowRequest};
 use protocol::rpc::{self, ConnectOptions};
 use tokio::sync::watch;
 
-use crate::config::{Config, QuorumError};
+use crate::config::{Flags, QuorumError};
 use crate::quorum::rpc::JoinState;
 
 /// How long an initial member may take to respond.
@@ -108,7 +108,7 @@ pub(crate) struct NodeAssignment {
 
 /// Determines this master's node id, waiting as long as necessary.
 pub(crate) async fn assign_node(
-    (config, connect_options): (&Config, &ConnectOptions),
+    (config, connect_options): (&Flags, &ConnectOptions),
     identity: &mut Identity,
     join_state: &mut watch::Receiver<JoinState>,
 ) -> Result<NodeAssignment, FormError> {
@@ -138,7 +138,7 @@ async fn accept_invitation(
 
 /// Polls the initial members until this master's node id is determined.
 pub(crate) async fn found(
-    (config, connect_options): (&Config, &ConnectOptions),
+    (config, connect_options): (&Flags, &ConnectOptions),
     identity: &mut Identity,
 ) -> Result<NodeAssignment, FormError> {
     let founders = initial_members(config).await?;
@@ -167,7 +167,7 @@ pub(crate) async fn found(
 }
 
 /// Returns the addresses in `--masters`, or those that the masters agree on in ZooKeeper.
-async fn initial_members(config: &Config) -> Result<Vec<String>, FormError> {
+async fn initial_members(config: &Flags) -> Result<Vec<String>, FormError> {
     let Some((url, count)) = config.rendezvous() else { return Ok(config.founders()?) };
     let (own, timeout) = (config.address(), config.zookeeper.zk_session_timeout);
     let members = Box::pin(zookeeper::agree_on_members(url, timeout, &own, count)).await;
@@ -229,7 +229,7 @@ async fn poll_member(
 
 /// Recovers this master's node id from an existing quorum, or fails if it is not a member.
 fn rejoin(
-    config: &Config,
+    config: &Flags,
     identity: &mut Identity,
     address: &str,
     status: &QuorumStatus,
@@ -269,7 +269,7 @@ fn agree(own: &str, reports: Vec<PeerReport>) -> Result<NodeAssignment, FormErro
 /// Checks that this master's address is the one recorded in the quorum. A single master may move, and a removed one has
 /// no recorded address.
 pub(crate) fn check_address(
-    config: &Config,
+    config: &Flags,
     node: u64,
     members: &[MemberStatus],
 ) -> Result<(), FormError> {
@@ -291,7 +291,7 @@ pub(crate) fn check_address(
 /// Forms the quorum of an open journal, unless the journal has entries. An initial member that crashed halfway repeats
 /// this step.
 pub(crate) async fn form(
-    (config, connect_options): (&Config, &ConnectOptions),
+    (config, connect_options): (&Flags, &ConnectOptions),
     journal: &Journal,
     assignment: NodeAssignment,
 ) -> Result<(), FormError> {

@@ -1,13 +1,13 @@
 //! Enforces the cluster feature level: finds the level that every member supports, keeps older masters from
 //! joining, and marks the data directory so that an older binary cannot open it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use journal::runtime::{planted, sleep, timeout};
-use journal::{Identity, Journal, MemberStatus, OpenError};
+use journal::{Identity, Journal, MemberStatus};
 use protocol::quorum::{self, IdentifyRequest};
 use protocol::rpc::{self, ConnectOptions};
 use statemachine::cluster::FeatureLevel;
@@ -17,6 +17,8 @@ use tonic::Status;
 use super::replica::Reader;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a starting master waits for a peer's level.
+const STARTUP_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This master's view of feature levels. Clones share it.
@@ -38,6 +40,19 @@ pub(crate) struct FeatureGate {
 pub trait SimulatedPeers: std::fmt::Debug + Send + Sync {
     /// Returns the identity of the master at `address`, if it is reachable.
     fn identify(&self, address: &str) -> Option<quorum::Identity>;
+}
+
+/// A running member of the quorum could not read the first entry of this master as a leader.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot run beside the master at {address}: it supports feature level {level}, and this release requires {minimum}; \
+     upgrade all masters to the previous release first and remove their --max-feature-level, or stop them all before \
+     you start this release",
+    minimum = FeatureLevel::MINIMUM
+)]
+pub struct OutdatedPeer {
+    address: String,
+    level: FeatureLevel,
 }
 
 /// Keeps the feature level from rising while a master is added to the quorum.
@@ -79,7 +94,7 @@ impl FeatureGate {
 
     pub(crate) async fn lock_for_join(&self) -> JoinGuard<'_> {
         let mut required = self.proposed.lock().await;
-        *required = self.current().max(*required);
+        *required = self.current().max(*required).max(FeatureLevel::MINIMUM);
         JoinGuard(required)
     }
 
@@ -130,6 +145,33 @@ impl FeatureGate {
         Ok(level)
     }
 
+    /// Fails if a member responds with a level below the minimum. An absent member is ignored, so that a quorum that
+    /// has lost one can still open its data.
+    pub(crate) async fn check_peers(&self, journal: &Journal) -> Result<(), OutdatedPeer> {
+        if self.current() >= FeatureLevel::MINIMUM {
+            return Ok(());
+        }
+        let (members, own) = (journal.members().await.unwrap_or_default(), journal.identity().node);
+        let probes = members.into_iter().filter(|it| it.node != own).map(|peer| async move {
+            let identity = timeout(STARTUP_PROBE_TIMEOUT, self.identify(&peer.address)).await;
+            let identity = identity.ok()?.ok()?.filter(|it| it.incarnation == peer.incarnation)?;
+            let level = advertised(&identity);
+            (level < FeatureLevel::MINIMUM).then_some(OutdatedPeer { address: peer.address, level })
+        });
+        join_all(probes).await.into_iter().flatten().next().map_or(Ok(()), Err)
+    }
+
+    /// Repeats [`Self::check_peers`] until it fails. Never returns once the cluster has reached the minimum level.
+    pub(crate) async fn watch_peers(&self, journal: &Journal) -> OutdatedPeer {
+        while self.current() < FeatureLevel::MINIMUM {
+            sleep(RETRY_INTERVAL).await;
+            if let Err(peer) = self.check_peers(journal).await {
+                return peer;
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Probes until the level can rise above `current`. Never returns if this master allows no higher level.
     pub(crate) async fn next_level(
         &self,
@@ -168,39 +210,41 @@ impl JoinGuard<'_> {
     }
 }
 
-/// Returns a peer's level, capped at this version's. Versions that predate feature levels send 0.
+/// Returns a peer's level, capped at this version's. A peer without feature levels sends 0.
 fn advertised(identity: &quorum::Identity) -> FeatureLevel {
     identity.feature_level.max(1).try_into().unwrap_or(FeatureLevel::LATEST)
 }
 
 /// Raises the format of the data directory as the cluster's feature level rises.
 pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
-    fence_at(FeatureLevel::ADOPTION, &committed, &dir, Identity::fence).await;
-    fence_at(FeatureLevel::COMPACT_STORAGE, &committed, &dir, Identity::allow_compact_segments)
-        .await;
-    fence_at(FeatureLevel::SCHEDULER, &committed, &dir, Identity::allow_extended_entries).await;
-    fence_at(FeatureLevel::WORKLOADS, &committed, &dir, Identity::allow_typed_workloads).await;
-    fence_at(FeatureLevel::TYPED_LAUNCH, &committed, &dir, Identity::allow_typed_launches).await;
-    fence_at(FeatureLevel::CONDITIONS, &committed, &dir, Identity::allow_conditions).await;
+    for level in [FeatureLevel::MINIMUM, FeatureLevel::LATEST] {
+        let mut applied = committed.listen();
+        while committed.load().state.cluster.feature_level < level {
+            // A lagging receiver is harmless: the loop reads the newest state.
+            let _ = applied.recv().await;
+        }
+        drop(applied);
+        loop {
+            let dir = dir.clone();
+            let fence = move || Identity::raise_format(&dir, format_of(level));
+            let Ok(Err(error)) = tokio::task::spawn_blocking(fence).await else { break };
+            tracing::warn!(%error, "cannot record the feature level in the data directory; retrying");
+            sleep(RETRY_INTERVAL * 30).await;
+        }
+    }
 }
 
-async fn fence_at(
-    level: FeatureLevel,
-    committed: &Reader,
-    dir: &Path,
-    fence: fn(&Path) -> Result<(), OpenError>,
-) {
-    let mut applied = committed.listen();
-    while committed.load().state.cluster.feature_level < level {
-        // A lagging receiver is harmless: the loop reads the newest state.
-        let _ = applied.recv().await;
-    }
-    drop(applied);
-    loop {
-        let dir = dir.to_owned();
-        let fenced = tokio::task::spawn_blocking(move || fence(&dir)).await;
-        let Ok(Err(error)) = fenced else { return };
-        tracing::warn!(%error, "cannot record the feature level in the data directory; retrying");
-        sleep(RETRY_INTERVAL * 30).await;
+/// Returns the journal format of a directory at a feature level.
+fn format_of(level: FeatureLevel) -> u32 {
+    u32::from(level) + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_journal_reads_exactly_the_formats_up_to_the_latest_level() {
+        assert_eq!(format_of(FeatureLevel::LATEST), journal::LATEST_FORMAT);
     }
 }

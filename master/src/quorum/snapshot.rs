@@ -4,7 +4,6 @@ use std::io::{self, Read, Write};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
-use statemachine::cluster::FeatureLevel;
 use statemachine::{DecodeError, FRAMED_SNAPSHOT, State, StateBuilder, TaskBlock};
 
 /// More decoders would only wait for the thread that indexes their tasks.
@@ -15,11 +14,8 @@ const QUEUED_FRAMES: usize = 8;
 /// Limits the allocation for a frame whose content has not been read yet.
 const PREALLOCATED_BYTES_MAX: u64 = 1 << 20;
 
-/// Writes the newest format that every member of the quorum can read.
+/// Writes a framed snapshot.
 pub(super) fn write(state: &State, to: &mut dyn Write) -> io::Result<()> {
-    if state.cluster.feature_level < FeatureLevel::COMPACT_STORAGE {
-        return to.write_all(&state.encode());
-    }
     state.encode_framed(|bytes| to.write_all(bytes))
 }
 
@@ -111,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_feature_level_round_trips_and_detects_truncation() {
+    fn both_formats_are_read_and_truncation_is_detected() {
         let mut world = World::new();
         let (agent, framework) = (world.agent("cpus:20;mem:640"), world.framework(&["a"]));
         world.allocate();
@@ -122,11 +118,10 @@ mod tests {
         });
         world.accept(framework, &world.offers(framework), vec![Operation::Launch(tasks.collect())]);
         world.must(Teardown { framework });
-        for level in 1..=3 {
-            world.state.cluster.feature_level = level.try_into().expect("supported");
-            let mut bytes = Vec::new();
-            write(&world.state, &mut bytes).expect("written");
-            assert_eq!(bytes.starts_with(&FRAMED_SNAPSHOT), level == 3);
+        let mut framed = Vec::new();
+        write(&world.state, &mut framed).expect("written");
+        assert!(framed.starts_with(&FRAMED_SNAPSHOT));
+        for bytes in [framed, world.state.encode()] {
             assert!(read(&mut &bytes[..]).expect("valid").0 == world.state);
             for length in [20, bytes.len() / 2, bytes.len() - 8] {
                 assert!(read(&mut &bytes[..length]).is_err());

@@ -63,7 +63,7 @@ async fn publish(master: &Master) {
 }
 
 async fn follow_takeover(master: &Master) {
-    let flags = &master.config.options.migration;
+    let flags = &master.config.migration;
     if !flags.accepts_mesos_agents() {
         return;
     }

@@ -7,7 +7,7 @@ use dns::{Listener, Server};
 use journal::Journal;
 
 use super::RunError;
-use crate::config::{Config, DnsFlags};
+use crate::config::{DnsFlags, Flags};
 use crate::frontends;
 use crate::quorum::replica::Reader;
 use crate::service::names::Names;
@@ -20,7 +20,7 @@ pub(super) struct DnsPort<'a> {
 
 impl<'a> DnsPort<'a> {
     /// Returns `None` without `--dns-port`.
-    pub(super) fn open(config: &Config, flags: &'a DnsFlags) -> Result<Option<Self>, RunError> {
+    pub(super) fn open(config: &Flags, flags: &'a DnsFlags) -> Result<Option<Self>, RunError> {
         let Some(port) = flags.dns_port else { return Ok(None) };
         let address = SocketAddr::new(config.ip, port);
         let listener =

@@ -10,22 +10,14 @@ use protocol::tls::TlsError;
 use crate::auth::AccessError;
 use crate::config::QuorumError;
 use crate::quorum::bootstrap::FormError;
-
-/// Why a master with [`Options`](crate::Options) could not run.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum Error {
-    /// The options are invalid.
-    #[error("{0}")]
-    Options(String),
-    /// Any other failure.
-    #[error(transparent)]
-    Run(#[from] RunError),
-}
+use crate::quorum::features::OutdatedPeer;
 
 /// Why a master could not run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// A flag has an invalid value.
+    #[error("{0}")]
+    Flags(String),
     /// The list of initial members is invalid.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
@@ -53,6 +45,9 @@ pub enum RunError {
     /// The data directory cannot be used.
     #[error("cannot open the journal")]
     Journal(#[source] OpenError),
+    /// Another master is too old for a rolling upgrade.
+    #[error(transparent)]
+    OutdatedPeer(#[from] OutdatedPeer),
     /// This master cannot join the quorum.
     #[error(transparent)]
     Form(#[from] FormError),

@@ -22,11 +22,11 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::dns_port::DnsPort;
-pub use self::error::{Error, RunError};
+pub use self::error::RunError;
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
 use crate::config::clock;
-use crate::config::{Config, Flags, existing_journal};
+use crate::config::{Flags, existing_journal};
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{AgentFaults, Discovery, Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap;
@@ -63,32 +63,23 @@ impl Flags {
         self,
         listener: Option<TcpListener>,
         shutdown: impl Future<Output = ()>,
-    ) -> Result<(), Error> {
-        if let Some(problem) = self.options.problems(&self).into_iter().next() {
-            return Err(Error::Options(problem));
+    ) -> Result<(), RunError> {
+        if let Some(problem) = self.problems().into_iter().next() {
+            return Err(RunError::Flags(problem));
         }
-        Ok(run_valid(self, listener, shutdown).await?)
+        let listener = listener.map_or_else(|| listen(&self), Ok)?;
+        run_until(shutdown, |stop| boxed(listener, self, stop)).await
     }
 
     /// Validates the flags without changing anything, and returns every problem.
-    pub fn check(&self) -> Vec<Error> {
-        let options = self.options.problems(self).into_iter().map(Error::Options);
+    pub fn check(&self) -> Vec<RunError> {
         let mut problems = startup_problems(self);
-        if self.options.node_dir.is_some() {
+        if self.node_dir.is_some() {
             problems.extend(Security::check::<RunError>(&node::sources(self, Sources::default())));
         }
-        problems.into_iter().map(Error::Run).chain(options).collect()
+        problems.extend(self.problems().into_iter().map(RunError::Flags));
+        problems
     }
-}
-
-/// Runs a master whose options are known to be valid.
-pub(crate) async fn run_valid(
-    config: Flags,
-    listener: Option<TcpListener>,
-    shutdown: impl Future<Output = ()>,
-) -> Result<(), RunError> {
-    let listener = listener.map_or_else(|| listen(&config), Ok)?;
-    run_until(shutdown, |stop| boxed(listener, config, stop)).await
 }
 
 #[inline(never)]
@@ -147,7 +138,7 @@ async fn run_master(
             relocations: crate::quorum::relocation::Relocations::default(),
             audit: crate::quorum::audit::AuditReceiver::default(),
         },
-        &config.options,
+        config.max_request_memory,
     );
     let bound = SocketAddr::new(config.ip, config.port);
     tracing::info!(address = %config.address(), %bound, "master listening");
@@ -185,7 +176,7 @@ async fn run_master(
 }
 
 /// Returns the errors that would stop the startup, as far as they can be found without changing anything.
-pub(crate) fn startup_problems(config: &Config) -> Vec<RunError> {
+fn startup_problems(config: &Flags) -> Vec<RunError> {
     let mut config = config.clone();
     config.resolve_addresses();
     let mut problems = Security::check(&security_sources(&config));
@@ -198,14 +189,14 @@ pub(crate) fn startup_problems(config: &Config) -> Vec<RunError> {
     problems
 }
 
-fn load_keys(config: &Config) -> Result<keyring::Keyring, RunError> {
+fn load_keys(config: &Flags) -> Result<keyring::Keyring, RunError> {
     keyring::Keyring::load(&config.work_dir).map_err(|error| {
         let source = std::io::Error::other(error.to_string());
         RunError::Journal(OpenError::Io { path: config.work_dir.clone(), source })
     })
 }
 
-fn security_sources(config: &Config) -> Sources {
+fn security_sources(config: &Flags) -> Sources {
     Sources {
         tls: config.tls.clone(),
         credential: config.access.credential.clone(),
@@ -215,7 +206,7 @@ fn security_sources(config: &Config) -> Sources {
     }
 }
 
-fn listen(config: &Config) -> Result<TcpListener, RunError> {
+fn listen(config: &Flags) -> Result<TcpListener, RunError> {
     let address = SocketAddr::new(config.ip, config.port);
     let listen = || {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
@@ -234,10 +225,9 @@ async fn join_and_serve(
     (join_state, mut join_updates): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
     services: &Services,
 ) -> Result<(), RunError> {
-    let dns_port = DnsPort::open(config, &config.options.dns)?;
+    let dns_port = DnsPort::open(config, &config.dns)?;
     let assignment =
-        bootstrap::assign_node((&config.base, connect_options), &mut identity, &mut join_updates)
-            .await?;
+        bootstrap::assign_node((config, connect_options), &mut identity, &mut join_updates).await?;
     let (replica, committed) = Replica::new();
     services.features.attach(&committed);
     let settings = config.journal.settings(&config.work_dir, assignment.node);
@@ -251,20 +241,23 @@ async fn join_and_serve(
     counters.fetch.record(began.elapsed());
     // A stopped journal logs its own error.
     let members = journal.members().await.unwrap_or_default();
-    if let Err(error) = bootstrap::check_address(config, assignment.node, &members)
-        && !node::can_relocate(config)
-    {
+    let checked = match bootstrap::check_address(config, assignment.node, &members) {
+        Err(error) if !node::can_relocate(config) => Err(error.into()),
+        _ => services.features.check_peers(&journal).await.map_err(RunError::from),
+    };
+    if checked.is_err() {
         journal.shutdown().await;
-        return Err(error.into());
+        return checked;
     }
     join_state.send_replace(JoinState::Open(Box::new(journal.clone())));
     let dns = dns_port.map(|port| port.serve(&journal, &committed)).transpose()?;
     let (_dns, names) = dns.unzip();
     let tasks =
         start((config, access, modules), journal.clone(), (committed, counters, names), services);
-    bootstrap::form((&config.base, connect_options), &journal, assignment).await?;
+    bootstrap::form((config, connect_options), &journal, assignment).await?;
     tokio::select! {
         () = Box::pin(tasks) => Ok(()),
+        peer = services.features.watch_peers(&journal) => Err(peer.into()),
         what = journal.superseded() => {
             Err(RunError::Journal(OpenError::Raft { dir: config.work_dir.clone(), what }))
         }
@@ -284,11 +277,11 @@ fn start(
     let shell = Shell {
         journal: journal.clone(),
         committed: committed.clone(),
-        settings: config.leader_settings(),
-        accepts_mesos_agents: config.options.migration.accepts_mesos_agents(),
+        settings: Arc::new(config.settings()),
+        accepts_mesos_agents: config.migration.accepts_mesos_agents(),
         whitelist: config.allowlists.whitelist.clone(),
         faults: AgentFaults::default(),
-        discovery: Discovery::new(&config.options.migration),
+        discovery: Discovery::new(&config.migration),
         features: services.features.clone(),
         leadership: leadership.clone(),
         requests,
@@ -296,7 +289,7 @@ fn start(
         meter: counters.meter.clone(),
         allocator: modules.allocator.clone(),
         hooks: crate::wire::hooks::Decorator::of(&modules.hooks),
-        scheduler: config.options.services.scheduler(config.ping_timeout()),
+        scheduler: config.services.scheduler(config.ping_timeout()),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
@@ -326,7 +319,7 @@ fn start(
         discovery: shell.discovery.clone(),
         ingress: crate::service::proxies::SharedProxies::default(),
         images: images::Coordinator::new(
-            config.options.services.image_quota,
+            config.services.image_quota,
             services.features.connect_options().tls,
         ),
         rejected_agents: RejectionLog::default(),

@@ -23,15 +23,15 @@ const PREALLOCATION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Takes the certificates from `--node-dir`, if it is set.
 pub(super) fn sources(config: &Flags, sources: Sources) -> Sources {
-    let Some(dir) = config.options.node_dir.as_ref().map(NodeDir::new) else { return sources };
+    let Some(dir) = config.node_dir.as_ref().map(NodeDir::new) else { return sources };
     let files = [dir.certificate_file(), dir.key_file(), dir.trusted_file()];
-    sources.managed(files, config.options.accept_unmanaged_agents)
+    sources.managed(files, config.accept_unmanaged_agents)
 }
 
 /// Requires authentication everywhere, if `--node-dir` is set.
 pub(super) fn access(config: &Flags, access: Access) -> Access {
-    match config.options.node_dir {
-        Some(_) => access.with_certificates(config.options.accept_unmanaged_agents),
+    match config.node_dir {
+        Some(_) => access.with_certificates(config.accept_unmanaged_agents),
         None => access,
     }
 }
@@ -44,7 +44,7 @@ pub(super) fn spawn(
     join_state: watch::Receiver<JoinState>,
     relocations: Relocations,
 ) -> Option<AbortOnDropHandle<()>> {
-    let dir = NodeDir::new(config.options.node_dir.as_ref()?);
+    let dir = NodeDir::new(config.node_dir.as_ref()?);
     let (own, joins, options) = (config.address(), config.join, security.connect_options());
     let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()))
         .reporting_to(is_rejected);
@@ -121,7 +121,7 @@ async fn join_quorum(
 
 /// Returns whether this master advertises the address in its certificate, which the quorum then follows.
 pub(super) fn can_relocate(config: &Flags) -> bool {
-    let node = config.options.node_dir.as_ref().and_then(|it| NodeDir::new(it).subject().ok());
+    let node = config.node_dir.as_ref().and_then(|it| NodeDir::new(it).subject().ok());
     node.is_some_and(|it| config.address().parse::<SocketAddr>().is_ok_and(|own| own.ip() == it.ip))
 }
 

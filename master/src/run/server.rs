@@ -30,7 +30,6 @@ use tower::ServiceExt;
 use super::capacity::{Capacity, Slot, link_descriptors};
 use super::plaintext;
 use crate::auth::{self, Realm};
-use crate::config::Options;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
@@ -82,7 +81,11 @@ struct Open {
 }
 
 impl Services {
-    pub(crate) fn new(quorum_auth: QuorumAuth, quorum: QuorumService, options: &Options) -> Self {
+    pub(crate) fn new(
+        quorum_auth: QuorumAuth,
+        quorum: QuorumService,
+        max_request_memory: u64,
+    ) -> Self {
         let tls = quorum.connect_options.tls.clone();
         let features = quorum.features.clone();
         Self {
@@ -92,7 +95,7 @@ impl Services {
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,
-            budget: Budget::new("--max-request-memory", options.max_request_memory as usize),
+            budget: Budget::new("--max-request-memory", max_request_memory as usize),
             tls,
             master: Arc::default(),
         }

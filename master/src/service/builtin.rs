@@ -8,7 +8,7 @@ use scheduler_api::{Api, Call, Context, HeldPorts, Request, Response, Transactio
 use scheduler_core::View;
 use scheduler_core::services::{Command, Rejection};
 use scheduler_core::volumes::units::{Unit, units};
-use statemachine::{Settings, Time};
+use statemachine::{LeaderSettings, Time};
 use tokio::sync::Semaphore;
 
 use super::master::Master;
@@ -36,7 +36,7 @@ pub(crate) struct Builtin {
     /// The units of volumes, with the states that they were computed from.
     units: arc_swap::ArcSwap<(std::sync::Weak<Machines>, Arc<[Unit]>)>,
     options: scheduler_api::Options,
-    settings: Settings,
+    settings: LeaderSettings,
     readers: Arc<Semaphore>,
     preparers: Arc<Semaphore>,
     prepared_bytes: Semaphore,
@@ -50,16 +50,16 @@ pub(crate) struct Builtin {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) machines: Arc<Machines>,
-    settings: Settings,
+    settings: LeaderSettings,
     now: Time,
 }
 
 impl Builtin {
     pub(crate) fn new(config: &Flags) -> Self {
         let own = [config.port, config.advertised().1, VXLAN_PORT, WIREGUARD_PORT, DNS_PORT];
-        let reserved_ports = own.into_iter().chain(config.options.dns.dns_port).collect();
+        let reserved_ports = own.into_iter().chain(config.dns.dns_port).collect();
         Self {
-            options: scheduler_api::Options { reserved_ports, ..config.options.services.api() },
+            options: scheduler_api::Options { reserved_ports, ..config.services.api() },
             settings: config.settings(),
             readers: Arc::new(Semaphore::new(CONCURRENT_READS)),
             preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),
@@ -72,9 +72,9 @@ impl Builtin {
     }
 }
 
-fn settings(master: &Master) -> Settings {
+fn settings(master: &Master) -> LeaderSettings {
     let whitelist = master.config.allowlists.whitelist.as_ref().map(|it| it.hosts.get());
-    Settings { whitelist, ..master.builtin.settings.clone() }
+    LeaderSettings { whitelist, ..master.builtin.settings.clone() }
 }
 
 /// Returns the runner of this master's controllers.

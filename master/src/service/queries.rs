@@ -7,10 +7,10 @@ use std::time::Duration;
 use history::states::States;
 use history::{Journal, JournalError};
 use query::{Engine, Request, Source};
-use statemachine::Settings;
+use statemachine::LeaderSettings;
 use tokio::sync::{Semaphore, watch};
 
-use crate::config::Config;
+use crate::config::Flags;
 use crate::quorum::replica::Reader;
 
 /// Concurrent queries of each kind. Slow historical queries do not delay live pages.
@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Queries {
     engine: Engine,
-    pub(crate) settings: Arc<Settings>,
+    pub(crate) settings: Arc<LeaderSettings>,
     live: Arc<Semaphore>,
     historical: Arc<Semaphore>,
     /// The `why` story of an old task is slow, and must not block time travel.
@@ -56,7 +56,7 @@ impl Source for RunningMaster {
 
 impl Queries {
     pub(crate) fn of_master(
-        config: &Config,
+        config: &Flags,
         journal: &journal::Journal,
         committed: Reader,
     ) -> Arc<Self> {
@@ -70,7 +70,7 @@ impl Queries {
     }
 
     /// Starts sampling the timeline, until the result is dropped.
-    pub(crate) fn start(source: Box<dyn Source>, settings: Settings) -> Arc<Self> {
+    pub(crate) fn start(source: Box<dyn Source>, settings: LeaderSettings) -> Arc<Self> {
         let [live, historical, stories] = [(); 3].map(|()| Arc::new(Semaphore::new(CONCURRENCY)));
         let queries = Arc::new(Self {
             engine: Engine::new(source),

@@ -13,7 +13,7 @@ use protocol::v1::{AgentInfo, FrameworkInfo, TaskInfo};
 use scheduler_api::{Api, Call, Context, HeldPorts, Request, Transaction};
 use scheduler_core::View;
 use statemachine::cluster::FeatureLevel;
-use statemachine::{Command, Session, Settings};
+use statemachine::{Command, LeaderSettings, Session};
 use tokio::sync::mpsc;
 
 use crate::leader::{
@@ -47,7 +47,7 @@ pub struct LeaderLoop {
     status: LeadershipWatch,
     faults: AgentFaults,
     committed: Reader,
-    settings: Arc<Settings>,
+    settings: Arc<LeaderSettings>,
     ports: HeldPorts,
 }
 
@@ -57,7 +57,7 @@ impl LeaderLoop {
     pub fn start(
         journal: Journal,
         committed: Reader,
-        settings: Arc<Settings>,
+        settings: Arc<LeaderSettings>,
         max_level: FeatureLevel,
         peers: Arc<dyn SimulatedPeers>,
         hook: Option<LaunchHook>,
@@ -81,7 +81,7 @@ impl LeaderLoop {
         runtime::spawn(lead(Shell {
             journal,
             committed,
-            settings: settings.into(),
+            settings,
             accepts_mesos_agents: false,
             features,
             leadership: status.clone(),

@@ -62,7 +62,7 @@ pub async fn open_journal(
         serve(
             listener,
             None,
-            Services::new(QuorumAuth::Open, service, &crate::Options::default()),
+            Services::new(QuorumAuth::Open, service, 256 << 20),
             threads.handle(),
         )
         .await;

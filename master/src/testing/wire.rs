@@ -10,7 +10,7 @@ use statemachine::resources::Resources;
 use statemachine::task::Acknowledge;
 use statemachine::{Command, Directive, Rejection, Session, State, Status};
 
-use crate::config::Config;
+use crate::config::Flags;
 use crate::service::effects;
 use crate::service::scheduler::acknowledge;
 use crate::wire::convert;
@@ -18,7 +18,7 @@ use crate::wire::convert;
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
-    config: Config,
+    config: Flags,
 }
 
 static DEFAULTS: LazyLock<Flags> =

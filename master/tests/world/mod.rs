@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use master::{Config, Options};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -28,15 +27,13 @@ pub(crate) struct Running {
     pub(crate) address: String,
     dir: TempDir,
     stop: Option<oneshot::Sender<()>>,
-    task: JoinHandle<Result<(), master::Error>>,
+    task: JoinHandle<Result<(), master::RunError>>,
 }
 
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
-    config: Config,
-    #[command(flatten)]
-    options: Options,
+    config: master::Flags,
 }
 
 /// Binds a port below the ephemeral range, so that it is still free when a master restarts.
@@ -142,16 +139,16 @@ impl Running {
             masters,
         ];
         let arguments = own.iter().chain(flags);
-        let Flags { config, options } = Flags::try_parse_from(arguments).expect("flags");
+        let Flags { config } = Flags::try_parse_from(arguments).expect("flags");
         let (stop, stopped) = oneshot::channel::<()>();
-        let task = tokio::spawn(master::run_on_with(listener, config, options, async {
+        let task = tokio::spawn(config.run(Some(listener), async {
             let _ = stopped.await;
         }));
         Self { address, dir, stop: Some(stop), task }
     }
 
     /// Waits until the master exits by itself.
-    pub(crate) async fn end(self) -> Result<(), master::Error> {
+    pub(crate) async fn end(self) -> Result<(), master::RunError> {
         self.task.await.expect("no panic")
     }
 

@@ -8,7 +8,7 @@ use master::leader::Release;
 use master::testing::leader::{LaunchHook, LeaderLoop};
 use master::{CommittedState, Reader, Replica};
 use protocol::quorum::Identity;
-use statemachine::Settings;
+use statemachine::LeaderSettings;
 use statemachine::cluster::FeatureLevel;
 
 use super::disk::SimulatedDisk;
@@ -73,7 +73,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) async fn run(self, settings: Arc<Settings>) {
+    pub(super) async fn run(self, settings: Arc<LeaderSettings>) {
         let Self { config, founders, max_level, is_metered, disk, link, reporter } = self;
         let (replica, reader) = Replica::new();
         let machine =

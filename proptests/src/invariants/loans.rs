@@ -3,7 +3,7 @@
 //! Together these rule out loops: every eviction of a borrower replaces it with a task or a guarantee that does not yield again.
 
 use scheduler_core::model::{Eviction, Workload};
-use scheduler_core::{Event, LEND_CAUSE, State};
+use scheduler_core::{Event, State};
 use statemachine::offer::OfferSpec;
 use statemachine::resources::Name;
 use statemachine::{FrameworkId, OfferId, Role, TaskKey};
@@ -12,6 +12,7 @@ use super::limits::consumed;
 use super::queue::unreserved;
 use super::{Transition, Violation, require};
 
+const LEND_CAUSE: &str = "LendResources";
 const NO_LOOP: &str = "evictions do not loop";
 
 /// The loans of the current entry.

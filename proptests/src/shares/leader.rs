@@ -48,8 +48,9 @@ impl Host for Cluster {
     }
 
     fn call(&mut self, command: Command) -> Result<(Reply, Vec<Event>), Rejection> {
-        let World { state, leader_settings, now, .. } = &mut self.world;
-        let decision = leader_settings.decide(state, *now, self.rng.next_u64(), None, &command)?;
+        let World { state, settings, now, .. } = &mut self.world;
+        let decision =
+            Arc::new(settings.clone()).decide(state, *now, self.rng.next_u64(), None, &command)?;
         Ok((decision.reply, decision.events))
     }
 
@@ -71,16 +72,6 @@ impl Host for Cluster {
         self.cycle(&exclusions, &proposed.into());
     }
 
-    fn offer(&mut self, made: statemachine::offer::OffersMade) {
-        statemachine::apply(&mut self.world.state, self.world.now, &made.into(), &mut Vec::new());
-    }
-
-    fn rescind(&mut self, offers: Vec<OfferId>) -> Vec<Event> {
-        let event = Event::from(OffersRescinded { offers });
-        statemachine::apply(&mut self.world.state, self.world.now, &event, &mut Vec::new());
-        vec![event]
-    }
-
     fn order(&mut self, _: AgentId, _: task_orders::Order) {}
 
     fn request_allocation(&mut self) {}
@@ -99,7 +90,7 @@ impl Leader {
     /// Creates a cluster without agents.
     pub(crate) fn empty(seed: u64) -> Self {
         let mut world = World::new();
-        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST });
         Self { cluster: Cluster { world, rng: Rng::new(seed) }, scheduler: Scheduler::default() }
     }
 

@@ -40,7 +40,6 @@ static INSTALLED: OnceLock<Policy> = OnceLock::new();
 
 /// Settings that [`Tls::load`](super::Tls::load) applies in addition to its flags. As in OpenSSL, they are process-wide.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Policy {
     /// The TLS 1.2 cipher suites. All supported ones if unset.
     pub ciphers: Option<CipherList>,
@@ -77,7 +76,6 @@ pub struct CipherList(Vec<CipherSuite>);
 #[error(
     "allows no supported cipher; add an ECDHE suite with AES-GCM or ChaCha20, such as ECDHE-RSA-AES128-GCM-SHA256"
 )]
-#[non_exhaustive]
 pub struct NoSupportedCipher;
 
 impl FromStr for CipherList {

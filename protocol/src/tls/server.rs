@@ -43,7 +43,6 @@ struct Configuration {
 
 /// The certificate of a client that has proven that it has the key.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ClientCertificate {
     /// The certificate in DER.
     pub der: Vec<u8>,

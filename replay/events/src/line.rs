@@ -34,11 +34,7 @@ pub fn cause_names() -> impl Iterator<Item = &'static str> {
         .chain(scheduler_core::services::CAUSES)
         .chain(scheduler_core::jobs::CAUSES)
         .copied()
-        .chain([
-            scheduler_core::HEALTH_CAUSE,
-            scheduler_core::RESCIND_CAUSE,
-            scheduler_core::LEND_CAUSE,
-        ])
+        .chain([scheduler_core::HEALTH_CAUSE])
         .chain(platform_state::Command::names())
 }
 

@@ -2,7 +2,7 @@
 
 use history::testing::{Step, Tape, lacking, story, with_gap, with_newest_state, written};
 use history::{Extent, Journal, Moment};
-use statemachine::Settings;
+use statemachine::LeaderSettings;
 
 use crate::{Changes, show, what_if};
 use statemachine::Time;
@@ -77,8 +77,9 @@ fn time_before_the_oldest_snapshot_is_outside_the_history() {
     assert!(error.contains("is outside of the history, which goes from entry"), "{error}");
     let start = |from| *journal.range(from, Moment::Now).expect("what is left").start();
     assert!(start(before) <= base && base <= start(at), "the range includes pruned entries");
-    let forecast =
-        |from| what_if(&journal, (from, Moment::Now), &Changes::default(), Settings::default());
+    let forecast = |from| {
+        what_if(&journal, (from, Moment::Now), &Changes::default(), LeaderSettings::default())
+    };
     forecast(before).expect_err("not known");
     forecast(at).expect("known");
 }

@@ -9,7 +9,7 @@ use statemachine::framework::{Revive, Suppress};
 use statemachine::offer::{Decline, Operation};
 use statemachine::resources::Name;
 use statemachine::testing::{World, command_task};
-use statemachine::{AgentId, FrameworkId, Settings, TaskState, Time};
+use statemachine::{AgentId, FrameworkId, LeaderSettings, TaskState, Time};
 
 use crate::{Changes, Forecast, Waits, what_if};
 
@@ -28,7 +28,7 @@ fn forecast(tape: Tape, from: u64) -> Forecast {
     let dir = tape.written();
     let journal = Journal::open(dir.path()).expect("a journal");
     let span = (Moment::Index(from), Moment::Now);
-    what_if(&journal, span, &Changes::default(), Settings::default()).expect("a forecast")
+    what_if(&journal, span, &Changes::default(), LeaderSettings::default()).expect("a forecast")
 }
 
 /// The framework runs two tasks at a time, uses every offer, and revives every second.

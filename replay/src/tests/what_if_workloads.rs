@@ -7,7 +7,7 @@ use scheduler_core::template::{ClusterNetwork, Container, Network, Template};
 use scheduler_core::testing::{Harness, job_spec, spec};
 use statemachine::agent::Oversubscribe;
 use statemachine::testing::{resources, revocable};
-use statemachine::{AgentId, Settings, TaskState};
+use statemachine::{AgentId, LeaderSettings, TaskState};
 use tempfile::TempDir;
 
 use super::workloads::Recording;
@@ -88,7 +88,7 @@ fn predict(journal: &Journal, from: u64, copies: usize, removed: &[&str]) -> Out
         without_agents: removed.iter().map(|&host| host.into()).collect(),
         ..Changes::default()
     };
-    let mut scenario = Scenario::new(changes, Settings::default());
+    let mut scenario = Scenario::new(changes, LeaderSettings::default());
     scenario.copied_agents.push((copies, "node-0".into()));
     let outlook =
         scenario.simulate(journal, (Moment::Index(from), Moment::Now), None).expect("an outlook");

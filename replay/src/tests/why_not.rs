@@ -8,7 +8,7 @@ use statemachine::offer::Decline;
 use statemachine::operation::{Operate, Request};
 use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::testing::{World, reserved, resources};
-use statemachine::{AgentId, Context, FrameworkId, Settings};
+use statemachine::{AgentId, Context, FrameworkId, LeaderSettings};
 
 use crate::{Journal, Moment, WhyNot, why_not};
 use query::amounts;
@@ -35,7 +35,7 @@ fn check(tape: Tape, back: u64, expected: &str) {
     let journal = Journal::open(dir.path()).expect("a journal");
     let needs = amounts(&resources("cpus:1"));
     let asked = WhyNot { framework: "0000".into(), needs, ..WhyNot::default() };
-    let explanation = why_not(&journal, &asked, Moment::Now, Settings::default());
+    let explanation = why_not(&journal, &asked, Moment::Now, LeaderSettings::default());
     let index = journal.last().expect("entries") - back;
     let expected = expected.replace('#', &index.to_string());
     assert_eq!(explanation.expect("an explanation").roles[0].agents[0].message, expected);

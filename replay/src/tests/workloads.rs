@@ -12,7 +12,7 @@ use scheduler_core::services::Command;
 use scheduler_core::testing::{Harness, job_spec, spec};
 use scheduler_core::{EntryWriter, Record};
 use statemachine::resources::Scalar;
-use statemachine::{AgentId, Batch, Settings, TaskState, Time};
+use statemachine::{AgentId, Batch, LeaderSettings, TaskState, Time};
 use tempfile::TempDir;
 
 use crate::{Changes, Filter, Journal, Moment, WhyNot, what_if, why, why_not};
@@ -71,7 +71,7 @@ impl Recording {
 
 fn verdict(journal: &Journal, at: Time) -> String {
     let asked = WhyNot { framework: "c-0000".into(), ..WhyNot::default() };
-    let explanation = why_not(journal, &asked, Moment::Time(at), Settings::default());
+    let explanation = why_not(journal, &asked, Moment::Time(at), LeaderSettings::default());
     let agent = &explanation.expect("an explanation").roles[0].agents[0];
     format!("{}: {}", agent.verdict, agent.message)
 }
@@ -127,8 +127,8 @@ fn a_fault_applies_to_explanations_and_simulations_while_it_lasts() {
     let found: Vec<_> = found.iter().map(|it| (it.agent, it.from, it.until)).collect();
     assert_eq!(found, [(AgentId(0), Some(failed), Some(recovered))]);
     let period = (Moment::Time(failed.after_ms(1)), Moment::Now);
-    let forecast =
-        what_if(&journal, period, &Changes::default(), Settings::default()).expect("a forecast");
+    let forecast = what_if(&journal, period, &Changes::default(), LeaderSettings::default())
+        .expect("a forecast");
     let waits = forecast.would_have.waits;
     assert_eq!((waits.launched, waits.median_ms), (1, 999), "the task waits for the recovery");
 }

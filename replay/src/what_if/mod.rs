@@ -28,7 +28,7 @@ use serde::Serialize;
 use statemachine::quota::{Amounts, Quota};
 use statemachine::resources::Quantities;
 use statemachine::{
-    AgentId, Command, FrameworkId, Rejection, Role, Settings, State, TaskKey, Time,
+    AgentId, Command, FrameworkId, LeaderSettings, Rejection, Role, State, TaskKey, Time,
 };
 
 pub use self::measure::{Measures, RoleShare, Use, Waits};
@@ -145,7 +145,7 @@ pub fn what_if(
     journal: &Journal,
     period: (Moment, Moment),
     changes: &Changes,
-    settings: Settings,
+    settings: LeaderSettings,
 ) -> Result<Forecast, WhatIfError> {
     Ok(Scenario::new(changes.clone(), settings).simulate(journal, period, None)?.forecast)
 }
@@ -155,7 +155,7 @@ pub fn what_if_with_policy(
     journal: &Journal,
     period: (Moment, Moment),
     changes: &Changes,
-    settings: Settings,
+    settings: LeaderSettings,
     policy: Policy<'_>,
 ) -> Result<Forecast, WhatIfError> {
     Ok(Scenario::new(changes.clone(), settings).simulate(journal, period, Some(policy))?.forecast)

@@ -9,7 +9,7 @@ use serde::Serialize;
 use statemachine::allocator::Allocate;
 use statemachine::quota::Amounts;
 use statemachine::resources::{Name, Quantities, Resource, Value};
-use statemachine::{AgentId, FrameworkId, Settings, State, Time};
+use statemachine::{AgentId, FrameworkId, LeaderSettings, State, Time};
 
 use super::fleet::Fleet;
 use super::measure::{Waits, measure, waits};
@@ -18,19 +18,17 @@ use super::{Changes, Forecast, Policy, Run, WhatIfError, record, simulate, start
 
 /// What to simulate.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Scenario {
     /// The changes to weights, quotas and agents.
     pub changes: Changes,
     /// The leader's flags, which are not journaled.
-    pub settings: Settings,
+    pub settings: LeaderSettings,
     /// How many agents to add like the one with each id or hostname.
     pub copied_agents: Vec<(usize, String)>,
 }
 
 /// A [`Forecast`] with its details about services and jobs.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Outlook {
     /// The outcome for all tasks, and by role.
     #[serde(flatten)]
@@ -47,7 +45,6 @@ pub struct Outlook {
 
 /// The waits of one service or job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct WorkloadWaits {
     /// The id of the service, or the name of the job.
     pub name: String,
@@ -59,7 +56,7 @@ pub struct WorkloadWaits {
 
 impl Scenario {
     /// Creates a scenario that copies no agent.
-    pub fn new(changes: Changes, settings: Settings) -> Self {
+    pub fn new(changes: Changes, settings: LeaderSettings) -> Self {
         Self { changes, settings, copied_agents: Vec::new() }
     }
 

@@ -11,8 +11,8 @@ use statemachine::offer::OffersRescinded;
 use statemachine::quota::{Before, SetQuotas};
 use statemachine::task::TaskUpdated;
 use statemachine::{
-    AgentId, Command, Context, Decision, Event, FrameworkId, Reason, Rejection, Role, Settings,
-    State, Status, TaskKey, TaskState, Time, apply, decide,
+    AgentId, Command, Context, Decision, Event, FrameworkId, LeaderSettings, Reason, Rejection,
+    Role, State, Status, TaskKey, TaskState, Time, apply,
 };
 
 use super::client::{respond, task_id};
@@ -30,7 +30,7 @@ pub(super) fn simulate<'a>(
     record: &'a Workload,
     changes: &Changes,
     fleet: &Fleet,
-    settings: Settings,
+    settings: LeaderSettings,
     policy: Policy<'_>,
 ) -> Result<Simulation<'a>, WhatIfError> {
     let mut simulation = Simulation::new(state, record, settings);
@@ -73,7 +73,7 @@ enum ScheduledEvent {
 
 pub(super) struct Simulation<'a> {
     pub(super) state: State,
-    pub(super) settings: Arc<Settings>,
+    pub(super) settings: Arc<LeaderSettings>,
     pub(super) now: Time,
     pub(super) record: &'a Workload,
     pub(super) runs: Vec<Run>,
@@ -96,7 +96,7 @@ pub(super) struct Simulation<'a> {
 }
 
 impl<'a> Simulation<'a> {
-    fn new(state: State, record: &'a Workload, settings: Settings) -> Self {
+    fn new(state: State, record: &'a Workload, settings: LeaderSettings) -> Self {
         let fresh = |run: &Run| {
             let runs = run.known.is_some() && run.started() == Some(record.from);
             let held = if runs { vec![(record.from, None)] } else { Vec::new() };
@@ -237,7 +237,9 @@ impl<'a> Simulation<'a> {
             self.exclusions = engine.scheduler.state().exclusions();
         }
         let cycle = self.exclusions.decide(&mut self.state, &context, command);
-        let decision = cycle.map_or_else(|| decide(&mut self.state, &context, command), Ok)?;
+        let decide =
+            || self.settings.decide(&mut self.state, self.now, context.seed, None, command);
+        let decision = cycle.map_or_else(decide, Ok)?;
         self.observe(&decision.events);
         Ok(decision)
     }

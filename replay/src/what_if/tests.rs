@@ -10,7 +10,7 @@ use statemachine::agent::{Register, TaskReport};
 use statemachine::offer::{Accept, Decline, Offer, Operation};
 use statemachine::resources::Name;
 use statemachine::testing::{World, command_task, resources};
-use statemachine::{FrameworkId, OfferId, Settings, TaskState};
+use statemachine::{FrameworkId, LeaderSettings, OfferId, TaskState};
 use tempfile::TempDir;
 
 use super::{Changes, Forecast, what_if};
@@ -96,7 +96,7 @@ fn recorded() -> &'static Path {
 fn forecast(changes: &Changes) -> Forecast {
     let journal = Journal::open(recorded()).expect("a journal");
     let span = (Moment::Index(5), Moment::Now);
-    what_if(&journal, span, changes, Settings::default()).expect("a forecast")
+    what_if(&journal, span, changes, LeaderSettings::default()).expect("a forecast")
 }
 
 #[test]
@@ -104,7 +104,8 @@ fn period_starts_at_the_first_batch() {
     let journal = Journal::open(recorded()).expect("a journal");
     let from = |from| {
         let changes = Changes::default();
-        what_if(&journal, (from, Moment::Now), &changes, Settings::default()).expect("a forecast")
+        what_if(&journal, (from, Moment::Now), &changes, LeaderSettings::default())
+            .expect("a forecast")
     };
     let all = from(Moment::Index(0));
     assert_eq!(all.from, "1970-01-01T00:16:40.000Z");
@@ -119,7 +120,7 @@ fn period_starts_after_a_gap() {
     let (first, last) = journal.gaps().next().expect("a gap");
     let forecast = |from, to| {
         let span = (Moment::Index(from), Moment::Index(to));
-        what_if(&journal, span, &Changes::default(), Settings::default()).map(|it| it.entries)
+        what_if(&journal, span, &Changes::default(), LeaderSettings::default()).map(|it| it.entries)
     };
     let end = journal.last().expect("entries");
     let (begin, all) = forecast(0, end).expect("a forecast");
@@ -133,7 +134,8 @@ fn unknown_role_is_rejected() {
     let journal = Journal::open(recorded()).expect("a journal");
     let changes = Changes { weights: vec![("aa".into(), 3.0)], ..Changes::default() };
     let span = (Moment::Index(5), Moment::Now);
-    let error = what_if(&journal, span, &changes, Settings::default()).expect_err("no such role");
+    let error =
+        what_if(&journal, span, &changes, LeaderSettings::default()).expect_err("no such role");
     assert_eq!(error.to_string(), "unknown role 'aa' from index 5 on; did you mean a?");
 }
 
@@ -152,7 +154,7 @@ fn wait_time_continues_across_a_leader_change() {
     let dir = tape.written();
     let journal = Journal::open(dir.path()).expect("a journal");
     let span = (Moment::Index(0), Moment::Now);
-    let forecast = what_if(&journal, span, &Changes::default(), Settings::default());
+    let forecast = what_if(&journal, span, &Changes::default(), LeaderSettings::default());
     assert_eq!(forecast.expect("a forecast").happened.waits.median_ms, 5040);
 }
 
@@ -178,7 +180,7 @@ fn tasks_of_a_reregistered_agent_count_again() {
     let unreachable = journal.last().expect("entries") - 2;
     for from in [0, unreachable] {
         let span = (Moment::Index(from), Moment::Now);
-        let forecast = what_if(&journal, span, &Changes::default(), Settings::default());
+        let forecast = what_if(&journal, span, &Changes::default(), LeaderSettings::default());
         let Forecast { happened, would_have, .. } = forecast.expect("a forecast");
         for measures in [happened, would_have] {
             let [share] = &measures.shares[..] else { panic!("not one role: {measures:?}") };

@@ -7,26 +7,21 @@ use bytes::Bytes;
 use statemachine::agent::Agent;
 use statemachine::allocator::{Exclusions, ProposeOffers};
 use statemachine::framework::Description;
-use statemachine::offer::{OffersMade, Operation};
+use statemachine::offer::Operation;
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 use statemachine::{
-    AgentId, Command, FrameworkId, Principal, Rejection, Reply, Role, Settings, Status, Time,
+    AgentId, Command, FrameworkId, LeaderSettings, Principal, Rejection, Reply, Role, Status, Time,
 };
 
 use crate::event::Event;
 use crate::model::{Attempt, Instance, Job, JobSpec, Path, Run, Spec, Uuid, Version};
 
-/// The cause of the records of [`Host::rescind`].
-pub const RESCIND_CAUSE: &str = "PreemptOffers";
-/// The cause of the records of [`Host::offer`].
-pub const LEND_CAUSE: &str = "LendResources";
-
 /// The cluster at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     pub cluster: &'a statemachine::State,
-    pub settings: &'a Settings,
+    pub settings: &'a LeaderSettings,
     pub now: Time,
     pub wire: &'a dyn Wire,
 }
@@ -70,12 +65,6 @@ pub trait Host {
 
     /// Makes the valid offers among the scheduler's proposals in this entry.
     fn propose(&mut self, proposed: ProposeOffers, exclusions: Exclusions);
-
-    /// Records offers of free resources for borrowers, which the scheduler accepts at once.
-    fn offer(&mut self, made: OffersMade);
-
-    /// Rescinds offers of other frameworks in this entry. The scheduler observes the returned events itself.
-    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event>;
 
     /// Sends an order after this entry's commit, in order with the effects of the calls. A disconnected agent misses it.
     fn order(&mut self, agent: AgentId, order: task_orders::Order);

@@ -49,7 +49,7 @@ pub mod volumes;
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};
 pub use event::{Event, apply};
-pub use host::{Host, JobLaunch, LEND_CAUSE, Launch, RESCIND_CAUSE, View, Wire};
+pub use host::{Host, JobLaunch, Launch, View, Wire};
 pub use model::State;
 #[cfg(feature = "simulation")]
 pub use mutation::PLANTED;

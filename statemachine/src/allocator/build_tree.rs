@@ -11,7 +11,7 @@ use super::tree::{Group, Kind, Node, ROOT, Tree};
 use crate::model::allocation::allocations::Holding;
 use crate::model::allocation::roster::{Members, Roster};
 use crate::model::quota::self_and_ancestors;
-use crate::model::settings::{Settings, Sorter};
+use crate::model::settings::{LeaderSettings, Sorter};
 use crate::model::state::State;
 use crate::types::id::Role;
 
@@ -22,7 +22,7 @@ impl<'a> Tree<'a> {
     /// Builds the tree of all roles with active frameworks, and their allocations.
     pub(super) fn new(
         state: &'a State,
-        settings: &Settings,
+        settings: &LeaderSettings,
         seed: u64,
         overuse: Option<&'a Overuse>,
     ) -> Self {

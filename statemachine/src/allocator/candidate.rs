@@ -17,7 +17,7 @@ use crate::model::context::Context;
 use crate::model::framework::Framework;
 use crate::model::offer::Offer;
 use crate::model::quota::{Amounts, counts};
-use crate::model::settings::Settings;
+use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
 use crate::types::capability::framework as capability;
 use crate::types::id::{AgentId, FrameworkId};
@@ -27,7 +27,7 @@ use crate::types::time::Time;
 /// Builds a [`CandidateAgent`] for each agent, in ascending id order.
 pub(super) struct CandidateAgents<'a> {
     book: &'a AllocatorState,
-    settings: &'a Settings,
+    settings: &'a LeaderSettings,
     now: Time,
     turns: AgentCursor<'a, (AgentId, ResourceClass), Turn>,
     agent_filters: AgentCursor<'a, AgentId, AgentFilters>,
@@ -98,7 +98,7 @@ pub(super) struct CandidateAgent<'a> {
     has_gpus: bool,
     /// Whether the agent is in a different region than the masters.
     is_remote: bool,
-    settings: &'a Settings,
+    settings: &'a LeaderSettings,
     now: Time,
     pub(super) agent_filters: Option<&'a AgentFilters>,
     pub(super) holds: &'a [Hold],

@@ -41,6 +41,3 @@ pub use exclusions::{Exclusion, Exclusions};
 pub use explain::{Inactive, Question, RoleAnswer, Standing, Taken, Verdict, explain};
 pub use proposal::{OfferProposal, ProposeOffers, Recipient, changed_between};
 pub use trace::{Obstacle, Skip, Step, Trace};
-
-#[expect(deprecated, reason = "keeps the released name")]
-pub use crate::compat::Book;

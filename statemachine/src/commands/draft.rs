@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::events::Event;
 use crate::model::context::Context;
 use crate::model::effect::{Directive, Effect, FrameworkMessage};
-use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
 use crate::types::id::{AgentId, EventNumber, FrameworkId};
 use crate::types::rejection::Rejection;
@@ -17,18 +16,13 @@ use crate::types::rejection::Rejection;
 pub struct Draft<'a> {
     state: &'a mut State,
     context: &'a Context,
-    settings: &'a LeaderSettings,
     events: Vec<Event>,
     effects: Vec<Effect>,
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(
-        state: &'a mut State,
-        context: &'a Context,
-        settings: &'a LeaderSettings,
-    ) -> Self {
-        Self { state, context, settings, events: Vec::new(), effects: Vec::new() }
+    pub(crate) fn new(state: &'a mut State, context: &'a Context) -> Self {
+        Self { state, context, events: Vec::new(), effects: Vec::new() }
     }
 
     /// Returns the working state, with all recorded events applied.
@@ -39,11 +33,6 @@ impl<'a> Draft<'a> {
     /// Returns the decision's external inputs.
     pub fn context(&self) -> &'a Context {
         self.context
-    }
-
-    /// Returns the leader's flags.
-    pub(crate) fn settings(&self) -> &'a LeaderSettings {
-        self.settings
     }
 
     /// Records an event and applies it to the working state.

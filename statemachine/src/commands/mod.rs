@@ -13,6 +13,8 @@ pub(crate) mod operation;
 pub(crate) mod quota;
 pub(crate) mod task;
 
+use std::sync::Arc;
+
 use crate::commands::agent::drain::finish_drains;
 use crate::model::context::Context;
 use crate::model::settings::LeaderSettings;
@@ -115,6 +117,10 @@ commands! {
     Allocate(crate::allocator::cycle::Allocate),
     /// An allocator module proposes offers.
     ProposeOffers(crate::allocator::proposal::ProposeOffers),
+    /// The built-in scheduler takes free resources for borrowers.
+    LendResources(crate::commands::offer::builtin::LendResources),
+    /// The built-in scheduler rescinds other frameworks' offers.
+    PreemptOffers(crate::commands::offer::builtin::PreemptOffers),
     /// A framework accepts offers.
     Accept(crate::commands::offer::accept::Accept),
     /// A framework declines offers.
@@ -168,15 +174,15 @@ impl LeaderSettings {
     /// # Panics
     /// Panics if a command records an event before it is rejected, which would be a bug in this crate.
     pub fn decide(
-        &self,
+        self: &Arc<Self>,
         state: &mut State,
         now: Time,
         seed: u64,
         principal: Option<Principal>,
         command: &Command,
     ) -> Result<Decision, Rejection> {
-        let context = Context { now, seed, principal, settings: self.base.clone() };
-        let mut draft = Draft::new(state, &context, self);
+        let context = Context { now, seed, principal, settings: self.clone() };
+        let mut draft = Draft::new(state, &context);
         match dispatch(command, &mut draft) {
             Ok(reply) => {
                 finish_drains(&mut draft);

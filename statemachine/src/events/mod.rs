@@ -198,17 +198,17 @@ events! {
     /// The feature level was raised. The leader checks the members' support itself before it records this.
     6 => FeatureLevelRaised(cluster::FeatureLevelRaised),
     /// Ids and directive numbers moved past any that a lost history may have used.
-    7 => EpochStarted(crate::model::cluster::EpochStarted) since ADOPTION,
+    7 => EpochStarted(crate::model::cluster::EpochStarted),
     /// An agent's wire id was recorded.
-    70 => AgentNamed(crate::events::agent::registration::AgentNamed) since ADOPTION,
+    70 => AgentNamed(crate::events::agent::registration::AgentNamed),
     /// An agent's reservations and volumes were adopted.
-    71 => AgentAdopted(adoption::AgentAdopted) since ADOPTION,
+    71 => AgentAdopted(adoption::AgentAdopted),
     /// A framework was recovered from an agent.
-    72 => FrameworkAdopted(adoption::FrameworkAdopted) since ADOPTION,
+    72 => FrameworkAdopted(adoption::FrameworkAdopted),
     /// An executor was recovered from an agent.
-    73 => ExecutorAdopted(adoption::ExecutorAdopted) since ADOPTION,
+    73 => ExecutorAdopted(adoption::ExecutorAdopted),
     /// A task was recovered from an agent.
-    74 => TaskAdopted(adoption::TaskAdopted) since ADOPTION,
+    74 => TaskAdopted(adoption::TaskAdopted),
 }
 
 /// Applies an event decided at `at` to the state, and appends the messages that the leader must send. Leaders,

@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn the_operations_of_a_pruned_agent_are_gone() {
         let (mut world, _) = busy();
-        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST });
         lose_agent(&mut world);
         world.pass_ms(world.settings.agent_memory_ms);
         assert!(world.state.operations.is_empty());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::settings::Settings;
+use super::settings::LeaderSettings;
 use crate::types::id::Principal;
 use crate::types::time::Time;
 
@@ -17,5 +17,5 @@ pub struct Context {
     /// The authenticated principal of the command, if any.
     pub principal: Option<Principal>,
     /// The leader's flags.
-    pub settings: Arc<Settings>,
+    pub settings: Arc<LeaderSettings>,
 }

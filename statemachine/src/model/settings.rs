@@ -1,7 +1,6 @@
 //! The master flags that affect decisions.
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -15,9 +14,9 @@ use crate::types::time::Time;
 /// The leader's flags that decisions depend on. Events store their results (such as a deadline) instead of the flags,
 /// so masters may have different values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct LeaderSettings {
     /// How long an agent has to re-register after a leader change before it is marked unreachable. It also bounds the
-    /// time after a disconnection; see [`LeaderSettings::agent_ping_timeout_ms`].
+    /// time after a disconnection; see [`Self::agent_ping_timeout_ms`].
     pub agent_reregister_timeout_ms: u64,
     /// After a leader change, a framework that has not resubscribed within this time loses its offers. Mesos drops all
     /// offers in a failover.
@@ -60,37 +59,15 @@ pub struct Settings {
     pub recovery_removal_permille: u32,
     /// How much history the state retains.
     pub retention: Retention,
-}
-
-/// All of the leader's flags that decisions depend on. [`Settings`] cannot gain fields, so a new setting is a field here.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LeaderSettings {
-    /// The settings that this type dereferences to.
-    pub base: Arc<Settings>,
     /// The total of an agent's ping timeouts. An agent whose stream closes is marked unreachable after this time, or
     /// after the re-registration timeout if that is shorter. With `None`, only the latter applies.
     pub agent_ping_timeout_ms: Option<u64>,
     /// The latest time at which Apache Mesos agents and frameworks could not discover this leader. The timeouts of those
-    /// that were away then count from that time.
+    /// that were disconnected then count from that time.
     pub undiscoverable_at: Option<Time>,
     /// When the journal last resumed from a backup. An agent that has been absent since then may have volumes that the
     /// journal lacks, so it is not pruned by age.
     pub restored_at: Option<Time>,
-}
-
-impl From<Arc<Settings>> for LeaderSettings {
-    fn from(base: Arc<Settings>) -> Self {
-        Self { base, agent_ping_timeout_ms: None, undiscoverable_at: None, restored_at: None }
-    }
-}
-
-impl Deref for LeaderSettings {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        &self.base
-    }
 }
 
 /// An allocation order.
@@ -103,7 +80,7 @@ pub enum Sorter {
     Random,
 }
 
-impl Settings {
+impl LeaderSettings {
     /// Returns whether `--whitelist` allows offers of this agent.
     pub fn is_whitelisted(&self, agent: &Agent) -> bool {
         self.whitelist
@@ -155,7 +132,7 @@ impl Default for Retention {
     }
 }
 
-impl Default for Settings {
+impl Default for LeaderSettings {
     fn default() -> Self {
         Self {
             agent_reregister_timeout_ms: 600_000,
@@ -181,6 +158,9 @@ impl Default for Settings {
             removal_limit: None,
             recovery_removal_permille: 1000,
             retention: Retention::default(),
+            agent_ping_timeout_ms: None,
+            undiscoverable_at: None,
+            restored_at: None,
         }
     }
 }

@@ -19,9 +19,8 @@ use crate::types::resources::{
 };
 use crate::{
     AgentId, Batch, Command, Decision, Effect, Event, EventNumber, FrameworkId, FrameworkMessage,
-    LeaderSettings, OfferId, Principal, Record, Rejection, Reply, Role, Session, Settings, State,
-    Status, TaskState, Time, UpdateId, agent, allocator, cluster, framework, offer, operation,
-    task,
+    LeaderSettings, OfferId, Principal, Record, Rejection, Reply, Role, Session, State, Status,
+    TaskState, Time, UpdateId, agent, allocator, cluster, framework, offer, operation, task,
 };
 
 pub use restore::Restore;
@@ -36,10 +35,7 @@ pub struct World {
     /// The current time.
     pub now: Time,
     /// The leader's flags.
-    pub settings: Settings,
-    /// The leader's further flags.
-    /// Each command replaces the `base` of these with `settings`.
-    pub leader_settings: LeaderSettings,
+    pub settings: LeaderSettings,
     /// The authenticated principal of subsequent commands.
     pub principal: Option<Principal>,
     /// The effects that the test has not taken yet.
@@ -62,8 +58,7 @@ impl World {
             state: State::default(),
             replica: State::default(),
             now: Time(1_000_000),
-            settings: Settings::default(),
-            leader_settings: LeaderSettings::default(),
+            settings: LeaderSettings::default(),
             principal: None,
             effects: Vec::new(),
             events: Vec::new(),
@@ -82,16 +77,10 @@ impl World {
     /// Panics if a check fails.
     pub fn ask(&mut self, command: impl Into<Command>) -> Result<Reply, Rejection> {
         let command = command.into();
-        self.leader_settings.base = Arc::new(self.settings.clone());
+        let settings = Arc::new(self.settings.clone());
         let seed = self.events.len() as u64;
         let before = self.state.clone();
-        match self.leader_settings.decide(
-            &mut self.state,
-            self.now,
-            seed,
-            self.principal.clone(),
-            &command,
-        ) {
+        match settings.decide(&mut self.state, self.now, seed, self.principal.clone(), &command) {
             Ok(decision) => Ok(self.take(&before, &command, decision)),
             Err(rejection) => {
                 assert_eq!(self.state, before, "{} was rejected", command.name());

@@ -23,7 +23,7 @@ impl World {
     /// Creates a cluster at the latest feature level.
     pub fn at_latest_level() -> Self {
         let mut world = Self::new();
-        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST });
         world
     }
 

@@ -73,8 +73,7 @@ fn act(world: &mut World, action: Action) {
         Action::Limit(number) => {
             let limit = RemovalLimit { count: 1 + u32::from(number % 3), per_ms: 60_000 };
             world.settings.removal_limit = (!number.is_multiple_of(4)).then_some(limit);
-            world.leader_settings.agent_ping_timeout_ms =
-                number.is_multiple_of(2).then_some(75_000);
+            world.settings.agent_ping_timeout_ms = number.is_multiple_of(2).then_some(75_000);
             world.settings.recovery_removal_permille = u32::from(number % 5) * 250;
             None
         }

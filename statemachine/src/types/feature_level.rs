@@ -25,8 +25,12 @@ impl FeatureLevel {
     pub const TYPED_LAUNCH: Self = Self(6);
     /// Adds conditions, and the scheduler's events and fields that release 0.4.0 lacks.
     pub const CONDITIONS: Self = Self(7);
+    /// The level of the previous release. An election raises a lower one to it, so no decision is made below it.
+    pub const MINIMUM: Self = Self(7);
+    /// The level at which the leader has migrated the stored data of earlier releases.
+    pub const MIGRATED: Self = Self(8);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::CONDITIONS;
+    pub const LATEST: Self = Self::MIGRATED;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

@@ -112,10 +112,8 @@ fn an_unknown_kind_is_named() {
 #[test]
 fn new_kinds_require_a_feature_level() {
     for event in examples() {
-        let is_initial =
-            matches!(event.kind(), 1..=5 | 10..=17 | 20..=34 | 40..=47 | 50..=53 | 60..=67);
-        let is_ungated = is_initial || matches!(event, Event::FeatureLevelRaised(_));
-        assert_eq!(event.feature_level().is_initial(), is_ungated, "{}", event.name());
+        let is_released = matches!(event.kind(), 1..=7 | 10..=17 | 20..=34 | 40..=47 | 50..=53 | 60..=67 | 70..=74);
+        assert_eq!(event.feature_level() <= FeatureLevel::MINIMUM, is_released, "{}", event.name());
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Instant;
 use statemachine::offer::Operation;
 use statemachine::testing::{command_task, resources};
 use statemachine::{
-    Batch, Command, Context, FrameworkId, Record, Session, Settings, State, Status, TaskState,
-    Time, UpdateId, agent, allocator, cluster, decide, framework, offer, task,
+    Batch, Command, Context, FrameworkId, LeaderSettings, Record, Session, State, Status,
+    TaskState, Time, UpdateId, agent, allocator, cluster, framework, offer, task,
 };
 
 const AGENTS: usize = 100;
@@ -25,7 +25,7 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let settings = Arc::new(Settings::default());
+        let settings = Arc::new(LeaderSettings::default());
         let context = Context { now: Time(1), seed: 0, principal: None, settings };
         Self { state: State::default(), context, journal: Vec::new(), events: 0 }
     }
@@ -36,7 +36,9 @@ impl Bench {
         self.context.seed += 1;
         let mut records = Vec::new();
         for command in commands {
-            let decision = decide(&mut self.state, &self.context, &command).expect("accepted");
+            let Context { now, seed, settings, .. } = &self.context;
+            let decision =
+                settings.decide(&mut self.state, *now, *seed, None, &command).expect("accepted");
             self.events += decision.events.len();
             let cause = command.name().to_owned();
             records.push(Record { cause, principal: None, origin: None, events: decision.events });

@@ -58,7 +58,7 @@ pub(crate) async fn handle(
 
 /// Renders the flags under the names of the corresponding settings of Mesos-DNS.
 fn config(master: &Master) -> Value {
-    let (flags, config) = (&master.config.options.dns, &master.config);
+    let (flags, config) = (&master.config.dns, &master.config);
     let masters: Vec<_> =
         master.journal.status().members.into_iter().map(|it| it.address).collect();
     let forwards = !flags.dns_resolvers.is_empty();

@@ -16,7 +16,7 @@ pub(super) fn info(master: &Master) -> Response {
     let machines = master.committed.machines();
     let framework =
         machines.scheduler.framework.and_then(|id| machines.cluster.state.frameworks.get(&id));
-    let (flags, address) = (&master.config.options.services, master.config.public_address());
+    let (flags, address) = (&master.config.services, master.config.public_address());
     let info = json!({
         "name": flags.services_framework_name,
         "version": MARATHON_VERSION,

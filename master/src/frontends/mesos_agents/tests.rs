@@ -12,7 +12,7 @@ use statemachine::{Directive, Effect, EventNumber, Rejection};
 
 use super::directives::Translator;
 use super::{admission, report};
-use crate::config::Config;
+use crate::config::Flags;
 use crate::wire::convert;
 
 /// A re-registration of Mesos 1.11.0 with two tasks, an executor and the volume `table` of role `db`.
@@ -21,7 +21,7 @@ const RECORDED: &[u8] = include_bytes!("../../../tests/v0/reregister-1.11.0.bin"
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
-    config: Config,
+    config: Flags,
 }
 
 fn hello(body: &[u8]) -> Option<agents::Hello> {

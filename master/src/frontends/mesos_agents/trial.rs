@@ -15,7 +15,7 @@ use statemachine::cluster::{FeatureLevel, Lead, RaiseFeatureLevel};
 use statemachine::{Command, EventNumber, LeaderSettings, Rejection, Session, State, Time};
 
 use super::{admission, report};
-use crate::config::Config;
+use crate::config::Flags;
 use crate::wire::convert;
 
 /// Returns the id of each agent in a Mesos master's `GET_STATE` that a master with `--accept-mesos-agents` would reject,
@@ -48,24 +48,21 @@ pub fn rejected_mesos_agents(mesos: &GetState) -> Vec<(String, String)> {
 
 /// A cluster with default flags that has only the agents adopted so far.
 struct Trial {
-    config: Config,
-    settings: LeaderSettings,
+    config: Flags,
+    settings: Arc<LeaderSettings>,
     state: State,
     sessions: u64,
 }
 
 impl Trial {
     fn new() -> Result<Self, Box<dyn Error>> {
-        let flags = Config::augment_args(clap::Command::new("master")).mut_args(|it| it.env(None));
-        let config = Config::from_arg_matches(
-            &flags.try_get_matches_from(["master", "--work-dir=unused"])?,
-        )?;
-        let settings = LeaderSettings::default();
+        let flags = Flags::augment_args(clap::Command::new("master")).mut_args(|it| it.env(None));
+        let config =
+            Flags::from_arg_matches(&flags.try_get_matches_from(["master", "--work-dir=unused"])?)?;
+        let settings = Arc::default();
         let mut trial = Self { config, settings, state: State::default(), sessions: 0 };
         trial.decide(&Lead { term: 1, leader: 1, cluster: "trial".into(), public: None }.into())?;
-        trial.decide(
-            &RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) }.into(),
-        )?;
+        trial.decide(&RaiseFeatureLevel { level: FeatureLevel::LATEST }.into())?;
         Ok(trial)
     }
 

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::auth::{Access, Realm, peer, tokens};
-use crate::config::Config;
+use crate::config::Flags;
 use crate::quorum::rpc::JoinState;
 use peers::PeerVerifier;
 
@@ -38,7 +38,7 @@ pub(crate) fn is_raft(path: &str) -> bool {
 impl QuorumAuth {
     /// Selects the policy, and returns it with the options for calls to other masters.
     pub(crate) fn new(
-        config: &Config,
+        config: &Flags,
         access: &Access,
         join_state: watch::Receiver<JoinState>,
     ) -> (Self, ConnectOptions) {

@@ -19,7 +19,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use protocol::access::Rights;
 use query::{Source, Viewer};
 use serde_json::json;
-use statemachine::{Settings, Time};
+use statemachine::{LeaderSettings, Time};
 use tokio::net::TcpListener;
 
 use super::{assets, reads, workloads};
@@ -48,7 +48,7 @@ pub fn serve_journal(
     listener: TcpListener,
     journal: Journal,
     newest: Past,
-    settings: Settings,
+    settings: LeaderSettings,
 ) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
         let newest = States::of(&journal, newest).map_err(io::Error::other)?;

@@ -11,7 +11,7 @@ use scheduler_api::{Api, Context, Options};
 use scheduler_core::View;
 use scheduler_core::model::Uuid;
 use serde_json::Value;
-use statemachine::Settings;
+use statemachine::LeaderSettings;
 
 use super::reads;
 use crate::auth::Realm;
@@ -73,7 +73,7 @@ pub(super) async fn from_journal(
 
 fn render(
     engine: &Engine,
-    settings: &Settings,
+    settings: &LeaderSettings,
     permissions: &Rights,
     request: &Request,
 ) -> Result<Response<Body>, query::Error> {

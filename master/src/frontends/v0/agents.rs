@@ -21,7 +21,7 @@ impl Connection {
     }
 
     async fn pass_to_agent(&mut self, envelope: &Envelope) -> Result<(), String> {
-        if !self.frontend.master.config.options.migration.accepts_mesos_agents() {
+        if !self.frontend.master.config.migration.accepts_mesos_agents() {
             return Err(NOT_ACCEPTED.to_owned());
         }
         let limit = message_bytes_max(self.needs_authentication(Realm::Agents));

@@ -91,9 +91,7 @@ impl Connection {
         frontend.master.counters.count("messages_authenticate");
         let Authenticate { pid } = from_slice(body).map_err(|error| error.to_string())?;
         let scheduler = pid.parse::<Pid>().map_err(|error| error.to_string())?;
-        if is_agent_pid(&scheduler)
-            && !frontend.master.config.options.migration.accepts_mesos_agents()
-        {
+        if is_agent_pid(&scheduler) && !frontend.master.config.migration.accepts_mesos_agents() {
             return Err(NOT_ACCEPTED.to_owned());
         }
         let permit = frontend.dialer.reserve(self.origin).map_err(|error| error.to_string())?;

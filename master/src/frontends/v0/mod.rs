@@ -88,7 +88,7 @@ impl Frontend {
             {
                 guard = Some(pin());
                 socket.establish();
-                socket.require_acks(self.master.config.options.scheduler_connection_timeout);
+                socket.require_acks(self.master.config.scheduler_connection_timeout);
             }
             drop(envelope);
             socket.consume(usize::MAX);
@@ -101,8 +101,8 @@ impl Frontend {
     /// Returns the size of the largest message that any kind of client may send on a connection.
     fn read_bytes_max(&self, is_authenticated: bool) -> usize {
         let access = &self.master.access;
-        let is_open_to_agents = self.master.config.options.migration.accepts_mesos_agents()
-            && !access.requires(Realm::Agents);
+        let is_open_to_agents =
+            self.master.config.migration.accepts_mesos_agents() && !access.requires(Realm::Agents);
         message_bytes_max(
             !is_authenticated && !is_open_to_agents && access.requires(Realm::Scheduler),
         )

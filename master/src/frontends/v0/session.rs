@@ -156,7 +156,7 @@ async fn run(
     requests: mpsc::Receiver<Request>,
 ) {
     let Session { pid, own_pid, origin, .. } = &*session;
-    let ack_timeout = frontend.master.config.options.scheduler_connection_timeout;
+    let ack_timeout = frontend.master.config.scheduler_connection_timeout;
     let link = match permit.connect_with(own_pid, pid, |it| set_ack_timeout(it, ack_timeout)).await
     {
         Ok(link) => link,

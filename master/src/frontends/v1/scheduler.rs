@@ -63,7 +63,7 @@ async fn subscribe(
     let (stream_id, encoding) = (scheduler::new_stream_id(), Encoding::RecordIo(content_type));
     let opened = scheduler::subscribe(master, client, &stream_id, encoding, call).await?;
     if let Some(socket) = parts.extensions.get::<Socket>() {
-        socket.require_acks(master.config.options.scheduler_connection_timeout);
+        socket.require_acks(master.config.scheduler_connection_timeout);
     }
     let heartbeat = encoding.encode(&events::heartbeat());
     let mut response = stream::response(master, opened, content_type, ([], heartbeat));

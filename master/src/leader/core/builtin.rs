@@ -7,12 +7,8 @@ use platform_state::audit;
 use scheduler_core::services::{
     Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
-use scheduler_core::{
-    Event as SchedulerEvent, Host, LEND_CAUSE, RESCIND_CAUSE, Record, SESSION, Scheduler, View,
-};
+use scheduler_core::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
 use statemachine::allocator::{Allocate, Exclusions, ProposeOffers};
-use statemachine::cluster::FeatureLevel;
-use statemachine::offer::{OffersMade, OffersRescinded};
 use statemachine::task::Update;
 use statemachine::{
     AgentId, Command, Directive, Effect, Event, FrameworkMessage, Rejection, Reply, Session, State,
@@ -120,9 +116,6 @@ impl<T> Core<T> {
     pub(super) fn explain(&mut self, turn: &mut Iteration<T>, reason: String, work: Work<T>) {
         let (records, scheduled) = (turn.records.len(), turn.scheduled.bytes());
         self.perform(turn, work);
-        if self.state.cluster.feature_level < FeatureLevel::TYPED_LAUNCH {
-            return;
-        }
         if turn.scheduled.bytes() == scheduled {
             let Some(record) = turn.records.get(records) else { return };
             turn.scheduled.begin(Record {
@@ -213,21 +206,6 @@ impl<T> RecordingHost for IterationHost<'_, T> {
     }
 }
 
-impl<T> IterationHost<'_, T> {
-    /// Records an event that has no command. `Command` is a released enum, so it cannot gain a variant.
-    fn apply(&mut self, cause: &str, event: Event) -> Vec<Event> {
-        let mut effects = Vec::new();
-        statemachine::apply(&mut self.core.state, self.turn.now, &event, &mut effects);
-        let (cause, events) = (cause.to_owned(), vec![event.clone()]);
-        let record = statemachine::Record { cause, principal: None, origin: None, events };
-        if self.core.append(self.turn, record).is_err() {
-            return Vec::new();
-        }
-        self.turn.decided.push(Decided { ticket: None, outcome: Ok(Reply::Done), effects });
-        vec![event]
-    }
-}
-
 impl<T> Host for IterationHost<'_, T> {
     fn view(&self) -> View<'_> {
         View {
@@ -278,14 +256,6 @@ impl<T> Host for IterationHost<'_, T> {
         self.core.step_exclusions = Some(exclusions);
         self.core.decide(self.turn, &proposed.into(), Caller::default(), None);
         self.core.step_exclusions = None;
-    }
-
-    fn offer(&mut self, made: OffersMade) {
-        self.apply(LEND_CAUSE, made.into());
-    }
-
-    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<Event> {
-        self.apply(RESCIND_CAUSE, OffersRescinded { offers }.into())
     }
 
     fn order(&mut self, agent: AgentId, order: task_orders::Order) {

@@ -46,7 +46,7 @@ impl<T> Core<T> {
     ) -> Option<Decision> {
         let is_cycle = matches!(command, Command::Allocate(_) | Command::ProposeOffers(_));
         let exclusions = is_cycle.then(|| self.exclusions())?;
-        let context = Context { now, seed, principal: None, settings: self.settings.base.clone() };
+        let context = Context { now, seed, principal: None, settings: self.settings.clone() };
         exclusions.decide(&mut self.state, &context, command)
     }
 }

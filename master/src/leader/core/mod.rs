@@ -20,8 +20,8 @@ use scheduler_core::{EntryWriter, Scheduler};
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
-    AgentId, Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, Settings,
-    State, Time, Written,
+    AgentId, Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, State,
+    Time, Written,
 };
 
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
@@ -109,7 +109,7 @@ pub struct Core<T> {
     pub(super) order_ticket: Option<fn(statemachine::Session, Box<task_orders::Order>) -> T>,
     /// The scheduler's exclusions, during a cycle that it runs while it is taken out.
     step_exclusions: Option<statemachine::allocator::Exclusions>,
-    settings: LeaderSettings,
+    settings: Arc<LeaderSettings>,
     proposed: u64,
     committed: u64,
     /// Pending releases, each with the batch that it waits for and its size.
@@ -131,10 +131,6 @@ pub struct Core<T> {
 impl<T> Core<T> {
     /// Creates a leader that continues from the committed state.
     pub fn new(committed: State, settings: Arc<Settings>) -> Self {
-        Self::with_settings(committed, settings.into())
-    }
-
-    pub(super) fn with_settings(committed: State, settings: LeaderSettings) -> Self {
         Self {
             state: committed,
             scheduler: Scheduler::default(),
@@ -166,7 +162,7 @@ impl<T> Core<T> {
     pub(crate) fn follow_whitelist(&mut self, whitelist: Option<&Whitelist>) {
         let hosts = whitelist.map(|whitelist| whitelist.hosts.get());
         if hosts != self.settings.whitelist {
-            Arc::make_mut(&mut self.settings.base).whitelist = hosts;
+            Arc::make_mut(&mut self.settings).whitelist = hosts;
         }
     }
 
@@ -176,7 +172,7 @@ impl<T> Core<T> {
         // An agent that registers in the first iteration after the outage has returned after it.
         if std::mem::replace(&mut self.is_undiscoverable, is_undiscoverable) || is_undiscoverable {
             let at = Time(now.0.saturating_sub(u64::from(!is_undiscoverable)));
-            self.settings.undiscoverable_at = Some(at);
+            Arc::make_mut(&mut self.settings).undiscoverable_at = Some(at);
         }
     }
 
@@ -245,7 +241,7 @@ impl<T> Core<T> {
             self.perform(&mut turn, input);
         }
         if !turn.is_full() && self.is_tick_due(now) {
-            self.settings.restored_at = self.scheduler.restored_at(&self.state);
+            Arc::make_mut(&mut self.settings).restored_at = self.scheduler.restored_at(&self.state);
             self.decide(&mut turn, &Tick.into(), Caller::default(), None);
         }
         let since = *self.last_resend.get_or_insert(now);

@@ -8,7 +8,7 @@ use statemachine::{AgentId, Capabilities, Session, agent};
 
 /// Returns a newly elected leader of cluster `c`.
 fn leader() -> Core<u32> {
-    let mut core = Core::new(State::default(), Arc::new(Settings::default()));
+    let mut core = Core::new(State::default(), Arc::new(LeaderSettings::default()));
     let (proposal, release) = core.turn(Time(1000), 1, [input(0, lead())]);
     assert_eq!(proposal.expect("an election").sequence, 1);
     assert!(release.is_none(), "nothing is released before the commit");
@@ -147,7 +147,7 @@ fn due_deadlines_fire_without_input() {
     let gone =
         agent::Disconnect { agent: AgentId(0), session: Session(1), cause: agent::Cause::Closed };
     core.turn(Time(3000), 1, [input(2, gone.into())]);
-    let due = Time(3000).after_ms(Settings::default().agent_reregister_timeout_ms);
+    let due = Time(3000).after_ms(LeaderSettings::default().agent_reregister_timeout_ms);
     assert!(core.is_due(due));
     core.turn(due, 1, []);
     let agent = core.state().agents.get(&AgentId(0)).expect("still there");
@@ -163,7 +163,7 @@ fn applying_the_proposals_reproduces_the_working_state() {
         batch.apply(&mut replica);
         replica.digest()
     };
-    let mut fresh = Core::new(State::default(), Arc::new(Settings::default()));
+    let mut fresh = Core::new(State::default(), Arc::new(LeaderSettings::default()));
     apply_proposal(fresh.turn(Time(1000), 1, [input(0, lead())]).0);
     let (proposal, _) = core.turn(Time(1001), 1, [input(1, register(1)), input(2, register(2))]);
     assert_eq!(apply_proposal(proposal), core.state().digest());
@@ -207,18 +207,15 @@ proptest! {
 }
 
 #[test]
-fn a_reason_is_recorded_only_with_a_change_at_level_6() {
-    use statemachine::cluster::FeatureLevel;
-    let reasons = |level, command| {
+fn a_reason_is_recorded_only_with_a_change() {
+    let reasons = |command| {
         let mut core = leader();
-        core.state.cluster.feature_level = level;
         let work = Work::Explained("sale".into(), Box::new(Work::Command(input(1, command))));
         let payload =
             core.iterate(Time(1001), 1, [work]).0.map(|it| it.payload).unwrap_or_default();
         let records = scheduler_core::Entry::scheduler_records(&payload).expect("decodable");
         records.iter().filter_map(history::notes::reason_of).collect::<String>()
     };
-    assert_eq!(reasons(FeatureLevel::TYPED_LAUNCH, register(1)), "sale");
-    assert_eq!(reasons(FeatureLevel::TYPED_LAUNCH, rejected_command()), "");
-    assert_eq!(reasons(FeatureLevel::WORKLOADS, register(1)), "");
+    assert_eq!(reasons(register(1)), "sale");
+    assert_eq!(reasons(rejected_command()), "");
 }

@@ -15,13 +15,7 @@ use super::{settings, tags};
 use crate::service::master::Master;
 
 fn file(master: &Master) -> Option<PathBuf> {
-    master
-        .config
-        .options
-        .node_dir
-        .as_ref()
-        .map(|it| it.join(RECOVERY_FILE))
-        .filter(|it| it.exists())
+    master.config.node_dir.as_ref().map(|it| it.join(RECOVERY_FILE)).filter(|it| it.exists())
 }
 
 /// Returns whether the state still describes the former hosts.
@@ -37,7 +31,7 @@ pub(crate) fn is_rehearsal(master: &Master) -> bool {
 /// Reads the requested settings, and the key of this node.
 pub(super) async fn prepare(master: &Master, term: u64) -> io::Result<Done> {
     let (file, dir) =
-        file(master).zip(master.config.options.node_dir.as_ref()).ok_or(io::ErrorKind::NotFound)?;
+        file(master).zip(master.config.node_dir.as_ref()).ok_or(io::ErrorKind::NotFound)?;
     let Recovery { settings, is_rehearsal, at_ms, snapshots } =
         serde_json::from_slice(&fs::read(&file)?)?;
     let (policy, secrets) =

@@ -83,8 +83,7 @@ fn store_journal(master: &Master, repository: &Repository, watch: Watch<'_>) -> 
     };
     let mut source = Some(open()?);
     let authority = authority::for_backup(master)?.map(serde_json::to_value).transpose()?;
-    let masters =
-        master.config.options.node_dir.as_ref().and_then(|dir| NodeDir::new(dir).masters().ok());
+    let masters = master.config.node_dir.as_ref().and_then(|dir| NodeDir::new(dir).masters().ok());
     let keyring = master.keyring.export(&BTreeSet::new()).to_string();
     let keys = Keys { keyring, authority, masters: masters.unwrap_or_default() };
     let keys = repository

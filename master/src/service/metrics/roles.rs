@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_server::metrics::{Kind, Labelled, Metrics};
 use statemachine::resources::{Name, Quantities};
-use statemachine::{Role, Settings, State};
+use statemachine::{LeaderSettings, Role, State};
 
 /// Adds the metrics of all roles that have a subscriber, an allocation or a quota.
-pub(super) fn add(metrics: &mut Metrics, state: &State, settings: &Settings) {
+pub(super) fn add(metrics: &mut Metrics, state: &State, settings: &LeaderSettings) {
     let held = held(state);
     let filters = state.book.filters.by_role(state.cluster.now);
     for (role, quantities) in &held {
@@ -61,7 +61,7 @@ fn held(state: &State) -> BTreeMap<Role, Quantities> {
 }
 
 /// Returns the dominant share, ignoring resources that are excluded from fair sharing.
-fn share(state: &State, settings: &Settings, held: &Quantities) -> f64 {
+fn share(state: &State, settings: &LeaderSettings, held: &Quantities) -> f64 {
     let mut total = state.book.total.clone();
     settings.unshared.iter().for_each(|name| total.clear(name));
     held.share_of(&total)

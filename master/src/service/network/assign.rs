@@ -20,7 +20,7 @@ pub(crate) struct SubnetAdapter(pub(crate) Arc<Master>);
 
 impl SubnetAdapter {
     fn activation(&self) -> Activation {
-        match self.0.config.options.services.network() {
+        match self.0.config.services.network() {
             NetworkMode::Off => Activation::Never,
             NetworkMode::OnDemand => Activation::OnDemand,
             NetworkMode::On => Activation::AtOnce,

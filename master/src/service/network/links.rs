@@ -28,8 +28,7 @@ pub(super) fn targets(master: &Master, machines: &Machines) -> Vec<(String, Targ
         let Ok(address) = member.address.parse::<SocketAddr>() else { continue };
         // Only nodes are known to share their ports with agents, and to have the same DNS port.
         let Some((name, _)) = nodes.nodes().find(|(_, it)| it.ip == address.ip()) else { continue };
-        let dns =
-            master.config.options.dns.dns_port.filter(|_| address.port() == master.config.port);
+        let dns = master.config.dns.dns_port.filter(|_| address.port() == master.config.port);
         let ports = [address].into_iter().chain(dns.map(|it| (address.ip(), it).into())).collect();
         targets.push((member.address, Target { name: name.to_string(), ports, tunnel: None }));
     }

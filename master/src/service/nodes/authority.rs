@@ -29,7 +29,7 @@ fn directory(master: &Master) -> Result<NodeDir, OperatorError> {
             "this master has no --node-dir, so it does not manage certificates; see `mesolith init --help`".to_owned(),
         )
     };
-    master.config.options.node_dir.as_ref().map(NodeDir::new).ok_or_else(missing)
+    master.config.node_dir.as_ref().map(NodeDir::new).ok_or_else(missing)
 }
 
 /// Returns the current CA with its key.
@@ -80,7 +80,7 @@ pub(crate) struct AuthorityAdapter(pub(crate) Arc<Master>);
 
 impl Adapter<ClusterAuthority> for AuthorityAdapter {
     fn is_used(&self, _: &scheduler_core::State) -> bool {
-        self.0.config.options.node_dir.is_some()
+        self.0.config.node_dir.is_some()
     }
 
     fn reports(&self, state: &scheduler_core::State, _: View<'_>) -> Option<Directory> {

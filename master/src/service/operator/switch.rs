@@ -92,7 +92,7 @@ pub(crate) async fn hand_back(master: &Master, change: &Change) -> Result<(), Op
 }
 
 async fn record(master: &Master, change: &Change, switch: Switch) -> Result<(), OperatorError> {
-    if !master.config.options.migration.accepts_mesos_agents() {
+    if !master.config.migration.accepts_mesos_agents() {
         return Err(OperatorError::Invalid(NO_FLAG.to_owned()));
     }
     // A repetition commits nothing, so a deposed leader could otherwise confirm it from stale state.
@@ -197,7 +197,7 @@ fn check_framework(master: &Master, state: &State, info: FrameworkInfo) -> Resul
     }
     master.access.permissions(principal.as_ref()).check_roles(command.description.roles.iter())?;
     let (settings, principal) =
-        (master.config.leader_settings(), principal.filter(|_| authenticates));
+        (std::sync::Arc::new(master.config.settings()), principal.filter(|_| authenticates));
     let decided = settings.decide(&mut state.clone(), master.now(), 0, principal, &command.into());
     decided
         .map(drop)

@@ -14,7 +14,7 @@ use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState
 use task_preparation::Policy;
 
 use super::{decode_own, inventory, resources};
-use crate::config::Config;
+use crate::config::Flags;
 use crate::wire::validate::size;
 
 /// The default port of an agent's HTTP API.
@@ -62,7 +62,7 @@ pub(crate) enum HelloError {
 /// Validates and converts the Hello of `session`.
 pub(crate) fn read(
     state: &State,
-    config: &Config,
+    config: &Flags,
     hello: &Hello,
     session: Session,
 ) -> Result<Register, HelloError> {
@@ -248,7 +248,7 @@ mod tests {
     #[derive(Parser)]
     struct Flags {
         #[command(flatten)]
-        config: Config,
+        config: Flags,
     }
 
     fn hello(domain: Option<&str>) -> Hello {

@@ -18,7 +18,6 @@ use crate::suggest::Unknown;
 
 /// A filter with ids in place of names.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Resolved {
     pub filter: Filter,
     /// The values that match nothing. They remain in the filter.

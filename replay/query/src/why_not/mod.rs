@@ -12,7 +12,7 @@ use protocol::explanation::Explanation;
 use statemachine::allocator::Question;
 use statemachine::quota::Amounts;
 use statemachine::resources::{Resources, Scalar, Value};
-use statemachine::{Context, Settings, State};
+use statemachine::{Context, LeaderSettings, State};
 
 use crate::why::{WhyError, find, recall};
 
@@ -24,7 +24,7 @@ pub fn why_not(
     journal: &Journal,
     asked: &WhyNot,
     at: Moment,
-    settings: Settings,
+    settings: LeaderSettings,
 ) -> Result<Explanation, WhyError> {
     let past = States::at(journal, at)?;
     let question = asked.question(&past.cluster, &format!("at index {}", past.index))?;
@@ -118,7 +118,7 @@ mod tests {
         let journal = Journal::open(dir.path()).expect("a journal");
         let last = journal.last().expect("entries");
         let verdict = |index| {
-            let settings = Settings::default();
+            let settings = LeaderSettings::default();
             match why_not(&journal, &asked(&journal), Moment::Index(index), settings) {
                 Ok(explanation) => {
                     explanation.roles[0].agents.first().map_or("-".into(), |it| it.verdict.clone())

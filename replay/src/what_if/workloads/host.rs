@@ -6,8 +6,8 @@ use scheduler_core::{Host, View};
 use statemachine::allocator::{Allocate, Exclusions, ProposeOffers};
 use statemachine::offer::{OffersMade, OffersRescinded};
 use statemachine::{
-    AgentId, Command, Context, Event, OfferId, Principal, Rejection, Reply, Settings, State,
-    TaskKey, Time, apply, decide,
+    AgentId, Command, Context, Event, LeaderSettings, OfferId, Principal, Rejection, Reply, State,
+    TaskKey, Time, apply,
 };
 use task_orders::Order;
 use task_preparation::Verdict;
@@ -17,7 +17,7 @@ use super::wire::{BareWire, verdict};
 /// The simulated cluster at one moment.
 pub(crate) struct Cluster<'a> {
     pub(crate) state: &'a mut State,
-    pub(crate) settings: &'a Arc<Settings>,
+    pub(crate) settings: &'a Arc<LeaderSettings>,
     pub(crate) now: Time,
     /// Whether an allocator module runs the cycles.
     pub(crate) is_delegated: bool,
@@ -72,8 +72,8 @@ impl Host for Leader<'_, '_> {
     }
 
     fn call(&mut self, command: Command) -> Result<(Reply, Vec<Event>), Rejection> {
-        let context = self.context();
-        let decision = decide(self.cluster.state, &context, &command)?;
+        let Context { now, seed, settings, .. } = self.context();
+        let decision = settings.decide(self.cluster.state, now, seed, None, &command)?;
         for event in &decision.events {
             match event {
                 Event::TaskLaunched(launch) => self.outbox.launched.push(launch.key.clone()),
@@ -100,16 +100,6 @@ impl Host for Leader<'_, '_> {
 
     fn propose(&mut self, proposed: ProposeOffers, exclusions: Exclusions) {
         self.cycle(&exclusions, &proposed.into());
-    }
-
-    fn offer(&mut self, made: OffersMade) {
-        apply(self.cluster.state, self.cluster.now, &made.into(), &mut Vec::new());
-    }
-
-    fn rescind(&mut self, offers: Vec<OfferId>) -> Vec<Event> {
-        let event = Event::from(OffersRescinded { offers });
-        apply(self.cluster.state, self.cluster.now, &event, &mut Vec::new());
-        vec![event]
     }
 
     fn order(&mut self, agent: AgentId, order: Order) {

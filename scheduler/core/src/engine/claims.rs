@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use statemachine::offer::PreemptOffers;
 use statemachine::task::{Kill, Update};
 use statemachine::{AgentId, Command, OfferId, Status, TaskKey, TaskState};
 
@@ -88,8 +89,7 @@ impl Step<'_> {
 
     pub(super) fn rescind(&mut self, offers: Vec<OfferId>) {
         if !offers.is_empty() {
-            let events = self.host.rescind(offers);
-            self.scheduler.observe(self.host.view().cluster, &events);
+            self.send(PreemptOffers { offers });
         }
     }
 

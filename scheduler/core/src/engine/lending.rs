@@ -7,7 +7,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use statemachine::agent::Agent;
-use statemachine::offer::{OfferSpec, OffersMade};
+use statemachine::offer::{LendResources, OfferSpec};
 use statemachine::quota::Headroom;
 use statemachine::{AgentId, OfferId, Time};
 
@@ -241,14 +241,14 @@ impl Step<'_> {
                 .flat_map(|loan| loan.allocation.tasks.iter().flatten())
                 .cloned()
                 .collect();
-            let offers = vec![OfferSpec {
+            let offer = OfferSpec {
                 framework,
                 role: demand.needs.role.clone(),
                 agent: group[0].agent,
                 resources,
-            }];
+            };
             let id = OfferId(self.host.view().cluster.cluster.offers);
-            self.host.offer(OffersMade { offers, until: None, first: Some(id) });
+            let _ = self.host.call(LendResources { offer }.into());
             let Some(offer) = self.host.view().cluster.offers.get(&id).cloned() else { break };
             let placement = |loan: &Loan| Placement {
                 workload: workload.clone(),

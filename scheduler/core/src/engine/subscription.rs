@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use statemachine::framework::{Framework, ROLES_MAX, Revive, Subscribe, Suppress, Teardown};
 use statemachine::offer::OfferConstraints;
-use statemachine::{FrameworkId, Reply, Role, Settings};
+use statemachine::{FrameworkId, LeaderSettings, Reply, Role};
 
 use super::{SESSION, Step};
 use crate::event::Event;
@@ -117,6 +117,6 @@ fn newest_specs<'a>(state: &'a State, id: &Workload) -> Vec<&'a Spec> {
     runs.chain([&job.spec]).map(|it| &*it.task).collect()
 }
 
-fn is_allowed(settings: &Settings, role: &Role) -> bool {
+fn is_allowed(settings: &LeaderSettings, role: &Role) -> bool {
     &**role == "*" || settings.roles.as_ref().is_none_or(|it| it.contains(role))
 }

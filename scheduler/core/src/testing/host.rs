@@ -20,16 +20,6 @@ pub struct TestHost {
     pub(super) counter: u64,
 }
 
-impl TestHost {
-    pub(super) fn apply(&mut self, event: statemachine::Event) -> Vec<statemachine::Event> {
-        let World { state, replica, now, effects, events, .. } = &mut self.world;
-        statemachine::apply(state, *now, &event, effects);
-        statemachine::apply(replica, *now, &event, &mut Vec::new());
-        events.push(event.clone());
-        vec![event]
-    }
-}
-
 impl Host for TestHost {
     fn view(&self) -> View<'_> {
         let World { state, settings, now, .. } = &self.world;
@@ -69,14 +59,6 @@ impl Host for TestHost {
         exclusions: statemachine::allocator::Exclusions,
     ) {
         self.world.cycle(&exclusions, &proposed.into());
-    }
-
-    fn offer(&mut self, made: statemachine::offer::OffersMade) {
-        self.apply(made.into());
-    }
-
-    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event> {
-        self.apply(statemachine::offer::OffersRescinded { offers }.into())
     }
 
     fn order(&mut self, agent: AgentId, order: task_orders::Order) {

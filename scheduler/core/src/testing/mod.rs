@@ -54,7 +54,7 @@ impl Harness {
     /// Like [`Self::new`], for a cluster that stays at a feature level.
     pub fn at_level(level: FeatureLevel, agents: &[&str]) -> Self {
         let mut world = World::new();
-        world.must(RaiseFeatureLevel { level, term_start: EventNumber(0) });
+        world.must(RaiseFeatureLevel { level });
         let host = TestHost {
             world,
             events: Vec::new(),

@@ -9,7 +9,6 @@ use crate::commands::draft::{Decide, Draft, Reply};
 use crate::model::agent::Agent;
 use crate::model::inventory::Inventory;
 use crate::model::state::State;
-use crate::types::feature_level::FeatureLevel;
 use crate::types::id::EventNumber;
 use crate::types::rejection::Rejection;
 
@@ -57,9 +56,7 @@ impl Decide for AdmitAgent {
         if !must_adopt && !needs_epoch {
             return register.decide(draft);
         }
-        // Requested even if adoption has to wait, so that the agent offers it to the next leader too.
         let inventory = must_adopt.then(|| self.inventory()).transpose()?;
-        self.check_feature_level(state)?;
         let fork = self.fork(state);
         draft.atomically(|draft| {
             if needs_epoch {
@@ -87,7 +84,7 @@ impl AdmitAgent {
         let is_new_to_leader = known
             .is_some_and(|it| it.reregistered_at.unwrap_or(it.registered_at) < cluster.elected_at);
         let issued = if is_new_to_leader { self.term_start } else { cluster.events };
-        // Feature level 1 reuses numbers after a restore, so later leaders need the other two signs.
+        // A journal that was restored before it had epochs has reused numbers, and needs the other two signs.
         self.position > issued
             || cluster.epoch_that_skipped(self.position).is_some()
             || self.inventory.is_some()
@@ -108,20 +105,6 @@ impl AdmitAgent {
                 restored_at: state.cluster.elected_at,
             },
         }
-    }
-
-    fn check_feature_level(&self, state: &State) -> Result<(), Rejection> {
-        let (level, required) = (state.cluster.feature_level, FeatureLevel::ADOPTION);
-        if level >= required {
-            return Ok(());
-        }
-        let reason = format!(
-            "agent {} is ahead of the masters' journal, and adopting it requires feature level \
-             {required} (now {level}); upgrade every master and start it without \
-             --max-feature-level, or remove the lost ones",
-            self.wire_id
-        );
-        Err(Rejection::Invalid(reason.into()))
     }
 
     fn inventory(&self) -> Result<Inventory, Rejection> {

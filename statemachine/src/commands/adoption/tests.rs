@@ -2,7 +2,6 @@
 
 use crate::adoption::AdmitAgent;
 use crate::agent::{DrainAgent, MarkGone, Unregister};
-use crate::cluster::{FeatureLevel, RaiseFeatureLevel};
 use crate::framework::Disconnect;
 use crate::offer::Operation;
 use crate::operation::{Operate, OperationState, Request};
@@ -166,43 +165,31 @@ fn numbers_advance_past_the_agent_when_the_clock_went_back() {
     assert!(world.state.cluster.fencing_token() > restore.lost.cluster.events.0);
 }
 
-#[test]
-fn adoption_waits_for_the_feature_level() {
-    let mut world = populated(World::new());
-    let restore = lose_history(&mut world);
-    while world.state.cluster.events <= restore.lost.cluster.events {
-        resubscribe(&mut world);
-    }
-    let hello = restore.hello(&mut world, AGENT);
-    assert!(
-        matches!(world.ask(hello), Err(Rejection::Invalid(why)) if why.contains("feature level 2"))
-    );
-    world.must(RaiseFeatureLevel { level: FeatureLevel::ADOPTION, term_start: restore.term_start });
-    adopt(&mut world, &restore);
-}
-
-/// Reissues the lost event numbers at level 1, then elects a leader that raises the level.
-fn raise_level_under_next_leader(world: &mut World, restore: &mut Restore) {
-    while world.state.cluster.events <= restore.lost.cluster.events {
+/// Restores `backup` without an epoch, reissues the lost event numbers, and then elects a leader.
+fn restore_without_epoch(world: &mut World, backup: &State) -> Restore {
+    let lost = std::mem::replace(&mut world.state, backup.clone());
+    world.replica = backup.clone();
+    while world.state.cluster.events <= lost.cluster.events {
         resubscribe(world);
     }
-    restore.term_start = world.state.cluster.events;
+    let term_start = world.state.cluster.events;
+    world.now = world.now.after_ms(1000);
     world.lead(9);
-    world.must(RaiseFeatureLevel { level: FeatureLevel::ADOPTION, term_start: restore.term_start });
+    Restore { lost, term_start }
 }
 
 #[test]
-fn an_inventory_requested_at_level_1_is_adopted_by_a_later_leader() {
-    let mut world = populated(World::new());
-    let mut restore = lose_history(&mut world);
-    let hello = AdmitAgent { inventory: None, ..restore.hello(&mut world, AGENT) };
-    assert_eq!(world.ask(hello), Err(Rejection::InventoryRequired("c-S0".into())));
-    raise_level_under_next_leader(&mut world, &mut restore);
+fn an_offered_inventory_reveals_a_restore_without_an_epoch() {
+    let mut world = cluster();
+    let backup = world.state.clone();
+    create_volume(&mut world, AGENT);
+    world.run(FRAMEWORK, "cpus:6");
+    let restore = restore_without_epoch(&mut world, &backup);
     adopt(&mut world, &restore);
 }
 
 #[test]
-fn a_task_of_an_unknown_framework_reveals_a_restore_at_level_1() {
+fn a_task_of_an_unknown_framework_reveals_a_restore_without_an_epoch() {
     let mut world = populated(World::new());
     world.must(crate::agent::Deactivate { agent: AGENT });
     let backup = world.state.clone();
@@ -211,8 +198,7 @@ fn a_task_of_an_unknown_framework_reveals_a_restore_at_level_1() {
     world.must(crate::agent::Reactivate { agent: AGENT });
     let late = world.framework(&["db"]);
     world.run(late, "cpus:6");
-    let mut restore = world.restore(&backup);
-    raise_level_under_next_leader(&mut world, &mut restore);
+    let restore = restore_without_epoch(&mut world, &backup);
     let hello = AdmitAgent { inventory: None, ..restore.hello(&mut world, AGENT) };
     assert_eq!(world.ask(hello), Err(Rejection::InventoryRequired("c-S0".into())));
     adopt(&mut world, &restore);

@@ -53,14 +53,14 @@ impl Decide for Disconnect {
 /// Returns when an agent that disconnects now is marked unreachable.
 fn reconnect_deadline(draft: &Draft<'_>) -> Time {
     let context = draft.context();
-    let ping_timeout_ms = draft.settings().agent_ping_timeout_ms.unwrap_or(u64::MAX);
+    let ping_timeout_ms = draft.context().settings.agent_ping_timeout_ms.unwrap_or(u64::MAX);
     context.now.after_ms(ping_timeout_ms.min(context.settings.agent_reregister_timeout_ms))
 }
 
 /// Restarts the ping timeouts of disconnected agents after an election. They could not reconnect while there was no
 /// leader, and an outage can last longer than the timeouts.
 pub(crate) fn restart_ping_timeouts(draft: &mut Draft<'_>) {
-    if draft.settings().agent_ping_timeout_ms.is_none() {
+    if draft.context().settings.agent_ping_timeout_ms.is_none() {
         return;
     }
     let until = reconnect_deadline(draft);
@@ -88,7 +88,7 @@ mod tests {
     /// Creates a cluster with the default ping timeouts, and a running task on its only agent.
     fn running() -> (World, AgentId, FrameworkId) {
         let mut world = World::at_latest_level();
-        world.leader_settings.agent_ping_timeout_ms = Some(PING_TIMEOUT_MS);
+        world.settings.agent_ping_timeout_ms = Some(PING_TIMEOUT_MS);
         let (agent, framework) = (world.agent(AGENT_RESOURCES), world.framework(&["*"]));
         world.run(framework, "cpus:1;mem:64");
         world.sent();

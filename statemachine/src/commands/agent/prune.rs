@@ -10,9 +10,10 @@ const RECHECK_MS: u64 = 86_400_000;
 
 /// Prunes an unreachable agent whose retention period has expired, unless restored masters wait for it.
 pub(super) fn expire_unreachable(draft: &mut Draft<'_>, id: AgentId) {
-    let agent = draft.state().agents.get(&id).zip(draft.settings().restored_at);
+    let agent = draft.state().agents.get(&id).zip(draft.context().settings.restored_at);
     if agent.is_some_and(|(agent, at)| agent.is_absent_since(at)) {
-        let until = draft.context().now.after_ms(draft.settings().agent_memory_ms.max(RECHECK_MS));
+        let until =
+            draft.context().now.after_ms(draft.context().settings.agent_memory_ms.max(RECHECK_MS));
         draft.record(AgentDisconnected { id, until });
     } else {
         prune_agent(draft, id);
@@ -82,7 +83,7 @@ mod tests {
         let absent = world.agent("cpus:1");
         world.disconnect(absent);
         world.pass_ms(600_000);
-        world.leader_settings.restored_at = Some(world.now);
+        world.settings.restored_at = Some(world.now);
         let later = world.agent("cpus:1");
         world.disconnect(later);
         for _ in 0..3 {

@@ -6,11 +6,11 @@ use super::epoch::start_epoch;
 use super::outage::renew_overdue_timeouts;
 use crate::commands::agent::disconnect::restart_ping_timeouts;
 use crate::commands::draft::{Decide, Draft, Reply};
-use crate::events::cluster::LeaderElected;
+use crate::events::cluster::{FeatureLevelRaised, LeaderElected};
 use crate::types::feature_level::FeatureLevel;
 use crate::types::rejection::Rejection;
 
-/// The first command of every leader.
+/// The first command of every leader. It raises a feature level below [`FeatureLevel::MINIMUM`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Lead {
     /// The leader's Raft term.
@@ -45,7 +45,11 @@ impl Decide for Lead {
             weights,
             public: self.public.clone(),
         });
-        if level >= FeatureLevel::ADOPTION {
+        if level < FeatureLevel::MINIMUM {
+            draft.record(FeatureLevelRaised { level: FeatureLevel::MINIMUM });
+        }
+        // The first leader needs no epoch: it has no history to lose.
+        if term_start.0 > 0 {
             start_epoch(draft, term_start, 0);
             renew_overdue_timeouts(draft, last_entry);
         }
@@ -56,8 +60,23 @@ impl Decide for Lead {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::Role;
     use crate::testing::World;
+
+    #[test]
+    fn an_election_raises_every_older_level_to_the_minimum_and_starts_an_epoch() {
+        for level in 1..=u32::from(FeatureLevel::LATEST) {
+            let level = FeatureLevel::try_from(level).expect("supported");
+            let mut world = World::new();
+            world.state.cluster.feature_level = level;
+            let backup = world.state.clone();
+            world.restore(&backup);
+            let cluster = &world.state.cluster;
+            assert_eq!(cluster.feature_level, level.max(FeatureLevel::MINIMUM));
+            assert_eq!(cluster.epochs.last().map(|it| it.1.after), Some(backup.cluster.events));
+        }
+    }
 
     #[test]
     fn the_weights_flag_applies_only_if_no_weights_are_set() {

@@ -9,7 +9,7 @@ use crate::types::time::Time;
 
 /// Returns a later deadline for an Apache Mesos agent that has had no chance to register again.
 pub(crate) fn agent_deadline(draft: &Draft<'_>, agent: &Agent) -> Option<Time> {
-    let (context, outage) = (draft.context(), draft.settings().undiscoverable_at?);
+    let (context, outage) = (draft.context(), draft.context().settings.undiscoverable_at?);
     let has_returned = agent.reregistered_at.unwrap_or(agent.registered_at) > outage;
     let until = outage.after_ms(context.settings.agent_reregister_timeout_ms);
     (agent.description.is_apache_mesos() && !has_returned && until > context.now).then_some(until)
@@ -17,7 +17,7 @@ pub(crate) fn agent_deadline(draft: &Draft<'_>, agent: &Agent) -> Option<Time> {
 
 /// Returns a later deadline for a disconnected framework that has had no chance to subscribe again.
 pub(crate) fn framework_deadline(draft: &Draft<'_>, id: FrameworkId) -> Option<Time> {
-    let (context, outage) = (draft.context(), draft.settings().undiscoverable_at?);
+    let (context, outage) = (draft.context(), draft.context().settings.undiscoverable_at?);
     let disconnected_at = draft.state().frameworks.get(&id)?.disconnected_at;
     let until = outage.after_ms(context.settings.framework_failover_minimum_ms);
     (disconnected_at.is_none_or(|at| at <= outage) && until > context.now).then_some(until)
@@ -44,7 +44,7 @@ mod tests {
 
     fn pass_outage(world: &mut World, minutes: u64) {
         for _ in 0..minutes {
-            world.leader_settings.undiscoverable_at = Some(world.now.after_ms(MINUTE_MS));
+            world.settings.undiscoverable_at = Some(world.now.after_ms(MINUTE_MS));
             world.pass_ms(MINUTE_MS);
         }
     }
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn an_agent_that_has_returned_has_its_usual_timeout() {
         let mut world = World::at_latest_level();
-        world.leader_settings.agent_ping_timeout_ms = Some(1000);
+        world.settings.agent_ping_timeout_ms = Some(1000);
         let mesos = register(&mut world, None);
         world.disconnect(mesos);
         pass_outage(&mut world, 3);
@@ -89,7 +89,7 @@ mod tests {
             let session = subscribe.session;
             Disconnect { framework: world.subscribe(subscribe), session }
         });
-        world.leader_settings.undiscoverable_at = Some(world.now);
+        world.settings.undiscoverable_at = Some(world.now);
         world.must(during.clone());
         pass_outage(&mut world, 35);
         world.pass_ms(world.settings.framework_failover_minimum_ms - 1);

@@ -11,7 +11,6 @@ use crate::commands::maintenance::inverse::make_inverse_offers;
 use crate::events::offer::OffersMade;
 use crate::model::context::Context;
 use crate::model::offer::OfferSpec;
-use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
 use crate::types::id::OfferId;
 use crate::types::rejection::Rejection;
@@ -31,7 +30,7 @@ impl Allocate {
 }
 
 impl Exclusions {
-    /// Decides an `Allocate` or a `ProposeOffers` as [`decide`](crate::decide) does, but offers no excluded agent.
+    /// Decides an `Allocate` or a `ProposeOffers` as [`decide`](crate::LeaderSettings::decide) does, but offers no excluded agent.
     /// Returns `None` for any other command.
     pub fn decide(
         &self,
@@ -39,8 +38,7 @@ impl Exclusions {
         context: &Context,
         command: &Command,
     ) -> Option<Decision> {
-        let settings = LeaderSettings::from(context.settings.clone());
-        let mut draft = Draft::new(state, context, &settings);
+        let mut draft = Draft::new(state, context);
         let reply = if let Command::Allocate(cycle) = command {
             self.allocate(&mut draft, cycle)
         } else if let Command::ProposeOffers(proposed) = command {

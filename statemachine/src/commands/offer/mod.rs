@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 mod allocate;
+pub(crate) mod builtin;
 pub(crate) mod decline;
 pub(crate) mod filter;
 mod launch;

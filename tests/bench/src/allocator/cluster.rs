@@ -6,7 +6,7 @@ use statemachine::allocator::{Allocate, allocate};
 use statemachine::offer::{Decline, OfferSpec};
 use statemachine::resources::Resources;
 use statemachine::testing::{World, resources};
-use statemachine::{AgentId, Command, Context, FrameworkId, Reply, Settings, State, Time, decide};
+use statemachine::{AgentId, Command, Context, FrameworkId, LeaderSettings, Reply, State, Time};
 
 use crate::allocator::measure::timed;
 
@@ -47,11 +47,12 @@ pub(crate) fn cluster(
 }
 
 pub(crate) fn run(state: &mut State, seed: u64, command: impl Into<Command>) -> Reply {
-    decide(state, &context(seed), &command.into()).expect("accepted").reply
+    let Context { now, settings, .. } = context(seed);
+    settings.decide(state, now, seed, None, &command.into()).expect("accepted").reply
 }
 
 fn context(seed: u64) -> Context {
-    let settings = Arc::new(Settings::default());
+    let settings = Arc::new(LeaderSettings::default());
     Context { now: Time(1_000_000), seed, principal: None, settings }
 }
 

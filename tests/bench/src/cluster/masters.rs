@@ -27,13 +27,13 @@ pub(crate) struct Masters {
 }
 
 /// Runs one master until its standard input closes.
-pub(crate) async fn serve(config: master::Config) {
+pub(crate) async fn serve(config: master::Flags) {
     let (gone, is_gone) = oneshot::channel::<()>();
     std::thread::spawn(move || {
         let _ = std::io::stdin().read(&mut [0]);
         drop(gone);
     });
-    let ended = Box::pin(master::run(config, async { drop(is_gone.await) })).await;
+    let ended = Box::pin(config.run(None, async { drop(is_gone.await) })).await;
     ended.expect("a master runs");
 }
 

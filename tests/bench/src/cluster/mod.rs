@@ -61,7 +61,7 @@ pub(crate) enum Benchmark {
     JournalMember(appends::JournalMember),
     /// One of the masters
     #[command(hide = true)]
-    Master(Box<master::Config>),
+    Master(Box<master::Flags>),
 }
 
 pub(crate) fn run(benchmark: Benchmark) {

@@ -7,8 +7,8 @@ use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::offer::{Accept, OfferReference, Operation};
 use statemachine::testing::{World, command_task};
 use statemachine::{
-    Batch, Command, Context, EventNumber, FrameworkId, Record, Settings, State, Status, TaskKey,
-    TaskState, Time, UpdateId, allocator, decide, task,
+    Batch, Command, Context, EventNumber, FrameworkId, LeaderSettings, Record, State, Status,
+    TaskKey, TaskState, Time, UpdateId, allocator, task,
 };
 
 const AGENTS: usize = 100;
@@ -55,7 +55,7 @@ impl Default for Cluster {
                 .into(),
         );
         // Snapshots of the first levels have no services.
-        let raise = RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) };
+        let raise = RaiseFeatureLevel { level: FeatureLevel::LATEST };
         cluster.waiting.push_back(raise.into());
         for _ in 0..AGENTS {
             cluster.waiting.push_back(world.hello(None, "cpus:64;mem:262144").into());
@@ -92,10 +92,10 @@ impl Cluster {
     }
 
     fn decide(&mut self, command: &Command) -> Option<Record> {
-        let settings = Arc::new(Settings::default());
+        let settings = Arc::new(LeaderSettings::default());
         let seed = self.random();
-        let context = Context { now: self.now, seed, principal: None, settings };
-        let decision = decide(&mut self.state, &context, command).expect("accepted");
+        let decision =
+            settings.decide(&mut self.state, self.now, seed, None, command).expect("accepted");
         self.events += decision.events.len() as u64;
         let record = Record {
             cause: command.name().into(),

@@ -42,7 +42,7 @@ impl Idle {
             let dir = tempfile::tempdir().expect("a temporary directory");
             let mut writer = Writer::open(dir.path());
             if level == 3 {
-                Identity::allow_compact_segments(dir.path()).expect("writable");
+                Identity::raise_format(dir.path(), journal::LATEST_FORMAT).expect("writable");
             }
             batches.chunks(super::BATCHES).for_each(|batches| writer.write(batches.to_vec()));
             let (last, file) = first_segment(dir.path());

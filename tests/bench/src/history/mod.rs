@@ -35,7 +35,7 @@ pub(crate) fn run(events: u64, dir: Option<PathBuf>) {
 fn write(events: u64, dir: &Path) {
     let mut cluster = Cluster::default();
     let mut writer = Writer::open(dir);
-    journal::Identity::allow_compact_segments(dir).expect("writable");
+    journal::Identity::raise_format(dir, journal::LATEST_FORMAT).expect("writable");
     let ((), time) = timed(|| {
         let mut round = 0;
         while cluster.events < events {

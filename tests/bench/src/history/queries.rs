@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use replay::{Action, Changes, Debugger, Field, Filter, Journal, Moment, Stride, Way};
-use statemachine::{Settings, State};
+use statemachine::{LeaderSettings, State};
 
 /// Number of queries per measurement.
 const QUERIES: u64 = 101;
@@ -46,7 +46,7 @@ pub(crate) fn run(journal: Journal) {
     latency(&format!("what-if over {WHAT_IF} entries"), |sample| {
         let from = sample % last.saturating_sub(WHAT_IF).max(1);
         let range = (Moment::Index(from), Moment::Index((from + WHAT_IF).min(last)));
-        let (changes, settings) = (Changes::default(), Settings::default());
+        let (changes, settings) = (Changes::default(), LeaderSettings::default());
         replay::what_if(&journal, range, &changes, settings).expect("something happened");
     });
     full_scans(&journal);

@@ -91,8 +91,8 @@ fn segments_are_compact_only_after_the_directory_allows_it() {
         segment.bytes
     };
     let before = size();
-    Identity::allow_compact_segments(dir.path()).expect("saved");
-    Identity::fence(dir.path()).expect("does not lower the format");
+    Identity::raise_format(dir.path(), crate::LATEST_FORMAT).expect("saved");
+    Identity::raise_format(dir.path(), 3).expect("does not lower the format");
     let after = size();
     assert!(after * 2 < before, "{before} bytes, then {after}");
 }

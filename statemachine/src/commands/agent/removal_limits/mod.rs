@@ -13,7 +13,7 @@ use crate::commands::cluster::suspension::agent_deadline;
 use crate::commands::draft::Draft;
 use crate::events::agent::removal::{AgentDisconnected, AgentsSpared};
 use crate::model::agent::lifecycle::Spared;
-use crate::model::settings::Settings;
+use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
 use crate::types::id::AgentId;
 use crate::types::time::Time;
@@ -71,7 +71,7 @@ impl Expiry {
 }
 
 /// Returns whether the share of agents that have not re-registered since the leader changed exceeds the limit.
-fn exceeds_recovery_limit(state: &State, settings: &Settings) -> bool {
+fn exceeds_recovery_limit(state: &State, settings: &LeaderSettings) -> bool {
     let limit = u64::from(settings.recovery_removal_permille);
     if limit >= 1000 {
         return false;
@@ -84,7 +84,7 @@ fn exceeds_recovery_limit(state: &State, settings: &Settings) -> bool {
 }
 
 /// Returns how many more agents the rate limit allows to be marked unreachable now.
-fn allowance(state: &State, settings: &Settings, now: Time) -> usize {
+fn allowance(state: &State, settings: &LeaderSettings, now: Time) -> usize {
     let Some(limit) = settings.removal_limit else { return usize::MAX };
     let count = limit.count as usize;
     let is_recent = |at: &&Time| now < at.after_ms(limit.per_ms);
@@ -92,7 +92,7 @@ fn allowance(state: &State, settings: &Settings, now: Time) -> usize {
 }
 
 /// Returns when the rate limit allows the next removal, if it has been reached.
-fn next_allowance(state: &State, settings: &Settings) -> Option<Time> {
+fn next_allowance(state: &State, settings: &LeaderSettings) -> Option<Time> {
     let limit = settings.removal_limit?;
     let first = state.cluster.removals.len().checked_sub(limit.count as usize)?;
     state.cluster.removals.get(first).map(|at| at.after_ms(limit.per_ms))
