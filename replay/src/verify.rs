@@ -104,7 +104,7 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
     }
     let mut bases = bases.into_iter().skip_while(move |index| *index < first).peekable();
     let (mut compared, mut term, mut events) = (0, 0, 0);
-    for decoded in history::decoded::with_records(journal.decoded(bounds.first..=u64::MAX)) {
+    for decoded in journal.decoded(bounds.first..=u64::MAX).with_records() {
         let (decoded, scheduled) = match decoded {
             Err(JournalError::Read(ReadError::Gap { last, .. })) => {
                 checker = Checker::new(journal, journal.past_behind(last)?)?;
@@ -125,7 +125,7 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
         while bases.next_if(|base| *base < index).is_some() {}
         if bases.next_if_eq(&index).is_some() {
             compare(&checker.state, journal.base(index)?, index)?;
-            if history::services::scheduler_state(journal, index)? != checker.scheduler {
+            if journal.scheduler_state(index)? != checker.scheduler {
                 return Err(Found::OtherState { index }.into());
             }
             compared += 1;
@@ -156,7 +156,7 @@ struct Checker {
 
 impl Checker {
     fn new(journal: &Journal, past: Past) -> Result<Self, JournalError> {
-        let scheduler = history::services::scheduler_state(journal, past.index)?;
+        let scheduler = journal.scheduler_state(past.index)?;
         Ok(Self { state: past.state, scheduler, next: past.index + 1 })
     }
 

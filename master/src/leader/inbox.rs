@@ -33,8 +33,6 @@ pub(crate) enum ReplyTo {
     Agent { session: Session, address: String, id: String },
     /// The stream of an unregistering agent, which ends with the reply.
     UnregisteringAgent(Session),
-    /// An agent's stream, which receives this order of the built-in scheduler.
-    Order(Session, Box<task_orders::Order>),
     /// An operator's stream. The reply is the state from which its events continue.
     Operator(Session, oneshot::Sender<State>),
     /// The leader itself, which then starts serving in this term.

@@ -202,7 +202,6 @@ impl Shell {
     }
 
     fn configure(&self, mut core: Core<ReplyTo>) -> Core<ReplyTo> {
-        core.order_ticket = Some(ReplyTo::Order);
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler_core::Scheduler::new(committed, self.scheduler.clone());

@@ -47,7 +47,7 @@ pub(crate) async fn send(master: Arc<Master>, mut outgoing: mpsc::Receiver<Outgo
 
 fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
     let (mut listeners, mut launches) = (Vec::new(), LaunchEncoder::new(&release.state));
-    for Decided { ticket, outcome, effects } in release.decided {
+    for Decided { ticket, outcome, effects, order } in release.decided {
         match ticket {
             Some(ReplyTo::Operator(session, caller)) => listeners.push((session, caller)),
             // Its only effect is the directive that the agent already has.
@@ -57,6 +57,9 @@ fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
         }
         for effect in effects {
             dispatch(master, &release.state, &mut launches, effect);
+        }
+        if let Some((session, order)) = order {
+            master.streams.order(session, *order);
         }
     }
     // The state includes this whole release, so a subscriber's events start after it.
@@ -79,7 +82,6 @@ fn reply(
         (ReplyTo::Discard | ReplyTo::Acknowledgement { .. } | ReplyTo::Operator(..), _) => {}
         // The caller may have disconnected.
         (ReplyTo::Caller(caller), outcome) => drop(caller.send(outcome)),
-        (ReplyTo::Order(session, order), _) => master.streams.order(session, *order),
         (ReplyTo::Committed(completion), _) => (completion.0)(),
         (ReplyTo::Scheduler(session), Ok(Reply::Subscribed(framework, wire_id))) => {
             master.counters.retain(state);

@@ -30,15 +30,6 @@ use crate::wire::hooks::Decorator;
 /// Stands for the `MasterLaunchTask` of all hook modules.
 pub type LaunchHook = fn(TaskInfo, FrameworkInfo, AgentInfo) -> BoxFuture<'static, TaskInfo>;
 
-/// What a released decision is delivered as.
-#[derive(Debug)]
-pub enum Ticket {
-    /// The reply to the request with this number.
-    Reply(u64),
-    /// An order of the built-in scheduler, for an agent's session.
-    Order(Session, Box<task_orders::Order>),
-}
-
 /// A handle on a running leader loop.
 #[derive(Clone, Debug)]
 pub struct LeaderLoop {
@@ -61,7 +52,7 @@ impl LeaderLoop {
         max_level: FeatureLevel,
         peers: Arc<dyn SimulatedPeers>,
         hook: Option<LaunchHook>,
-        deliver: impl Fn(Option<Release<Ticket>>) + Send + 'static,
+        deliver: impl Fn(Option<Release<u64>>) + Send + 'static,
     ) -> Self {
         let (inbox, requests) = inbox();
         let (outgoing, mut released) = mpsc::channel(2 * WINDOW_BATCHES);
@@ -222,21 +213,20 @@ impl LeaderLoop {
     }
 }
 
-fn numbered(release: Release<ReplyTo>, status: &LeadershipWatch) -> Release<Ticket> {
-    let decided = release.decided.into_iter().map(|Decided { ticket, outcome, effects }| {
+fn numbered(release: Release<ReplyTo>, status: &LeadershipWatch) -> Release<u64> {
+    let decided = release.decided.into_iter().map(|Decided { ticket, outcome, effects, order }| {
         if let (Some(ReplyTo::Leader(term)), Ok(_)) = (&ticket, &outcome) {
             status.serve(*term);
         }
         let ticket = match ticket {
-            Some(ReplyTo::Scheduler(Session(number))) => Some(Ticket::Reply(number)),
-            Some(ReplyTo::Order(session, order)) => Some(Ticket::Order(session, order)),
+            Some(ReplyTo::Scheduler(Session(number))) => Some(number),
             Some(ReplyTo::Committed(completion)) => {
                 (completion.0)();
                 None
             }
             _ => None,
         };
-        Decided { ticket, outcome, effects }
+        Decided { ticket, outcome, effects, order }
     });
     Release { state: release.state, decided: decided.collect() }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -63,10 +62,6 @@ pub(crate) struct LaunchHooks {
     sequence: Arc<tokio::sync::Mutex<()>>,
     calls: Mutex<Calls>,
 }
-
-// The released `Core` has these traits. A call runs in a task of its own, and `sequence` guards no data.
-impl UnwindSafe for LaunchHooks {}
-impl RefUnwindSafe for LaunchHooks {}
 
 #[derive(Debug, Default)]
 struct Calls {
@@ -188,7 +183,7 @@ impl LaunchHooks {
     }
 }
 
-/// Returns whether hooks cannot change a label. Agents of release 0.3.0 read a task's checks and isolation from those.
+/// Returns whether hooks cannot change a label. That prefix is reserved for Mesolith.
 fn is_own(label: &Label) -> bool {
     label.key.to_ascii_lowercase().starts_with("mesolith")
 }

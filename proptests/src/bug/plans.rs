@@ -65,7 +65,7 @@ fn quorum_faults(bug: Bug, pick: u8) -> Option<Vec<(u64, Action)>> {
         ],
         Bug::ShortHeartbeatDeadline => vec![(3_000, Action::Latency { round_trip_ms: 45 })],
         Bug::LevelRaisedEarly => vec![
-            (0, Action::HoldFeatureLevel { pick: 2, level: 1, for_ms: 9_000 }),
+            (0, Action::HoldFeatureLevel { pick: 2, level: 7, for_ms: 9_000 }),
             (500, Action::Reconcile { pick }),
         ],
         Bug::OwnClockTrusted => vec![

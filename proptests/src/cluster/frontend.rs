@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use agent_channel::{Dialect, FromLeader, ToLeader};
 use master::leader::Release;
-use master::testing::leader::Ticket;
 use master::testing::wire;
 use protocol::agents::{self, from_agent, to_agent};
 use statemachine::{
@@ -152,17 +151,12 @@ impl Frontend {
         }
     }
 
-    pub(super) fn outputs(&mut self, release: Release<Ticket>) -> Vec<Output> {
+    pub(super) fn outputs(&mut self, release: Release<u64>) -> Vec<Output> {
         let mut outputs = Vec::new();
         for decided in release.decided {
-            let ticket = match decided.ticket {
-                Some(Ticket::Reply(number)) => Some(number),
-                Some(Ticket::Order(session, order)) => {
-                    outputs.extend(order_output(session, *order));
-                    continue;
-                }
-                None => None,
-            };
+            outputs
+                .extend(decided.order.and_then(|(session, order)| order_output(session, *order)));
+            let ticket = decided.ticket;
             if let Some(request) = ticket.and_then(|ticket| self.pending.remove(&ticket)) {
                 outputs.extend(self.reply(&release.state, &request, decided.outcome));
                 if self.ended.contains(&request.session) {

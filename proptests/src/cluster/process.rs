@@ -29,7 +29,7 @@ pub(super) enum Report {
         services: Box<scheduler_core::State>,
     },
     Restored(Arc<CommittedState>, Box<scheduler_core::State>),
-    Released(Box<Release<master::testing::leader::Ticket>>),
+    Released(Box<Release<u64>>),
     LeadershipLost,
     /// A scheduler's call has passed the read barrier.
     Confirmed(Box<Request>),

@@ -235,7 +235,7 @@ impl Quorum {
         }
     }
 
-    /// Copies the leader's directory. Below level 2, a restore is not expected to be safe.
+    /// Copies the leader's directory. There is nothing to restore before the first leader's entry.
     pub(crate) fn back_up(&mut self, env: &Environment) {
         let is_possible =
             self.backup.is_none() && !env.oracle.state().cluster.feature_level.is_initial();

@@ -33,7 +33,6 @@ pub mod streams;
 pub mod suppression;
 pub mod time;
 pub mod updates;
-mod view;
 pub mod volumes;
 pub mod workloads;
 
@@ -86,7 +85,6 @@ pub struct Oracle {
     pub workloads: workloads::Workloads,
     /// The time of the newest entry, and the scheduler's events in it.
     scheduled: (Time, Vec<scheduler_core::Event>),
-    view: view::ReleasedView,
     acknowledged: platform::Acknowledged,
     removals: removals::Removals,
     fairness: fairness::Fairness,
@@ -281,10 +279,6 @@ impl Oracle {
         self.fairness.note_overuse(self.services.state());
         let own = self.services.state().framework.and_then(|it| after.frameworks.get(&it));
         self.updates.builtin.extend(own.map(|it| it.wire_id.clone()));
-        let level = after.cluster.feature_level;
-        let finding =
-            self.view.entry(index, (batch.at, level), &decoded.scheduler, self.services.state());
-        self.record(finding);
         self.scheduled =
             (batch.at, decoded.scheduler.into_iter().flat_map(|it| it.events).collect());
         let broken = if index.is_multiple_of(RECOUNT_EVERY) {

@@ -1,5 +1,7 @@
 //! Generates the plan for a seed.
 
+use statemachine::cluster::FeatureLevel;
+
 use super::{Action, Plan, Shape, Step};
 use crate::rng::Rng;
 
@@ -22,9 +24,10 @@ impl Plan {
             steps.insert(at as usize, Step { after_ms, action: quorum_action(pick, &mut rng) });
         }
         if rng.chance(300) {
+            let [lowest, latest] = [FeatureLevel::MINIMUM, FeatureLevel::LATEST].map(u32::from);
             let action = Action::HoldFeatureLevel {
                 pick: rng.next_u64() as u8,
-                level: rng.between(1, 2) as u8,
+                level: rng.between(lowest.into(), (latest - 1).into()) as u8,
                 for_ms: duration_ms(&mut rng),
             };
             steps.insert(0, Step { after_ms: 0, action });

@@ -1,12 +1,11 @@
 //! Adds services, jobs and the faults that concern them to a plan.
 
+use statemachine::cluster::FeatureLevel;
+
 use super::generate::duration_ms;
 use super::{Action, Definition, Flag, JobChange, Kind, Plan, ServiceChange, Step};
 use crate::cluster::AGENT_TIMEOUT_MS;
 use crate::rng::Rng;
-
-/// The feature level of release 0.2.0.
-const RELEASED_LEVEL: u8 = 4;
 
 impl Plan {
     /// Adds generated services and jobs, changes of them, and faults of hosts and flags.
@@ -44,7 +43,8 @@ impl Plan {
         });
         self.steps.splice(first..first, initial.collect::<Vec<_>>());
         if first == 0 && rng.chance(200) {
-            let (level, for_ms) = (RELEASED_LEVEL, rng.between(10_000, 90_000));
+            let (level, for_ms) =
+                (u32::from(FeatureLevel::MINIMUM) as u8, rng.between(10_000, 90_000));
             let action = Action::HoldFeatureLevel { pick: 0, level, for_ms };
             self.steps.insert(0, Step { after_ms: 0, action });
         }

@@ -33,7 +33,7 @@ fn all_masters_lose_power_during_a_commit() {
 #[test]
 fn the_feature_level_rises_after_the_last_upgrade() {
     check(
-        &[(0, Action::HoldFeatureLevel { pick: 2, level: 1, for_ms: 1_900 })],
+        &[(0, Action::HoldFeatureLevel { pick: 2, level: 7, for_ms: 1_900 })],
         &["master 2 dies", "FeatureLevelRaised"],
     );
 }

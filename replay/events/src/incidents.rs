@@ -218,7 +218,6 @@ impl Incident {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Masters of release 0.4.0 return no causes.
         let listed = if self.causes.is_empty() { &self.incidents } else { &self.causes };
         let heading = if listed.is_empty() { "No incidents" } else { "Incidents" };
         let since = if self.since == 0 {

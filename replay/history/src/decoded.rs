@@ -111,15 +111,9 @@ impl Iterator for Decoding<'_> {
 }
 
 impl Decoding<'_> {
-    /// Pairs each entry with the built-in scheduler's events in it, as release 0.2.0 has them.
-    pub fn with_scheduler(
-        self,
-    ) -> impl Iterator<Item = Result<(Decoded, Vec<scheduler::Record>), JournalError>> {
-        with_records(self).map(|item| {
-            let (decoded, records) = item?;
-            let (index, records) = (decoded.place.index, scheduler::view::records(&records));
-            Ok((decoded, records.map_err(|source| JournalError::Batch { index, source })?))
-        })
+    /// Pairs each entry with the built-in scheduler's events in it.
+    pub fn with_records(mut self) -> impl Iterator<Item = Item> {
+        std::iter::from_fn(move || self.next_with_scheduler())
     }
 
     pub(crate) fn next_with_scheduler(&mut self) -> Option<Item> {
@@ -133,11 +127,6 @@ impl Decoding<'_> {
         }
         next
     }
-}
-
-/// Pairs each entry with the built-in scheduler's events in it.
-pub fn with_records(mut entries: Decoding<'_>) -> impl Iterator<Item = Item> {
-    std::iter::from_fn(move || entries.next_with_scheduler())
 }
 
 fn decode_chunk(reader: &Reader, start: u64, end: u64) -> Vec<Item> {

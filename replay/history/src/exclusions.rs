@@ -8,7 +8,6 @@ use statemachine::allocator::{Exclusion, Exclusions};
 use statemachine::{AgentId, Time};
 
 use crate::journal::{Journal, JournalError};
-use crate::scheduler_state::scheduler_state;
 
 /// A time during which the allocator skipped an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +26,7 @@ pub struct Period {
 /// # Errors
 /// Fails if the range has a gap, or the journal cannot be read.
 pub fn periods(journal: &Journal, after: u64, last: u64) -> Result<Vec<Period>, JournalError> {
-    let mut state = scheduler_state(journal, after)?;
+    let mut state = journal.scheduler_state(after)?;
     let (mut periods, mut open) = (Vec::new(), BTreeMap::new());
     update(&mut periods, &mut open, &state.exclusions(), None);
     for entry in journal.reader.entries(after + 1..=last) {

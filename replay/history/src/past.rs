@@ -3,11 +3,10 @@
 use ::journal::ReadError;
 use statemachine::{Batch, State};
 
-use crate::decoded::{Decoded, with_records};
+use crate::decoded::Decoded;
 use crate::extent::Extent;
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
-use crate::scheduler_state::scheduler_state;
 use crate::snapshot::Base;
 
 /// The state at one moment.
@@ -85,9 +84,9 @@ impl Journal {
             return Err(self.outside(moment));
         };
         if let Some(scheduler) = scheduler.as_deref_mut().filter(|_| past.index > 0) {
-            *scheduler = scheduler_state(self, past.index)?;
+            *scheduler = self.scheduler_state(past.index)?;
         }
-        for entry in with_records(self.decoded(past.index.saturating_add(1)..=at_most)) {
+        for entry in self.decoded(past.index.saturating_add(1)..=at_most).with_records() {
             let (Decoded { place, batch, .. }, records) = entry?;
             if let Some(scheduler) = scheduler.as_deref_mut() {
                 scheduler.apply_records(batch.at, &records);

@@ -17,13 +17,6 @@ use crate::{moment, services};
 #[derive(Clone, Debug)]
 pub struct LineRenderer(Names);
 
-/// Renders the next entry, with the built-in scheduler's events after the cluster's.
-pub fn render_entry(renderer: &mut LineRenderer, place: Place, entry: &Entry) -> Vec<Line> {
-    let mut lines = renderer.tell(place, &entry.cluster);
-    lines.extend(renderer.render_scheduler(place, entry.cluster.at, &entry.scheduler));
-    lines
-}
-
 impl LineRenderer {
     /// Creates a renderer for the entries that directly follow `state`.
     pub fn after(state: &State) -> Self {
@@ -35,14 +28,15 @@ impl LineRenderer {
     }
 
     /// Renders the next batch, one line per event.
-    pub fn tell(&mut self, place: Place, batch: &Batch) -> Vec<Line> {
+    pub fn render_batch(&mut self, place: Place, batch: &Batch) -> Vec<Line> {
         self.render_matching(place, batch, &Filter::default())
     }
 
-    /// Renders the next entry, with the built-in scheduler's released events after the cluster's.
-    pub fn render(&mut self, place: Place, entry: &scheduler::Entry) -> Vec<Line> {
-        let scheduler = scheduler::view::live_records(&entry.scheduler);
-        render_entry(self, place, &Entry { cluster: entry.cluster.clone(), scheduler })
+    /// Renders the next entry, with the built-in scheduler's events after the cluster's.
+    pub fn render_entry(&mut self, place: Place, entry: &Entry) -> Vec<Line> {
+        let mut lines = self.render_batch(place, &entry.cluster);
+        lines.extend(self.render_scheduler(place, entry.cluster.at, &entry.scheduler));
+        lines
     }
 
     /// Renders the built-in scheduler's events of the batch that was rendered last.
@@ -128,8 +122,8 @@ mod tests {
         let (mut state, mut all) = (State::default(), LineRenderer::after(&State::default()));
         for (batch, index) in story().iter().zip(1..) {
             let place = Place { index, term: 1, committed: true };
-            let expected = all.tell(place, batch);
-            assert_eq!(LineRenderer::after(&state).tell(place, batch), expected);
+            let expected = all.render_batch(place, batch);
+            assert_eq!(LineRenderer::after(&state).render_batch(place, batch), expected);
             assert!(expected.iter().all(|line| line.index == index), "{expected:?}");
             batch.apply(&mut state);
         }

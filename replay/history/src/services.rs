@@ -15,7 +15,6 @@ use crate::facts::Facts;
 use crate::moment;
 use crate::names::Names;
 use crate::notes::{Object, Recorded, object_of};
-pub use crate::scheduler_state::scheduler_state;
 use crate::workloads::{resources, trigger};
 
 /// Returns the facts of an event of a record. A reason lists the `objects` of the change that it explains.

@@ -5,7 +5,6 @@ use scheduler_core::model::{Advance, AttemptEnd, JobTask};
 use statemachine::{TaskId, Time};
 use task_slots::task_of_index;
 
-use crate::decoded::with_records;
 use crate::describer::state;
 use crate::journal::{Journal, JournalError};
 use crate::subjects::IndexKey;
@@ -30,7 +29,7 @@ pub fn trace(journal: &Journal, id: &TaskId, span: u64) -> Result<Option<Trace>,
     let first = launch.map_or_else(|| journal.first_since(own.due), Ok)?;
     let last = launch.map_or(u64::MAX, |index| index.saturating_add(span));
     let (mut slot, mut steps) = (None, Vec::new());
-    'scan: for entry in with_records(journal.decoded(first.max(journal.first())..=last)) {
+    'scan: for entry in journal.decoded(first.max(journal.first())..=last).with_records() {
         let (decoded, records) = match entry {
             Err(error) if error.is_gap() => continue,
             entry => entry?,

@@ -1,6 +1,4 @@
 //! Reconstructs the states of both state machines at one moment.
-//!
-//! Nothing here is a method of [`Journal`], because that would make the scheduler's live types part of the stable API.
 
 use scheduler_core::Record;
 use statemachine::{Batch, State, Time};
@@ -8,7 +6,6 @@ use statemachine::{Batch, State, Time};
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
 use crate::past::{Past, PastError};
-use crate::scheduler_state::scheduler_state;
 
 /// The cluster and the built-in scheduler after one entry.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +39,7 @@ impl States {
     /// # Errors
     /// Fails if the journal cannot be read.
     pub fn of(journal: &Journal, Past { index, state }: Past) -> Result<Self, JournalError> {
-        Self::new(index, state, scheduler_state(journal, index)?).dated(journal)
+        Self::new(index, state, journal.scheduler_state(index)?).dated(journal)
     }
 
     /// Applies the next entry.

@@ -233,10 +233,8 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     let position = request.get("cursor").map(cursor).transpose()?;
     let (start, skip) = position.unwrap_or((if descending { last } else { first }, 0));
     let span = if request.get("task").is_some() { u64::MAX } else { SCAN_MAX };
-    let selection = history::workloads::within(
-        Selection::new(request.all("service"), request.all("job")),
-        tenancy(store, request),
-    );
+    let selection =
+        Selection::new(request.all("service"), request.all("job")).within(tenancy(store, request));
     let (mut items, unscanned): (Vec<Line>, _) = if descending {
         let end = start.saturating_sub(span).max(first);
         let (lines, _) =

@@ -135,7 +135,7 @@ impl Request {
         Ok(start..total.min(start.saturating_add(self.limit()?)))
     }
 
-    /// Returns whether the client asks for the scheduler's items and definitions. Release 0.2.0 cannot decode them.
+    /// Returns whether the client asks for the scheduler's items and definitions.
     pub(crate) fn wants_workloads(&self) -> bool {
         self.get("workloads") == Some("true")
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use history::Moment;
-use history::decoded::with_records;
 use history::states::States;
 use scheduler_core::model::{Deployment, Instance, Outcome, Path, Service, Uuid, Version};
 use scheduler_core::services::is_serving;
@@ -108,7 +107,7 @@ pub(crate) fn replay(store: &Store, deployment: &Deployment) -> Result<Rollout, 
         recorder.follow(&states, deployment);
     }
     let last = committed.min(states.index.saturating_add(ENTRIES_MAX));
-    for entry in with_records(journal.decoded(states.index + 1..=last)) {
+    for entry in journal.decoded(states.index + 1..=last).with_records() {
         let (decoded, records) = entry?;
         states.apply(decoded.place.index, &decoded.batch, &records);
         recorder.add_entry(&states, &records, deployment);

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use history::Place;
-use history::decoded::with_records;
 use history::facts::Facts;
 use history::item::{Change, changes};
 use history::journal::{Journal, JournalError};
@@ -14,7 +13,7 @@ use history::messages::{self, EmbeddedMessage};
 use history::moment::{self, Moment};
 use history::names::Names;
 use history::past::PastError;
-use history::renderer::{LineRenderer, render_entry};
+use history::renderer::LineRenderer;
 use history::states::States;
 use history::workloads::{self, DEFINITION, ItemChange, definition_of};
 use protocol::redact::MASK;
@@ -135,7 +134,7 @@ pub fn show_entry(
         return Err(journal.not_there(Moment::Index(index)));
     }
     let committed = journal.committed().is_some_and(|committed| index <= committed);
-    let entry = with_records(journal.decoded(index..=index)).next().transpose()?;
+    let entry = journal.decoded(index..=index).with_records().next().transpose()?;
     let entry = entry.map(|(decoded, scheduled)| (decoded.batch, scheduled));
     let Some((batch, scheduled)) = entry.filter(|it| !it.0.records.is_empty() || !it.1.is_empty())
     else {
@@ -166,7 +165,7 @@ pub fn show_entry(
     let mut records = Vec::new();
     for record in batch.records {
         let messages: Vec<_> = record.events.iter().map(messages::of).collect();
-        let lines = renderer.tell(place, &Batch { at, records: vec![record] });
+        let lines = renderer.render_batch(place, &Batch { at, records: vec![record] });
         records.push(to_record(lines.into_iter().zip(messages).collect()));
     }
     for record in scheduled {
@@ -175,7 +174,7 @@ pub fn show_entry(
         let messages: Vec<Vec<_>> =
             definitions.map(|it| it.map(|it| (DEFINITION, it)).into_iter().collect()).collect();
         let entry = Entry { cluster: Batch { at, records: Vec::new() }, scheduler: vec![record] };
-        let lines = render_entry(&mut renderer, place, &entry);
+        let lines = renderer.render_entry(place, &entry);
         records.push(to_record(lines.into_iter().zip(messages).collect()));
     }
     let (cluster_id, time) = (after.cluster.id.to_string(), Some(moment::text(at)));

@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use history::decoded::with_records;
 use history::states::States;
 use history::{Journal, JournalError, Moment};
 use statemachine::Time;
@@ -137,7 +136,7 @@ impl Store {
         frames.truncate(PAST_FRAMES_MAX - 1);
         let frame = Frame::new(match base {
             Some(mut states) => {
-                for entry in with_records(journal.decoded(states.index + 1..=index)) {
+                for entry in journal.decoded(states.index + 1..=index).with_records() {
                     let (decoded, records) = entry?;
                     states.apply(decoded.place.index, &decoded.batch, &records);
                 }

@@ -248,7 +248,7 @@ impl Pages {
         for next in self.journal.next_after(index, self.begin(page + 1) - 1) {
             match next? {
                 Next::Batch(place, batch) => {
-                    lines.extend(renderer.tell(place, &batch));
+                    lines.extend(renderer.render_batch(place, &batch));
                     batches.push((place, batch));
                 }
                 Next::Behind(_, past) => {

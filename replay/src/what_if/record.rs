@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use history::decoded::{Decoded, with_records};
+use history::decoded::Decoded;
 use history::exclusions::{Period, periods};
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::past::Past;
-use history::services::scheduler_state;
 use journal::{Kind, ReadError};
 use statemachine::resources::{Quantities, Resources};
 use statemachine::{
@@ -54,15 +53,15 @@ pub(super) fn read(
         Moment::Time(_) | Moment::Now => journal.last().unwrap_or(0),
     };
     let until = if let Moment::Time(time) = to { time } else { Time(u64::MAX) };
-    let mut reader = WorkloadReader::new(start.clone(), scheduler_state(journal, start.index)?);
-    for decoded in with_records(journal.decoded(start.index + 1..=last)) {
+    let mut reader = WorkloadReader::new(start.clone(), journal.scheduler_state(start.index)?);
+    for decoded in journal.decoded(start.index + 1..=last).with_records() {
         let (Decoded { place, kind, batch }, records) = match decoded {
             Err(error @ JournalError::Read(ReadError::Gap { last, .. })) => {
                 start = journal.past_behind(last)?;
                 if start.state.cluster.now > until {
                     return Err(error.into());
                 }
-                reader = WorkloadReader::new(start.clone(), scheduler_state(journal, start.index)?);
+                reader = WorkloadReader::new(start.clone(), journal.scheduler_state(start.index)?);
                 continue;
             }
             decoded => decoded?,

@@ -124,11 +124,6 @@ impl World {
         std::mem::take(&mut self.effects)
     }
 
-    #[doc(hidden)]
-    pub fn told(&mut self, framework: FrameworkId) -> Vec<FrameworkMessage> {
-        self.received(framework)
-    }
-
     /// Takes the messages sent to one framework, and drops all other effects.
     pub fn received(&mut self, framework: FrameworkId) -> Vec<FrameworkMessage> {
         let sent = self.sent().into_iter();
@@ -363,9 +358,6 @@ impl World {
         self.must(task::Acknowledge { framework, agent, task: task.into(), update });
     }
 }
-
-#[doc(hidden)]
-pub use self::reported_states as told_states;
 
 /// Returns the state and reason of each task update among the messages.
 pub fn reported_states(messages: &[FrameworkMessage]) -> Vec<(TaskState, crate::Reason)> {

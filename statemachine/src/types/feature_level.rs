@@ -13,17 +13,11 @@ pub struct FeatureLevel(u32);
 impl FeatureLevel {
     /// The level of a journal that has never recorded one.
     pub const INITIAL: Self = Self(1);
-    /// Adds epochs and adoption.
-    pub const ADOPTION: Self = Self(2);
-    /// Adds framed snapshots and compact segments.
-    pub const COMPACT_STORAGE: Self = Self(3);
-    /// Adds the built-in scheduler's events and state.
-    pub const SCHEDULER: Self = Self(4);
-    /// Adds the scheduler's typed templates, and its events and fields that release 0.2.0 lacks.
+    /// Adds typed templates.
     pub const WORKLOADS: Self = Self(5);
-    /// Adds the launch message, and the scheduler's events and fields that release 0.3.0 lacks.
+    /// The stored level from which entries are indexed by topic, and a removed agent's operations are dropped.
     pub const TYPED_LAUNCH: Self = Self(6);
-    /// Adds conditions, and the scheduler's events and fields that release 0.4.0 lacks.
+    /// The stored level from which a managed node stays registered during maintenance.
     pub const CONDITIONS: Self = Self(7);
     /// The level of the previous release. An election raises a lower one to it, so no decision is made below it.
     pub const MINIMUM: Self = Self(7);

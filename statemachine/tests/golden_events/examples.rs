@@ -412,7 +412,7 @@ fn adoption_events() -> Vec<Event> {
         payload: Bytes::from_static(b"task info"),
     };
     vec![
-        FeatureLevelRaised { level: FeatureLevel::ADOPTION }.into(),
+        FeatureLevelRaised { level: FeatureLevel::try_from(2).expect("a stored level") }.into(),
         EpochStarted { after: fork, first: EventNumber(9000), tag: 0xabcd }.into(),
         AgentNamed { id: agent, wire_id: "mesos-S7".into() }.into(),
         AgentAdopted {

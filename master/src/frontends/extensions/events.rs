@@ -267,7 +267,7 @@ fn lines(renderer: &mut LineRenderer, entry: &Committed) -> Result<Vec<Line>, En
     // Cannot fail: the entry was decoded when it was applied.
     let decoded = stored::entry(&entry.payload).map_err(|_| Ended)?;
     let place = Place { index: entry.index, term: entry.term, committed: true };
-    Ok(history::renderer::render_entry(renderer, place, &decoded))
+    Ok(renderer.render_entry(place, &decoded))
 }
 
 /// Reads applied entries. Skips the journal's internal entries, which contain no events.

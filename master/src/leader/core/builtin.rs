@@ -105,11 +105,7 @@ impl<T> Core<T> {
         let ticket = self.with_scheduler(turn, |scheduler, host| {
             (body.0)(&mut Transaction { scheduler, host, caller })
         });
-        turn.decided.push(Decided {
-            ticket: Some(ticket),
-            outcome: Ok(Reply::Done),
-            effects: Vec::new(),
-        });
+        turn.decided.push(Decided::reply(Some(ticket), Ok(Reply::Done)));
     }
 
     /// Decides a request, and records its reason if it recorded anything else.
@@ -260,12 +256,8 @@ impl<T> Host for IterationHost<'_, T> {
 
     fn order(&mut self, agent: AgentId, order: task_orders::Order) {
         let session = self.core.state.agents.get(&agent).and_then(|known| known.session());
-        let ticket = self
-            .core
-            .order_ticket
-            .zip(session)
-            .map(|(ticket, session)| ticket(session, Box::new(order)));
-        self.turn.decided.push(Decided { ticket, outcome: Ok(Reply::Done), effects: Vec::new() });
+        let order = session.map(|session| (session, Box::new(order)));
+        self.turn.decided.push(Decided { order, ..Decided::reply(None, Ok(Reply::Done)) });
     }
 
     fn request_allocation(&mut self) {

@@ -20,8 +20,8 @@ use scheduler_core::{EntryWriter, Scheduler};
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
-    AgentId, Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, State,
-    Time, Written,
+    AgentId, Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, Session,
+    State, Time, Written,
 };
 
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
@@ -78,6 +78,15 @@ pub struct Decided<T> {
     pub outcome: Result<Reply, Rejection>,
     /// The messages to send.
     pub effects: Vec<Effect>,
+    /// An order of the built-in scheduler, for an agent's session.
+    pub order: Option<(Session, Box<task_orders::Order>)>,
+}
+
+impl<T> Decided<T> {
+    /// Creates a result without messages.
+    fn reply(ticket: Option<T>, outcome: Result<Reply, Rejection>) -> Self {
+        Self { ticket, outcome, effects: Vec::new(), order: None }
+    }
 }
 
 /// Decisions whose replies and effects may be sent, in order.
@@ -105,8 +114,6 @@ pub struct Core<T> {
     pub(super) scheduler: Scheduler,
     /// Renders the scheduler's launches. Its hook modules, if any, are the only I/O of an iteration.
     pub(super) wire: BuiltinWire,
-    /// Wraps an order of the scheduler for its release. `Effect` is a released enum, so it cannot gain a variant for that.
-    pub(super) order_ticket: Option<fn(statemachine::Session, Box<task_orders::Order>) -> T>,
     /// The scheduler's exclusions, during a cycle that it runs while it is taken out.
     step_exclusions: Option<statemachine::allocator::Exclusions>,
     settings: Arc<LeaderSettings>,
@@ -135,7 +142,6 @@ impl<T> Core<T> {
             state: committed,
             scheduler: Scheduler::default(),
             wire: BuiltinWire::default(),
-            order_ticket: None,
             step_exclusions: None,
             demand: Demand::new(settings.allocation_interval_ms),
             settings,
@@ -278,11 +284,7 @@ impl<T> Core<T> {
             Work::Explained(reason, work) => self.explain(turn, reason, *work),
             Work::Planned(plan, caller, ticket) => match plan.command(&self.state) {
                 Ok(command) => self.decide(turn, &command, caller, Some(ticket)),
-                Err(rejection) => turn.decided.push(Decided {
-                    ticket: Some(ticket),
-                    outcome: Err(rejection),
-                    effects: Vec::new(),
-                }),
+                Err(rejection) => turn.decided.push(Decided::reply(Some(ticket), Err(rejection))),
             },
         }
     }
@@ -370,7 +372,7 @@ impl<T> Core<T> {
             Ok((reply, effects)) => (Ok(reply), effects),
             Err(rejection) => (Err(rejection), Vec::new()),
         };
-        turn.decided.push(Decided { ticket, outcome, effects });
+        turn.decided.push(Decided { ticket, outcome, effects, order: None });
     }
 
     /// Adds a command's events to the batch, or undoes them if they exceed the record size limit.
@@ -411,8 +413,10 @@ impl<T> Core<T> {
             let payload = turn.scheduled.finish(Batch::join(turn.now, &turn.encoded)).into();
             Proposal { sequence: self.proposed, payload }
         });
-        let has_nothing =
-            release.decided.iter().all(|it| it.ticket.is_none() && it.effects.is_empty());
+        let has_nothing = release
+            .decided
+            .iter()
+            .all(|it| it.ticket.is_none() && it.effects.is_empty() && it.order.is_none());
         if has_nothing && proposal.is_none() {
             return (None, None);
         }

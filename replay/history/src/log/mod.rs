@@ -20,7 +20,6 @@ use crate::names::Names;
 use crate::past::PastError;
 use crate::place::Place;
 use crate::renderer::{LineRenderer, line_at};
-use crate::scheduler_state::scheduler_state;
 use crate::subjects::IndexKey;
 use crate::suggest::{Unknown, near};
 use crate::workloads::{Scope, Selection};
@@ -139,7 +138,7 @@ pub fn search_within<'a>(
     let before = range.start().saturating_sub(1);
     let mut log = search(journal, range, filter)?;
     if selection.limits_log() {
-        let state = match scheduler_state(journal, before) {
+        let state = match journal.scheduler_state(before) {
             // Without the state, only the tasks and deployments that start in the range are known.
             Err(JournalError::Read(ReadError::Gap { .. } | ReadError::Purged { .. })) => {
                 scheduler_core::State::default()

@@ -7,7 +7,6 @@ use scheduler::compare::{Definition, Difference, Notation};
 use scheduler_core::Event;
 use serde_json::Value;
 
-use crate::decoded::with_records;
 use crate::facts::Fact;
 use crate::journal::{Journal, JournalError};
 use crate::line::Line;
@@ -126,7 +125,7 @@ impl LogDefinitions {
 
     fn read(&mut self, journal: &Journal, index: u64) -> Result<(), JournalError> {
         self.events.clear();
-        for entry in with_records(journal.decoded(index..=index)) {
+        for entry in journal.decoded(index..=index).with_records() {
             for event in entry?.1.into_iter().flat_map(|record| record.events) {
                 let key = match &event {
                     Event::ServiceDefined { service, .. } => ("service", service.to_string()),

@@ -1,7 +1,7 @@
 //! Services and jobs in the history: their definitions, their state items, and the selection of their events.
 //!
-//! [`Kind`](crate::Kind), [`Change`](crate::Change) and [`Field`](crate::Field) are released and cannot grow, so the
-//! types here extend them.
+//! The types here extend [`Kind`](crate::Kind), [`Change`](crate::Change) and [`Field`](crate::Field), which cover the
+//! cluster's state machine.
 
 mod change;
 mod definition;
@@ -15,5 +15,5 @@ pub use definition::{
 };
 pub use items::{SchedulerKind, rows};
 pub(crate) use selection::Scope;
-pub use selection::{Selection, within};
+pub use selection::Selection;
 pub(crate) use summary::{resources, trigger};

@@ -19,11 +19,6 @@ pub struct Selection {
     tenancy: Option<Tenancy>,
 }
 
-/// Also limits a log to the namespaces of a member. As a method, it would add the scheduler's state to the released API.
-pub fn within(selection: Selection, tenancy: Option<Tenancy>) -> Selection {
-    Selection { tenancy, ..selection }
-}
-
 impl Selection {
     /// Selects services or groups by id, with or without the leading slash, and jobs by name.
     pub fn new<'a>(
@@ -31,6 +26,12 @@ impl Selection {
         jobs: impl IntoIterator<Item = &'a str>,
     ) -> Self {
         Self { workloads: WorkloadFilter::new(services, jobs), tenancy: None }
+    }
+
+    /// Also limits a log to the namespaces of a member.
+    #[must_use]
+    pub fn within(self, tenancy: Option<Tenancy>) -> Self {
+        Self { tenancy, ..self }
     }
 
     pub(crate) fn limits_log(&self) -> bool {

@@ -5,10 +5,8 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use history::decoded::with_records;
 use history::names::Names;
 use history::notes::{Note, notes};
-use history::services::scheduler_state;
 use history::states::States;
 use history::tenancy::Tenancy;
 use history::topics::{Topic, topics};
@@ -105,7 +103,7 @@ impl<'a> Search<'a> {
         let end = upgrade.unwrap_or(if is_upgraded { 0 } else { u64::MAX }).min(*range.end());
         let start = end.saturating_sub(SCANNED_MAX).max(*range.start());
         let mut scanned = BTreeMap::<Subject, Vec<u64>>::new();
-        for entry in with_records(self.journal.decoded(start..=end)) {
+        for entry in self.journal.decoded(start..=end).with_records() {
             let (decoded, scheduled) = match entry {
                 Err(JournalError::Read(journal::ReadError::Gap { .. })) => continue,
                 entry => entry?,
@@ -176,7 +174,7 @@ impl<'a> Search<'a> {
 
     /// Reads an entry without keeping it.
     pub(super) fn read(&self, index: u64) -> Found<Entry> {
-        let found = with_records(self.journal.decoded(index..=index)).next().transpose()?;
+        let found = self.journal.decoded(index..=index).with_records().next().transpose()?;
         let empty = || (Batch { at: Time(0), records: Vec::new() }, Vec::new());
         let (batch, scheduled) =
             found.map_or_else(empty, |(decoded, records)| (decoded.batch, records));
@@ -263,7 +261,7 @@ impl<'a> Search<'a> {
         if find(&replayed.past).is_none() && replayed.replays < REPLAYS_MAX {
             replayed.replays += 1;
             // Without the state, the incident has an unknown host.
-            let past = scheduler_state(self.journal, index.saturating_sub(1));
+            let past = self.journal.scheduler_state(index.saturating_sub(1));
             replayed.past = Arc::new(past.unwrap_or_default());
         }
         Ok(find(&replayed.past))

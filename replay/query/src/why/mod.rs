@@ -12,7 +12,7 @@ mod show;
 mod tests;
 
 use history::Place;
-use history::decoded::{Decoded, with_records};
+use history::decoded::Decoded;
 use history::explanation::AskError;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
@@ -204,7 +204,7 @@ fn reconstruct(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<Task
     let (mut names, mut now) = (Names::of(&past.state), past.state.cluster.now);
     let mut observer = Observer::new(key.framework, &launch.needs, from + 1);
     let mut follower = Follower::new(key.clone(), launch);
-    for entry in with_records(journal.decoded(from + 1..=u64::MAX)) {
+    for entry in journal.decoded(from + 1..=u64::MAX).with_records() {
         let (Decoded { place: Place { index, .. }, batch, .. }, scheduled) = match entry {
             Ok(entry) => entry,
             Err(error) => {

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use history::decoded::{Decoded, with_records};
+use history::decoded::Decoded;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::names::Names;
 use history::past::{Past, PastError};
 use history::placements;
-use history::services::scheduler_state;
 use history::subjects::IndexKey;
 use journal::ReadError;
 use statemachine::task::Task;
@@ -98,10 +97,10 @@ fn reconstruct_from(
     let launch = Launch::from(last);
     let history = TaskHistory::new(&last.key, &launch, &past.state, &names);
     let mut follower = Follower::new(last.key.clone(), &launch);
-    let scheduler = last.kill.as_ref().map(|_| scheduler_state(journal, past.index)).transpose()?;
+    let scheduler = last.kill.as_ref().map(|_| journal.scheduler_state(past.index)).transpose()?;
     let eviction = scheduler.as_ref().and_then(|it| it.victims.get(&last.key)).map(|it| &**it);
     follower.recall(last, killed(journal, &last.key, past.index)?, eviction, &names);
-    for entry in with_records(journal.decoded(past.index + 1..=u64::MAX)) {
+    for entry in journal.decoded(past.index + 1..=u64::MAX).with_records() {
         if follower.is_complete() {
             break;
         }

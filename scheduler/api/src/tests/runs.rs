@@ -1,9 +1,7 @@
 //! The routes of runs and webhooks.
 
 use protocol::access::Rights;
-use scheduler::view;
 use scheduler_admission::json::Fields;
-use scheduler_core::Record;
 use serde_json::{Value, json};
 use statemachine::TaskState;
 
@@ -54,13 +52,6 @@ fn every_attempt_and_failed_index_is_listed() {
     for missing in ["/runs/j/3", "/runs/j/x", "/runs/j", "/runs/k/1"] {
         assert_eq!(client.send(&format!("GET {missing}"), Value::Null).0, 404, "{missing}");
     }
-
-    let events = client.harness.host.events.clone();
-    let records = [Record { cause: "Test".into(), principal: None, origin: None, events }];
-    let (mut live, mut followed) = (scheduler_core::State::default(), scheduler::State::default());
-    live.apply_records(statemachine::Time(1), &records);
-    followed.apply_records(statemachine::Time(1), &view::records(&records).expect("a view"));
-    assert_eq!(followed, view::state(&live).expect("a view"));
 }
 
 #[test]

@@ -24,8 +24,7 @@ pub use block::TaskBlock;
 pub const FRAMED_SNAPSHOT: [u8; 2] = [LEVEL_MARKER; 2];
 
 impl State {
-    /// Passes a framed snapshot to `write` in pieces, and stops at its first error. Masters below
-    /// [`crate::cluster::FeatureLevel::COMPACT_STORAGE`] cannot read the result.
+    /// Passes a framed snapshot to `write` in pieces, and stops at its first error.
     pub fn encode_framed<E>(&self, mut write: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         write(&FRAMED_SNAPSHOT)?;
         let mut frame = |bytes: &[u8]| {

@@ -117,7 +117,7 @@ impl Apply for AgentForgotten {
             state.end_executor(&key);
         }
         state.drop_lingering(self.id);
-        // Masters of earlier releases keep the operations, and all replicas must agree.
+        // Stored events of a lower level keep the operations, and must replay to the stored snapshots.
         if state.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH {
             state.lose_operations(self.id, effects);
         }
