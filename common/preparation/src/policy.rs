@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 
 /// The bit of an agent that reports its policy and prepares launches.
 const PREPARES: i32 = 10;
-/// The bit of an agent that reads the launch fields that release 0.4.0 lacks.
-const LEVEL_7: i32 = 18;
+/// The bit of an agent that supports idle priority, leases and inspections.
+const EXTENDS_MESOS: i32 = 18;
 /// The bit of an agent that reads the typed launch message.
 const LAUNCH_MESSAGE: i32 = 19;
-/// Added to a bit's number in `Hello.capabilities`. Older masters ignore numbers above 63.
+/// Added to a bit's number in `Hello.capabilities`.
 const WIRE_OFFSET: i32 = 1000;
 
 /// Something that an agent's flags or host may deny to containers.
@@ -45,7 +45,7 @@ impl Permission {
     }
 }
 
-/// An agent's capability bits. The default, that of Mesos and of earlier releases, denies and prepares nothing.
+/// An agent's capability bits. The default, that of a Mesos agent, denies and prepares nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy(pub u64);
 
@@ -58,7 +58,7 @@ impl Policy {
         Self(
             denied
                 .into_iter()
-                .fold((1 << PREPARES) | (1 << LEVEL_7), |bits, denied| bits | denied.mask()),
+                .fold((1 << PREPARES) | (1 << EXTENDS_MESOS), |bits, denied| bits | denied.mask()),
         )
     }
 
@@ -72,9 +72,9 @@ impl Policy {
         self.0 & (1 << LAUNCH_MESSAGE) != 0
     }
 
-    /// Returns whether the agent reads the launch fields that release 0.4.0 lacks.
-    pub fn reads_level_7(self) -> bool {
-        self.0 & (1 << LEVEL_7) != 0
+    /// Returns whether the agent supports idle priority, leases and inspections, which Mesos agents lack.
+    pub fn extends_mesos(self) -> bool {
+        self.0 & (1 << EXTENDS_MESOS) != 0
     }
 
     /// Returns whether the agent has not denied a permission.

@@ -2,7 +2,6 @@
 
 use scheduler_api::{Api, Request};
 use serde_json::Value;
-use statemachine::cluster::FeatureLevel;
 
 use crate::cluster::Quorum;
 use crate::environment::Environment;
@@ -55,9 +54,7 @@ impl UserRequest {
             env.oracle.workloads.requested(&self.workload, self.destroys, env.now);
             leader.change_workloads(&self, env);
         }
-        // Below this level the masters cannot record a key.
-        let is_safe = env.oracle.state().cluster.feature_level >= FeatureLevel::WORKLOADS;
-        if is_safe && !env.healed && env.rng.chance(150) {
+        if !env.healed && env.rng.chance(150) {
             let delay_ms = env.rng.between(1, RETRY_MS_MAX);
             env.after(delay_ms, SimEvent::User(Box::new(self)));
         }

@@ -18,8 +18,8 @@ use super::{Violation, require};
 pub(super) struct Lineage {
     /// The command of each run when it was created, by job, number and due time.
     commands: BTreeMap<(JobName, u64, Time), Command>,
-    /// The rounds in which each job has succeeded. `None` is a success from before feature level 5.
-    successes: BTreeMap<JobName, Vec<Option<Arc<Round>>>>,
+    /// The rounds in which each job has succeeded.
+    successes: BTreeMap<JobName, Vec<Arc<Round>>>,
     /// The event whose notification must be the next event.
     unreported: Option<String>,
     /// The notifications that the receiver has accepted, by time and number.
@@ -45,7 +45,7 @@ impl Lineage {
             }
             Event::RunEnded { run, outcome: RunOutcome::Succeeded, .. } => {
                 let round = job.active.get(run).and_then(|it| it.round().cloned());
-                self.successes.entry(job.name.clone()).or_default().push(round);
+                self.successes.entry(job.name.clone()).or_default().extend(round);
                 Ok(())
             }
             _ => Ok(()),
@@ -66,8 +66,8 @@ impl Lineage {
         if let Some(command) = command.cloned() {
             self.commands.insert((job.name.clone(), run, due), command);
         }
-        let is_within = |round: &Option<Arc<Round>>| {
-            let mut roots = round.iter().flat_map(|it| &it.roots);
+        let is_within = |round: &Arc<Round>| {
+            let mut roots = round.roots.iter();
             roots.all(|(root, number)| input.round.roots.get(root) == Some(number))
         };
         let has_succeeded =

@@ -9,7 +9,6 @@ use scheduler_core::model::{
 };
 use scheduler_core::{Event, State};
 use statemachine::agent::Agent;
-use statemachine::cluster::FeatureLevel;
 use statemachine::resources::{Name, Resources, Scalar, amount_of};
 use statemachine::{AgentId, TaskState, Time};
 use task_preparation::Policy;
@@ -96,7 +95,6 @@ impl Queue {
         if launched.time_limit_ms.is_some()
             || taken(state, cluster, launched, attempt).cpus.0 < 1000
             || !cluster.quotas.is_empty()
-            || clusters[0].cluster.feature_level < FeatureLevel::WORKLOADS
         {
             return Ok(());
         }
@@ -210,7 +208,7 @@ fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<Age
             it.is_active()
                 && it.connection.is_connected()
                 && (!spec.policy.is_preemptible
-                    || Policy(it.description.capabilities.0).reads_level_7())
+                    || Policy(it.description.capabilities.0).extends_mesos())
                 && !state.faults.contains_key(id)
                 && cluster.unavailability(*id).is_none()
         })?;

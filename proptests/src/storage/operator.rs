@@ -9,7 +9,6 @@ use scheduler_core::services;
 use scheduler_core::volumes::transfers::plan_restore;
 use scheduler_core::volumes::units::units;
 use statemachine::Time;
-use statemachine::cluster::FeatureLevel;
 
 use crate::cluster::Quorum;
 use crate::environment::Environment;
@@ -113,12 +112,7 @@ fn attach(location: &Arc<str>, takes_over: bool, quorum: &Quorum, env: &mut Envi
         adopts_before: cluster.now,
         restored_at: None,
     };
-    let command = if cluster.feature_level >= FeatureLevel::CONDITIONS {
-        Command::AttachRepository { policy, comparison, takes_over }
-    } else {
-        Command::ConfigureBackups { policy, is_copy: false }
-    };
-    send(command, quorum, env);
+    send(Command::AttachRepository { policy, comparison, takes_over }, quorum, env);
 }
 
 fn send(command: impl Into<platform_state::Command>, quorum: &Quorum, env: &Environment) {

@@ -144,7 +144,7 @@ pub fn check_attempt(cluster: &State, launch: &JobLaunch<'_>) -> Result<(), Stri
     let is_typed =
         agent.is_some_and(|agent| agent.description.capabilities.has(task_launch::CAPABILITY));
     if launch.spec().policy.values.is_some() && !is_typed {
-        return Err("The agent does not support a job's values; upgrade it".into());
+        return Err("An Apache Mesos agent does not support a job's values".into());
     }
     Ok(())
 }

@@ -13,7 +13,6 @@ use platform_state::audit;
 use scheduler_api::Api;
 use scheduler_core::services::Command;
 use serde_json::json;
-use statemachine::cluster::FeatureLevel;
 
 pub use self::webhooks::set_webhook;
 use super::definition::{ROLE, SECRET};
@@ -39,7 +38,6 @@ type Order = (platform_state::Command, Option<Fact>);
 pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
     for _ in 0..env.rng.between(1, COMMANDS_MAX) {
         let scheduler = env.oracle.services.state().clone();
-        let has_grants = env.oracle.state().cluster.feature_level >= FeatureLevel::TYPED_LAUNCH;
         let (state, now, rng) = (&scheduler.platform, env.oracle.state().cluster.now, &mut env.rng);
         let order = match subject {
             Subject::Nodes => identities::node(&state.nodes, now, rng),
@@ -49,12 +47,10 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
                 Some((audit::Command::Audit { event }.into(), None))
             }
             Subject::People => identities::token(&state.people, rng),
-            Subject::Namespaces if has_grants && rng.chance(300) => {
-                Some(identities::framework(rng))
-            }
+            Subject::Namespaces if rng.chance(300) => Some(identities::framework(rng)),
             Subject::Namespaces => Some(identities::namespace(rng)),
             Subject::Secrets => resources::secret(&scheduler, now, rng),
-            Subject::Network if has_grants && rng.chance(100) => {
+            Subject::Network if rng.chance(100) => {
                 let url: Option<std::sync::Arc<str>> =
                     rng.chance(700).then(|| one_of(&RECEIVERS, rng).into());
                 let is_otlp = url.as_deref().is_some_and(|url: &str| url.starts_with("http"));

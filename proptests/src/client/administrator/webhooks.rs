@@ -2,7 +2,6 @@
 
 use platform_state::webhooks::{Command, Format, Kind, Subscription};
 use scheduler_core::services;
-use statemachine::cluster::FeatureLevel;
 
 use crate::cluster::Quorum;
 use crate::environment::Environment;
@@ -18,12 +17,10 @@ fn send(command: Command, quorum: &Quorum, env: &mut Environment) {
 pub fn set_webhook(quorum: &Quorum, env: &mut Environment) {
     if env.oracle.services.state().platform.webhooks.webhooks.is_empty() {
         let url = format!("https://{HOST}/").into();
-        let mut subscription = Subscription { url, ..Subscription::default() };
-        if env.oracle.state().cluster.feature_level >= FeatureLevel::CONDITIONS {
-            let kinds = Kind::SELECTABLE.into_iter().filter(|kind| subscription.selects(*kind));
-            subscription.kinds = kinds.chain(Kind::OF_OUTAGES).collect();
-            subscription.format = Format::Alertmanager;
-        }
+        let plain = Subscription { url, ..Subscription::default() };
+        let kinds = Kind::SELECTABLE.into_iter().filter(|kind| plain.selects(*kind));
+        let kinds = kinds.chain(Kind::OF_OUTAGES).collect();
+        let subscription = Subscription { kinds, format: Format::Alertmanager, ..plain };
         send(
             Command::ChangeWebhookHosts { allowed: vec![HOST.into()], revoked: Vec::new() },
             quorum,

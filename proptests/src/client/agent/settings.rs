@@ -26,7 +26,7 @@ pub(super) fn settings(number: u8, generation: Generation, subnet: u8) -> Settin
         host_environment: Vec::new(),
         session_id: format!("{number}.{generation}"),
         limited: Vec::new(),
-        // Every fourth host stands for an earlier release.
+        // Every fourth host has the policy of a Mesos agent, which prepares nothing.
         policy: if number % 4 == 3 { Policy::default() } else { Policy::denying([]) },
         docker_stop_timeout: Duration::ZERO,
         ignores_stop_timeout: false,

@@ -2,7 +2,6 @@
 
 use scheduler_core::Event;
 use statemachine::Command;
-use statemachine::cluster::FeatureLevel;
 
 use super::process::{Process, Start};
 use super::{States, capacity, discovery, secrets};
@@ -12,13 +11,8 @@ use crate::network::Network;
 
 impl Oracle {
     /// Checks a process that starts.
-    pub fn started(&mut self, task: &str, mut start: Start, now: u64) {
+    pub fn started(&mut self, task: &str, start: Start, now: u64) {
         let (cluster, all) = (self.agreement.state(), &mut self.workloads);
-        // Below this level the masters cannot record a digest.
-        if cluster.cluster.feature_level < FeatureLevel::WORKLOADS {
-            start.digest = None;
-            all.images.ran_unrecorded(&start.program);
-        }
         let mut process = Process::new(task, start);
         let fetched =
             secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
@@ -145,9 +139,7 @@ impl Oracle {
     /// Checks what discovery publishes. `settled_since` is set while a leader is undisturbed.
     pub fn discover(&mut self, network: &Network, settled_since: Option<u64>, now: u64) {
         let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
-        if states.tracks_contact() {
-            let finding = discovery::check(&self.workloads, states, network, settled_since, now);
-            self.record(finding);
-        }
+        let finding = discovery::check(&self.workloads, states, network, settled_since, now);
+        self.record(finding);
     }
 }

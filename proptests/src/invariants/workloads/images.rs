@@ -6,7 +6,6 @@ use statemachine::Time;
 
 use super::States;
 use super::process::Process;
-use crate::client::Program;
 use crate::invariants::{Violation, require};
 
 /// The images that have served.
@@ -16,9 +15,6 @@ pub(super) struct Images {
     served: BTreeMap<(String, u64), Served>,
     /// The number of restarts that a user has requested for each service. Each may resolve the tag again.
     restarts: BTreeMap<String, usize>,
-    /// The definitions that ran below feature level 5. Their first version has no digest to pass on, so each later one
-    /// is checked by itself.
-    unrecorded: BTreeSet<(String, u64)>,
 }
 
 /// What one definition has served.
@@ -42,10 +38,6 @@ impl Images {
         *self.restarts.entry(service.to_owned()).or_default() += 1;
     }
 
-    pub(super) fn ran_unrecorded(&mut self, program: &Program) {
-        self.unrecorded.insert((program.workload.clone(), program.written_at));
-    }
-
     /// Checks a process that has received traffic. Each restore may have lost a digest.
     pub(super) fn served(
         &mut self,
@@ -58,8 +50,6 @@ impl Images {
         };
         let definition = (program.workload.clone(), program.written_at);
         let instance = scheduler.instance_of(&process.task.as_str().into());
-        let version =
-            instance.filter(|_| self.unrecorded.contains(&definition)).map(|it| it.1.version);
         let served = self.served.entry(definition).or_insert_with(|| Served {
             first_secret: process.secret,
             since: cluster.cluster.now,
@@ -70,10 +60,10 @@ impl Images {
         let is_early = |it: &Time| Some(*it) > served.first_secret && *it <= served.since;
         served.early_secrets.extend(process.secret.filter(is_early));
         let superseded = process.secret.filter(|it| Some(*it) < served.first_secret);
-        let digests = served.digests.entry(version.or(superseded)).or_default();
+        let digests = served.digests.entry(superseded).or_default();
         digests.insert(digest.clone());
         let restarts = self.restarts.get(&program.workload).copied().unwrap_or_default();
-        let adopted = served.adopted.entry(version.or(superseded)).or_default();
+        let adopted = served.adopted.entry(superseded).or_default();
         if instance.is_some_and(|(_, instance)| instance.is_adopted) {
             adopted.insert(digest.clone());
         }

@@ -20,7 +20,6 @@ mod updates;
 use std::collections::BTreeMap;
 
 use statemachine::Time;
-use statemachine::cluster::FeatureLevel;
 
 use self::process::Process;
 pub use self::process::Start;
@@ -31,13 +30,6 @@ use crate::client::Program;
 struct States<'a> {
     cluster: &'a statemachine::State,
     scheduler: &'a scheduler_core::State,
-}
-
-impl States<'_> {
-    /// Returns whether the masters can record which instances are out of contact. Release 0.2.0 cannot.
-    fn tracks_contact(self) -> bool {
-        self.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
-    }
 }
 
 /// What ran on the hosts, and what the users asked for. It survives a restore.

@@ -113,7 +113,7 @@ fn check_delivery(context: Context<'_>, service: &Service) -> Result<(), Error> 
         !(it.is_stopped() || is_in_contact(cluster, it) && keeps_containers(context.view, it.agent))
     }) {
         Some(it) => Err(Error::Conflict(format!(
-            "agent {} is out of contact, or must be upgraded",
+            "agent {} is out of contact, or runs Apache Mesos",
             context.hostname(it.agent)
         ))),
         None => Ok(()),

@@ -154,7 +154,7 @@ impl Attempt {
         let failure = match context.assign(agent.id, self.arrival.clone(), timeout_ms, order) {
             Some(AgentStatus::Running(_)) => return true,
             None if !context.round.has_lasted(timer, SILENCE_MAX_MS) => return true,
-            None => Some("the agent does not respond, or needs an upgrade".into()),
+            None => Some("the agent does not respond, or runs Apache Mesos".into()),
             Some(AgentStatus::Failed(cause)) => Some(cause.into()),
             Some(AgentStatus::Done(_)) => None,
         };

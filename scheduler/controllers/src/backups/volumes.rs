@@ -263,7 +263,7 @@ impl Attempt {
                     context,
                     &self.volumes,
                     self.at,
-                    "its agent does not respond, or needs an upgrade",
+                    "its agent does not respond, or runs Apache Mesos",
                 );
             }
         }

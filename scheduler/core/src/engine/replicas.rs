@@ -222,7 +222,7 @@ impl Step<'_> {
     /// Asks the agent of an instance what its container has outside volumes.
     pub(super) fn request_inspection(&mut self, instance: &Instance) -> Option<()> {
         let agent = self.host.view().cluster.agents.get(&instance.agent)?;
-        crate::placement::policy(agent).reads_level_7().then_some(())?;
+        crate::placement::policy(agent).extends_mesos().then_some(())?;
         let (framework, task) =
             (self.framework()?.wire_id.to_string(), instance.tasks.first()?.id.to_string());
         self.order(instance.agent, Order::Inspect { framework, task });

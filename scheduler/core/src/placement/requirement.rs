@@ -55,7 +55,7 @@ impl Requirement {
             return permissions::policy(agent).allows(permission);
         }
         if matches!(self, Self::IdlePriority | Self::Lease) {
-            return permissions::policy(agent).reads_level_7();
+            return permissions::policy(agent).extends_mesos();
         }
         let description = &agent.description;
         if self == Self::Hooks {
@@ -101,9 +101,9 @@ impl fmt::Display for Requirement {
             Self::Checks => f.write_str(
                 "running Apache Mesos without support for these health or readiness checks",
             ),
-            Self::Hooks => f.write_str("running a release without hooks and joined networks"),
-            Self::IdlePriority => f.write_str("running a release without preemptible jobs"),
-            Self::Lease => f.write_str("running a release without failover"),
+            Self::Hooks => f.write_str("running Apache Mesos without hooks and joined networks"),
+            Self::IdlePriority => f.write_str("running Apache Mesos without preemptible jobs"),
+            Self::Lease => f.write_str("running Apache Mesos without failover"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }
     }

@@ -140,7 +140,7 @@ impl Driver {
             match step {
                 Step::Absent if view.now.since_ms(since) > ABSENCE_MAX_MS => {
                     let phase =
-                        Phase::Failed("an agent does not respond, or needs an upgrade".into());
+                        Phase::Failed("an agent does not respond, or runs Apache Mesos".into());
                     outcome.commands.push(Command::AdvanceTransfer { number, phase });
                 }
                 Step::Absent => {

@@ -17,7 +17,7 @@ use crate::host::View;
 use crate::model::{self, Amounts, DiskType, Field, Needs, Operator, Path, State, Workload};
 use crate::placement::{self, available, is_eligible, regular_quantities, size};
 
-const NONE_SUITABLE: &str = "no other active, upgraded agent satisfies the constraints of its users and has no volume of that name";
+const NONE_SUITABLE: &str = "no other active Mesolith agent satisfies the constraints of its users and has no volume of that name";
 const NO_CAPACITY: &str =
     "no suitable agent has the CPUs, memory, disk and ports for it and its users";
 
