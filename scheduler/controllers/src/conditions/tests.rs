@@ -3,9 +3,9 @@
 use platform_state::conditions::{Code, ENDED_MAX, State};
 use platform_state::webhooks::{Command, Kind, Subscription};
 use proptest::prelude::*;
+use scheduler_core::Host;
 use scheduler_core::model::Scale;
 use scheduler_core::testing::{Harness, job_spec, spec};
-use scheduler_core::{Host, services};
 use statemachine::TaskState;
 use statemachine::agent::{Cause, Disconnect};
 

@@ -10,7 +10,6 @@ use statemachine::{AgentId, TaskState};
 use task_preparation::Policy;
 
 use super::with_needs;
-use crate::jobs;
 use crate::model::{Ground, JobSpec, Scale};
 use crate::services::Command;
 use crate::testing::{Harness, job_spec, spec};
