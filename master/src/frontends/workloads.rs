@@ -77,8 +77,7 @@ fn request_of(api: Api, parts: &Parts) -> Request {
     let query = route::pairs(parts.uri.query().unwrap_or_default()).collect();
     let header =
         |name: &'static str| Some((name, parts.headers.get(name)?.to_str().ok()?.to_owned()));
-    let headers =
-        ["user-agent", "accept", "content-type", "via"].into_iter().filter_map(header).collect();
+    let headers = ["user-agent", "accept", "content-type"].into_iter().filter_map(header).collect();
     Request { method: parts.method.to_string(), path, query, headers, ..Request::default() }
 }
 

@@ -57,10 +57,9 @@ pub(super) fn cache(written_at: u64) -> Value {
     cache["template"]["containers"][0]["mounts"] = json!([]);
     cache["update"]["minimumHealthy"] = json!(0.5);
     cache["instances"] = REPLICAS.into();
-    if written_at.is_multiple_of(2) {
-        cache["lifecycle"] = json!({"keepsContainers": true});
-    } else {
-        // The CLI of release 0.3.0 only gives it the shape of a Compose service.
+    cache["lifecycle"] = json!({"keepsContainers": true});
+    if !written_at.is_multiple_of(2) {
+        // Only with this shape does it get the origin `compose`.
         let container = &mut cache["template"]["containers"][0];
         container["command"] = json!({"entrypoint": [container["command"]["shell"]]});
         (container["killGracePeriod"], container["limits"]) = (3.into(), json!({}));

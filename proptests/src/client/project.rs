@@ -33,7 +33,7 @@ impl Project {
     /// Runs one command.
     pub fn change(&mut self, change: ProjectChange, quorum: &Quorum, env: &mut Environment) {
         let path = format!("/groups{GROUP}");
-        // One command in four comes from an older CLI.
+        // One command in four changes the group without a release, as `compose run` does.
         let is_release = env.oracle.state().cluster.feature_level >= FeatureLevel::CONDITIONS
             && (env.healed || env.now % 4 != 1);
         let releases = if is_release { format!("/releases{GROUP}") } else { path.clone() };
@@ -56,11 +56,7 @@ impl Project {
             ProjectChange::UpCache => {
                 env.oracle.workloads.scaled(CACHE, REPLICAS);
                 let body = json!({"services": [cache(env.now)]});
-                let mut up = typed(CACHE, "PUT", path, env).body(body);
-                // The headers of an older CLI, which states no origin.
-                let accept = ("accept", scheduler_api::types::PROBLEM_JSON.into());
-                up.request.headers = vec![("content-type", "application/json".into()), accept];
-                up
+                typed(CACHE, "PUT", path, env).body(body).with("origin", &"compose")
             }
             ProjectChange::ControlCache(pick) => {
                 let action = CONTROLS[usize::from(pick) % CONTROLS.len()];

@@ -3,7 +3,6 @@
 use scheduler_admission::{Context, Error, Intent, Reader, Request, Response, StatedOrigin};
 
 use crate::handlers::{self, Handler};
-use crate::{record_jobs, released};
 
 /// An API of the built-in scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +14,7 @@ pub enum Api {
 }
 
 impl Api {
-    /// Moves a request below `mesolith`, where release 0.2.0 had its own routes, to the typed API.
+    /// Moves a request below `mesolith`, a prefix in the APIs of Marathon and Chronos, to the typed API.
     pub fn resolve(self, request: Request) -> (Self, Request) {
         let path = match (self, request.method.as_str(), &request.segments()[..]) {
             (Self::Chronos, "PUT" | "POST", ["mesolith", "jobs"]) => {
@@ -44,9 +43,7 @@ impl Api {
             Self::Workloads => match handlers::find(reader.context, &request.method, request)? {
                 (Handler::Change(translate), parameter) => {
                     reader.origin = stated_origin(request)?;
-                    reader.is_older_cli = released::is_older_cli(request);
-                    record_jobs::deletion(reader.context, request)
-                        .map_or_else(|| translate(reader, request, &parameter), Ok)
+                    translate(reader, request, &parameter)
                 }
                 (Handler::Read(_), _) => Err(Error::MethodNotAllowed),
             },
@@ -54,12 +51,11 @@ impl Api {
     }
 }
 
-/// Reads the parameter `origin`. It is no key of a definition, because older masters and CLIs reject unknown keys.
+/// Reads the parameter `origin`. It applies to all definitions of the request.
 fn stated_origin(request: &Request) -> Result<StatedOrigin, Error> {
     match request.parameters("origin").last() {
         Some("compose") => Ok(StatedOrigin::Compose),
         Some(_) => Err(Error::BadRequest("Invalid parameter 'origin': expected 'compose'".into())),
-        None if released::is_compose_up(request) => Ok(StatedOrigin::Unknown),
         None => Ok(StatedOrigin::Nothing),
     }
 }
@@ -71,11 +67,10 @@ pub fn read(context: Context<'_>, api: Api, request: Request) -> Response {
         (Api::Chronos, request) => chronos::api::read(context, &request),
         (Api::Workloads, request) => {
             let response = handlers::find(context, "GET", &request).and_then(|found| match found {
-                (Handler::Read(read), parameter) => record_jobs::read(context, &request)
-                    .map_or_else(|| read(context, &request, &parameter), Ok),
+                (Handler::Read(read), parameter) => read(context, &request, &parameter),
                 (Handler::Change(_), _) => Err(Error::MethodNotAllowed),
             });
-            response.map_or_else(Response::from, |response| released::adapt(&request, response))
+            response.unwrap_or_else(Response::from)
         }
     }
 }

@@ -5,8 +5,6 @@
 //!
 //! - `views`: renders the [`types`] from the state.
 //! - `handlers`: serve the routes that the crate `routes` declares.
-//! - `released`: adapts definitions to the CLIs of releases 0.3.0 and 0.4.0.
-//! - `record_jobs`: shows the records of projects to the latter.
 //! - `dispatch`: selects the API of a request.
 //! - `change`: prepares a change outside the leader loop, and decides it inside.
 
@@ -15,8 +13,6 @@
 mod change;
 mod dispatch;
 mod handlers;
-mod record_jobs;
-mod released;
 #[cfg(test)]
 mod tests;
 mod views;

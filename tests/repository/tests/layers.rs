@@ -33,7 +33,7 @@ const LAYERS: &[(&str, &str)] = &[
          reader intent membership access secrets images data",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
-    ("scheduler/api", "views handlers released record_jobs dispatch change"),
+    ("scheduler/api", "views handlers dispatch change"),
     (
         "platform/backup",
         "credentials tags program pipe measure version restic listing append_only kept orders api",

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::body::{self, ApiError, Body};
-use super::{caller, change, leader, released, route};
+use super::{caller, change, leader, route};
 use crate::auth::Permissions;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
@@ -46,7 +46,8 @@ impl<'a> Call<'a> {
             Ok((route, parameter)) => {
                 Ok(Self { master, parts, route, parameter: parameter.into(), body: Bytes::new() })
             }
-            Err(allowed) => Err(released::undeclared(parts, allowed)),
+            Err(allowed) if allowed.is_empty() => Err(ApiError::NotFound),
+            Err(allowed) => Err(ApiError::UndeclaredMethod(allowed, parts.method.to_string())),
         }
     }
 
@@ -55,7 +56,8 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) fn parse<B: DeserializeOwned, R>(&self, _: &Endpoint<B, R>) -> Result<B, ApiError> {
-        serde_json::from_slice(&self.body).map_err(|error| released::malformed(self.parts, &error))
+        serde_json::from_slice(&self.body)
+            .map_err(|error| ApiError::BadRequest(format!("invalid request body: {error}")))
     }
 
     pub(crate) fn query(&self, name: &str) -> Option<String> {

@@ -16,7 +16,6 @@ pub(crate) mod outcome;
 mod problem;
 pub(crate) mod read;
 pub(crate) mod receive;
-mod released;
 pub(crate) mod route;
 mod routes;
 pub(crate) mod token;

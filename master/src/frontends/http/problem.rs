@@ -17,10 +17,10 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
 
 /// Replaces the body of an error.
 pub(super) async fn convert(response: Response<Body>) -> Response<Body> {
-    let (mut head, released) = response.into_parts();
+    let (mut head, original) = response.into_parts();
     let text = tokio::time::timeout(
         BODY_TIMEOUT,
-        body::boxed(Limited::new(released, routes::LARGE)).collect(),
+        body::boxed(Limited::new(original, routes::LARGE)).collect(),
     )
     .await;
     let text = text.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default();

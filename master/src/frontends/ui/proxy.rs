@@ -74,10 +74,7 @@ pub(crate) fn forwarded(client: &Parts) -> Result<Builder, ApiError> {
     }
     let path = client.uri.path_and_query().map_or("", PathAndQuery::as_str);
     let mut request = Request::builder().method(&client.method).uri(path).header(VIA, FORWARDED);
-    // The leader recognizes the CLI of release 0.3.0 by the absence of this header.
-    if client.headers.contains_key(ACCEPT) {
-        request = request.header(ACCEPT, JSON);
-    }
+    request = request.header(ACCEPT, JSON);
     if let Some(address) = caller::peer(client) {
         request = request.header(caller::CLIENT, address.to_string());
     }

@@ -1,6 +1,6 @@
 //! Decides whether a definition is confined, and collects what a member may not define.
 
-use scheduler_core::template::{Network, Template};
+use scheduler_core::template::Template;
 
 use super::{Reader, Source};
 use crate::confinement::Review;
@@ -64,18 +64,6 @@ impl Reader<'_> {
             *template = restricted;
         }
         is_confined
-    }
-
-    /// Keeps networks closed that an older CLI still names, because that CLI cannot state it.
-    pub(super) fn keep_private(&self, template: &mut Template, current: &Template) {
-        if self.is_older_cli
-            && let (Network::Cluster(new), Some(old)) =
-                (&mut template.network, current.network.cluster())
-            && new.segments == old.segments
-        {
-            new.private = old.private;
-            new.shared.clone_from(&old.shared);
-        }
     }
 
     /// Fails with all invalid and all refused fields, if there are any.

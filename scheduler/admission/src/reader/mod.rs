@@ -36,8 +36,6 @@ pub struct Reader<'a> {
     /// Whether a document without a number of instances keeps the current one, instead of its format's default.
     pub keeps_scale: bool,
     pub origin: StatedOrigin,
-    /// Whether the client is the CLI of release 0.4.0 or earlier, which omits the settings that it cannot parse.
-    pub is_older_cli: bool,
     ports: ServicePorts,
     /// The services and jobs that the request has named.
     names: BTreeSet<String>,
@@ -74,7 +72,6 @@ impl<'a> Reader<'a> {
             report: Report::default(),
             keeps_scale: false,
             origin: StatedOrigin::default(),
-            is_older_cli: false,
             ports: ServicePorts::new(held),
             names: BTreeSet::new(),
             patterns: BTreeSet::new(),

@@ -11,8 +11,6 @@ pub enum StatedOrigin {
     #[default]
     Nothing,
     Compose,
-    /// The client is a release that deploys Compose files without stating so.
-    Unknown,
 }
 
 impl Reader<'_> {
@@ -25,7 +23,6 @@ impl Reader<'_> {
             // Plans could not describe it with Compose's keys.
             _ if !spec.template.fits_compose() => Some(Origin::Typed),
             StatedOrigin::Compose => Some(Origin::Compose),
-            StatedOrigin::Unknown => None,
             StatedOrigin::Nothing => current
                 .filter(|current| current.is_compose())
                 .map_or(Some(Origin::Typed), |current| current.origin),

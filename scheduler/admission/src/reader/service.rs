@@ -61,17 +61,14 @@ impl Reader<'_> {
     ) -> Option<Definition> {
         let errors = self.report.errors.len();
         let id = self.id(&given.id, &Path::root(), &(source.locate)("id"))?;
-        if let Some(service) = self.context.state.service(&id) {
-            self.keep_private(&mut given.template, &service.current.spec.template);
-        }
         self.complete_ports(&id, &mut given.template, &source);
         self.admit(id.as_str(), &given.template, &source, "id");
         if given.template.containers.iter().any(|it| it.default_arguments.is_some()) {
             let field = (source.locate)("template/containers(0)/defaultArguments");
             self.report.error(field, "is allowed only in a job");
         }
-        self.check_scaling(&id, &given, &source);
-        let failover_field = self.check_failover(&id, &given, &source);
+        self.check_scaling(&given, &source);
+        let failover_field = self.check_failover(&given, &source);
         // An older client must not undo it.
         given.lifecycle.keeps_containers |= self
             .context
@@ -110,35 +107,15 @@ impl Reader<'_> {
         is_valid.then_some(Definition { id, spec, scale, restart: false, restores: None })
     }
 
-    fn check_scaling(&mut self, id: &Path, given: &ServiceDefinition, source: &Source<'_>) {
+    fn check_scaling(&mut self, given: &ServiceDefinition, source: &Source<'_>) {
         let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         crate::autoscale::check(given, &mut error);
-        let current = self.context.state.service(id).map(|service| &service.current.spec);
-        if self.is_older_cli
-            && current.is_some_and(|spec| {
-                spec.lifecycle.autoscale.is_some() || spec.needs.total().bandwidth.0 > 0
-            })
-        {
-            error(
-                "id",
-                "has autoscaling or a bandwidth, which this CLI would remove; upgrade `mesolith`",
-            );
-        }
     }
 
     /// Returns the place of the setting in the source.
-    fn check_failover(
-        &mut self,
-        id: &Path,
-        given: &ServiceDefinition,
-        source: &Source<'_>,
-    ) -> String {
+    fn check_failover(&mut self, given: &ServiceDefinition, source: &Source<'_>) -> String {
         let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         crate::failover::check(given, &mut error);
-        let current = self.context.state.service(id).map(|service| &service.current.spec);
-        if self.is_older_cli && current.is_some_and(|spec| spec.lifecycle.failover.is_some()) {
-            error("id", "has `failover`, which this CLI would remove; upgrade `mesolith`");
-        }
         (source.locate)(crate::failover::FIELD)
     }
 

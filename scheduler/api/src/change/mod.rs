@@ -27,7 +27,6 @@ use self::basis::Basis;
 use self::reply::Success;
 use crate::dispatch::Api;
 use crate::handlers::adoption;
-use crate::released;
 use crate::views::plans;
 
 /// A request that is not a GET, before its body is parsed.
@@ -189,7 +188,6 @@ fn check(context: Context<'_>, request: &Request, command: &Command) -> Result<V
         scheduler_admission::autoscale::check_manual_count(context.state, change)?;
     }
     data::check_new_volumes(context, command)?;
-    released::check_replacement(context.state, request, command)?;
     Ok(events)
 }
 

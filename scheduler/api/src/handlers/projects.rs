@@ -78,7 +78,7 @@ fn delete(reader: &mut Reader<'_>, _: &Request, id: &str) -> Result<Intent, Erro
     Ok(Intent::services(services::Command::Platform(command.into()), 204, Body::Empty))
 }
 
-pub(crate) fn intent(project: &str, records: Vec<Record>) -> Intent {
+fn intent(project: &str, records: Vec<Record>) -> Intent {
     let command = Command::ChangeProject { project: project.into(), records };
     Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
 }

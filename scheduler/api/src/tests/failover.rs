@@ -90,16 +90,6 @@ fn an_instance_restarts_only_to_gain_or_lose_its_lease() {
 }
 
 #[test]
-fn an_older_client_cannot_remove_it() {
-    let mut client = capable();
-    client.apply("PUT services", database(Some(600)));
-    client.become_older_cli(routes::types::PROBLEM_JSON);
-    let read = client.get("services/shop/db")["spec"].take();
-    assert!(!read.to_string().contains("failover"), "{read}");
-    assert_eq!(client.send("PUT services?force=true", json!({"services": [read]})).0, 422);
-}
-
-#[test]
 fn the_successor_prepares_the_service_and_gets_its_lease_only_after_the_expiry() {
     let mut client = capable();
     client.apply("PUT services", database(Some(600)));

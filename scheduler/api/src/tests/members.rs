@@ -256,18 +256,25 @@ fn a_volume_keeps_its_kind_without_a_definition() {
 }
 
 #[test]
-fn an_older_cli_neither_sees_nor_opens_a_private_network() {
+fn a_request_without_user_agent_gets_the_same_response_as_any_other() {
     let mut client = client();
+    let home = json!({"paths": ["/srv"], "hosts": ["a"]});
+    client.apply("POST projects/shop/site", json!({"homes": {"db": home}}));
     client.apply(UP, web("networks: [back], volumes: ['data:/a']"));
-    let fingerprint = spec(&client).fingerprint;
-    client.become_older_cli(PROBLEM_JSON);
-    let shown = client.get("services/shop/site/web")["spec"].take();
-    assert!(
-        !shown.to_string().contains("private") && !shown.to_string().contains("kind"),
-        "{shown}"
-    );
-    client.apply("PUT services?force=true", json!({"services": [shown]}));
-    assert!(spec(&client).is_private() && spec(&client).fingerprint == fingerprint);
+    let responses = |client: &mut Client| {
+        ["GET services/shop/site/web", "GET jobs", "GET jobs/shop.site.host_paths.db"]
+            .map(|line| client.send(line, Value::Null))
+    };
+    let content_type = ("content-type", "application/json".to_owned());
+    client.headers = vec![content_type.clone(), ("user-agent", "curl/8.5".into())];
+    let expected = responses(&mut client);
+    assert_eq!(expected[0].1["template"]["network"]["cluster"]["private"], true);
+    assert_eq!((&expected[1].1["jobs"], expected[2].0), (&json!([]), 404));
+
+    client.headers = vec![content_type];
+    assert_eq!(responses(&mut client), expected);
+    client.headers.push(("accept", PROBLEM_JSON.into()));
+    assert_eq!(responses(&mut client), expected);
 }
 
 #[test]

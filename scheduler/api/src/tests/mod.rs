@@ -20,7 +20,6 @@ mod namespaces;
 mod origins;
 mod projects;
 mod reasons;
-mod released;
 mod releases;
 mod runs;
 mod scaling;
@@ -98,11 +97,6 @@ impl Client {
             key: None,
             headers: Vec::new(),
         }
-    }
-
-    /// Sends the headers of an older CLI from now on. That of release 0.3.0 has no `Accept`.
-    fn become_older_cli(&mut self, accept: &str) {
-        self.headers = vec![("content-type", "application/json".into()), ("accept", accept.into())];
     }
 
     fn request(&self, line: &str) -> Request {

@@ -1,6 +1,5 @@
-//! The stored origin of a definition, across clients .
+//! The stored origin of a definition, across clients.
 
-use routes::types::PROBLEM_JSON;
 use scheduler_core::model::{Origin, Service, Spec};
 use scheduler_core::testing::path;
 use serde_json::{Value, json};
@@ -51,13 +50,10 @@ fn a_grace_period_does_not_make_a_typed_service_keep_its_containers() {
 }
 
 #[test]
-fn a_project_of_release_0_3_keeps_its_containers() {
-    let mut fresh = Client::new(Api::Workloads);
-    fresh.become_older_cli("");
-    for mut client in [fresh, without_origin(web(Some(5)))] {
-        client.apply("PUT groups/shop", web(Some(6)));
-        assert!(stored(&client).needs_replicas());
-    }
+fn a_project_without_an_origin_keeps_its_containers() {
+    let mut client = without_origin(web(Some(5)));
+    client.apply("PUT groups/shop", web(Some(6)));
+    assert!(stored(&client).needs_replicas());
 }
 
 #[test]
@@ -68,10 +64,7 @@ fn no_client_makes_a_version_of_an_unchanged_definition() {
         let before = (client.task_ids(), stored(&client).current.at);
         client.apply(UP, web(Some(5)));
         client.apply("PUT services", web(Some(5)));
-        for accept in ["", PROBLEM_JSON] {
-            client.become_older_cli(accept);
-            client.apply("PUT groups/shop", web(Some(5)));
-        }
+        client.apply("PUT groups/shop", web(Some(5)));
         assert_eq!((client.task_ids(), stored(&client).current.at), before);
     }
 }

@@ -69,21 +69,6 @@ fn contradictions_are_rejected_with_their_fields() {
 }
 
 #[test]
-fn older_clients_remove_neither_setting() {
-    for body in [scaled("one"), limited()] {
-        let mut client = Client::new(Api::Workloads);
-        client.apply("PUT services", body);
-        client.become_older_cli(routes::types::PROBLEM_JSON);
-        let read = client.get("services/shop/web")["spec"].take();
-        assert!(
-            !read.to_string().contains("autoscale") && !read.to_string().contains("Bandwidth"),
-            "{read}"
-        );
-        assert_eq!(client.send("PUT services?force=true", json!({"services": [read]})).0, 422);
-    }
-}
-
-#[test]
 fn bandwidth_is_allocated_like_any_resource() {
     let mut client = Client::new(Api::Workloads);
     let agent = client.harness.add_agent("cpus:8;mem:8192;network_bandwidth:100", &[]);
