@@ -167,9 +167,6 @@ async fn send(host: &Host, wanted: &Host, token: Option<&JoinToken>) -> anyhow::
                     "no leading master responds ({cause}); if their addresses have changed, pass --masters"
                 )
             }
-            Err(ClientError::Rejected(cause)) if cause.is_empty() => {
-                bail!("the masters cannot change a node; upgrade them first")
-            }
             result => return Ok(result?),
         }
     }

@@ -21,7 +21,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the units may take. A new master first copies the journal.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 const UNIT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long the first test of the links may take. Earlier releases run none.
+/// How long the first test of the links may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a running master may take to load a new certificate.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(15);

@@ -51,7 +51,7 @@ pub(super) async fn request(
     )
     .await?;
     match (reply.status(), failure) {
-        // An earlier release ignores the header.
+        // The follower has not forwarded it.
         (StatusCode::TEMPORARY_REDIRECT, Some(error)) => return Err(error),
         (StatusCode::TEMPORARY_REDIRECT | StatusCode::SERVICE_UNAVAILABLE, _) => {}
         _ => *detour() = Some((address.clone(), follower)),

@@ -246,14 +246,6 @@ async fn send(
             StatusCode::SERVICE_UNAVAILABLE => {
                 return Attempt::Elsewhere(format!("{address} has no leader"));
             }
-            // A follower of release 0.2.0 does not know this API, but its leader may.
-            StatusCode::NOT_FOUND if path.starts_with("/api/workloads/") && !is_json(&reply) => {
-                let redirect = wire::request(&address, (Method::GET, "/redirect"), &[], Vec::new());
-                match redirect.await.ok().as_ref().and_then(location) {
-                    Some((leader, _)) if leader != address => address = leader,
-                    _ => return Attempt::Responded(address, reply),
-                }
-            }
             _ => return Attempt::Responded(address, reply),
         }
     }
@@ -270,13 +262,6 @@ async fn confirm_plaintext(master: &Address) -> Result<(), HttpError> {
         IS_CONFIRMED.store(true, Ordering::Relaxed);
     }
     Ok(())
-}
-
-fn is_json(reply: &HttpResponse) -> bool {
-    let media = reply.headers().get(http::header::CONTENT_TYPE);
-    media.is_some_and(|it| {
-        it.as_bytes().starts_with(b"application/json") || it == routes::types::PROBLEM_JSON
-    })
 }
 
 /// Parses the address and path of a `Location` such as `//host:port/path`.

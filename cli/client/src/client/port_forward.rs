@@ -19,8 +19,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 impl AgentRoute {
     /// Fails unless a master relays the connections.
     pub(crate) fn check_forwarding(&self) -> anyhow::Result<()> {
-        let cause = "the masters do not relay connections to this task: they are older than this release, or their \
-                     ACLs or the agent's deny it";
+        let cause =
+            "the masters do not relay connections to this task: their ACLs or the agent's deny it";
         self.relay.as_ref().map(drop).context(cause)
     }
 

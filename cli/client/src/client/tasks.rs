@@ -1,4 +1,4 @@
-//! Reads some of the cluster's tasks. Mesos, and masters up to release 0.4.0, return all of them, so callers select again.
+//! Reads some of the cluster's tasks. Apache Mesos returns all of them, so callers select again.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::v1::master::call::Type;

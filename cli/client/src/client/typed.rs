@@ -12,7 +12,7 @@ use super::http::{self as wire, HttpResponse};
 use super::leader::{IDEMPOTENCY_KEY, Leader, new_key};
 use super::operator::OperatorError;
 
-/// Without this header, masters respond as the CLI of release 0.4.0 expects.
+/// Masters of the previous release omit keys from their responses to a client without this header.
 const USER_AGENT: &str = concat!("mesolith/", env!("CARGO_PKG_VERSION"));
 
 /// A request that the master rejected.
@@ -27,7 +27,7 @@ pub struct ServiceError {
 /// The response of a master that lacks a route.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} has no route for this request; upgrade the masters, or use their `mesolith`")]
-pub(crate) struct TooOld(Address);
+pub(super) struct TooOld(Address);
 
 impl ServiceError {
     /// Reads an error whose body is plain text.

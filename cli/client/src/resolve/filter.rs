@@ -54,7 +54,7 @@ impl Leader {
             filter.asked().map(|(field, value)| (field.name(), value.to_owned())).collect();
         let response: Response = match self.query("resolve", &parameters).await {
             Ok(response) => response,
-            // An older master lacks the endpoint, and a firewall rule may disable it. Ids still work.
+            // A firewall rule may disable the endpoint. Ids still work.
             Err(error) => {
                 say(&format!("warning: cannot resolve names, so only ids match: {error:#}"));
                 return Ok(filter);

@@ -8,7 +8,7 @@ use protocol::v1::{Label, Task, TaskState, TaskStatus};
 use routes::types::Attempt;
 use scheduler_core::model::JobTask;
 
-use crate::client::{Leader, ServiceError, TooOld};
+use crate::client::{Leader, ServiceError};
 
 /// Names the Mesos task in which an index runs.
 const SLOT_LABEL: &str = "mesolith.slot";
@@ -150,7 +150,7 @@ async fn settled(
 
 fn if_known<T>(response: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
     match response {
-        Err(error) if ServiceError::is_not_found(&error) || error.is::<TooOld>() => Ok(None),
+        Err(error) if ServiceError::is_not_found(&error) => Ok(None),
         response => response.map(Some),
     }
 }

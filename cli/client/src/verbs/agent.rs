@@ -24,7 +24,6 @@ Examples:
 pub enum AgentVerb {
     #[command(visible_alias = "ls")]
     List(AgentList),
-    #[command(alias = "inspect")]
     Show(AgentShow),
     /// Stop offering an agent's resources and kill its tasks gracefully
     #[command(after_help = DRAINING)]

@@ -28,7 +28,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Prints the lines that have changed. The drain does not depend on them: a principal may drain without
-    /// permission to read services, and an older master lacks the route.
+    /// permission to read services.
     pub(super) async fn print(&mut self, leader: &Leader, agent_id: &str) {
         self.polls += 1;
         if self.polls.is_multiple_of(POLLS_PER_TASK_READ) {
@@ -74,7 +74,7 @@ fn describe(workload: &DrainedWorkload) -> String {
         Treatment::Replace => {
             // The remaining delay would print a line per poll.
             let reason = reason.as_deref().map(|text| {
-                let is_backoff = ReasonCode::is_backoff(*reason_code, text);
+                let is_backoff = *reason_code == Some(ReasonCode::Backoff);
                 if is_backoff { "backing off after a failure" } else { text }
             });
             let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();

@@ -104,7 +104,7 @@ pub(super) struct UnreachableAgent {
 }
 
 /// Lists the agents that `GET_AGENTS` omits. Apache Mesos and a firewall rule can leave the list empty.
-pub(super) async fn unreachable_agents(leader: &Leader) -> Vec<UnreachableAgent> {
+async fn unreachable_agents(leader: &Leader) -> Vec<UnreachableAgent> {
     #[derive(Default, Deserialize)]
     struct Page {
         items: Vec<UnreachableAgent>,

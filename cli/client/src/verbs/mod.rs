@@ -151,7 +151,6 @@ pub enum MetaVerb {
 pub(crate) enum Task {
     #[command(visible_alias = "ls")]
     List(task_list::TaskList),
-    #[command(alias = "inspect")]
     Show(task_show::TaskShow),
     Kill(task_kill::TaskKill),
     #[command(visible_alias = "logs")]

@@ -229,7 +229,6 @@ impl Namespace {
                         "the projects of {name} are {}isolated",
                         if off { "no longer " } else { "" }
                     ));
-                    super::network::warn_of_older_hosts(leader).await;
                 }
                 Verb::Remove { name } => {
                     leader

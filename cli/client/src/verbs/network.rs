@@ -13,7 +13,6 @@ use super::{Masters, block_on};
 use crate::client::Leader;
 use crate::exit;
 use crate::plain::plain;
-use crate::say::say;
 use crate::table::{self, Row, or_dash};
 
 /// Show and configure the network between containers, and explain a failed connection
@@ -187,18 +186,5 @@ impl fmt::Display for Report {
             )?;
         }
         Ok(())
-    }
-}
-
-/// Warns if private networks and isolation are not enforced on every host.
-pub(super) async fn warn_of_older_hosts(leader: &Leader) {
-    if leader
-        .call(routes::NETWORK.query("brief", &true))
-        .await
-        .is_ok_and(|overview| overview.has_older_hosts == Some(true))
-    {
-        say(
-            "warning: containers on agents up to 0.4.0 can still reach private networks and isolated projects; upgrade them",
-        );
     }
 }

@@ -16,6 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const LISTED_MAX: usize = 10;
 
 pub(super) async fn configure(leader: &Leader, settings: &Configuration) -> anyhow::Result<()> {
+    leader.check_supported().await.context("cannot change the network")?;
     let before = leader.call(routes::NETWORK).await.context("cannot change the network")?;
     leader
         .call(routes::CONFIGURE_NETWORK.with(settings))
@@ -27,12 +28,6 @@ pub(super) async fn configure(leader: &Leader, settings: &Configuration) -> anyh
             .call(routes::NETWORK)
             .await
             .context("the settings have changed, but cannot be confirmed")?;
-        if now.is_encryption_on.is_none() {
-            say(
-                "warning: the masters cannot confirm the change; upgrade them, and check `mesolith network show`",
-            );
-            return Ok(());
-        }
         let behind = now.hosts.iter().filter(|it| !it.is_current);
         let (awaited, outside): (Vec<_>, Vec<_>) =
             behind.partition(|it| is_awaited(it, &before, &now, settings));

@@ -1,6 +1,4 @@
 //! `mesolith network references`: finds the definitions that name a service of another project.
-//!
-//! It uses only routes that release 0.4.0 has, so it also works before an upgrade.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -49,10 +49,7 @@ impl fmt::Display for Report {
             let mut lines = vec![("Host", host.name.clone())];
             match &host.record {
                 Some(record) => lines.extend(describe(record)),
-                None => lines.push((
-                    "Record",
-                    "none; the agent is disconnected, or of an older release".into(),
-                )),
+                None => lines.push(("Record", "none; the agent is disconnected".into())),
             }
             f.write_str(if index == 0 { "" } else { "\n\n" })?;
             fields(

@@ -196,7 +196,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
             Leader::among(only).get_json("/unhealthy-agents").await?;
         unhealthy_agents = agents;
     }
-    // A master of an earlier release lacks the route.
+    // The principal may lack the permission.
     let undefined = Leader::among(only).call(routes::UNDEFINED).await;
     let mut agents: Counts = counts("slaves", &["active", "awaited", "inactive", "unreachable"]);
     // The metric counts an agent as active before it has registered with a new leader.

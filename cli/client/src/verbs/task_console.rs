@@ -126,7 +126,7 @@ impl Console {
     }
 
     /// Forwards the input and the terminal's size. Returns only after the detach keys or a failure.
-    pub(super) async fn copy_input(
+    async fn copy_input(
         self,
         (agent, container_id): (&Containers, ContainerId),
         input: File,

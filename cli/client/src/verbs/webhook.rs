@@ -175,8 +175,7 @@ impl Settings {
             url: self.url.clone(),
             kinds: self.on.clone(),
             workloads: self.job.iter().cloned().chain(services).collect(),
-            // Masters up to 0.4.0 reject the field.
-            format: format.filter(|it| it != Format::Json.as_str()),
+            format,
             link: self.link.clone(),
         }
     }

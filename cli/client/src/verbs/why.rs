@@ -64,12 +64,7 @@ impl Period {
             ("at", self.end().map(|it| moment_text(Time(it))).unwrap_or_default()),
             ("limit", self.limit.to_string()),
         ];
-        match leader.query("incidents", &parameters).await {
-            Err(error) if error.to_string().contains("unknown endpoint") => {
-                anyhow::bail!("the master lacks this feature; upgrade it")
-            }
-            report => report,
-        }
+        leader.query("incidents", &parameters).await
     }
 }
 

@@ -162,7 +162,6 @@ fn operator_commands_parse() {
         "mesolith version",
         "mesolith events -f",
         "mesolith replay log",
-        "mesolith service inspect web",
         "mesolith service run web --mem 1G --volume data=2GiB -- true",
         "mesolith job run a --mem 1.5g --disk 512 -- true",
         "mesolith compose up --wait-timeout 5m",

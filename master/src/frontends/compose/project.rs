@@ -107,17 +107,13 @@ fn secrets(
 fn existing(context: Context<'_>, names: &Names) -> Existing {
     let request = Request { path: "volumes".into(), ..Request::default() };
     let response = scheduler_api::read(context, Api::Workloads, request);
-    let Volumes { volumes, accepts_metadata, has_level_7 } =
-        serde_json::from_slice(&response.body).unwrap_or_default();
+    let Volumes { volumes, .. } = serde_json::from_slice(&response.body).unwrap_or_default();
     let kept = volumes.iter().filter(|it| {
         it.shared && it.service == names.group() && it.state != VolumeState::Destroying
     });
-    let mut existing = Existing::new(
-        kept.clone().map(|it| (it.name.clone(), it.origin.clone())).collect(),
-        accepts_metadata,
-    );
+    let mut existing =
+        Existing::new(kept.clone().map(|it| (it.name.clone(), it.origin.clone())).collect());
     existing.kinds = kept.filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
-    existing.lacks_level_7 = !has_level_7;
     for it in context.state.services.values() {
         if !it.is_removed
             && names.of_service(it.id.as_str()).is_some()

@@ -120,9 +120,6 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     for it in placement.items_of("preferences") {
         match field(it.str_of("spread")) {
-            Some(field) if context.target.existing.lacks_level_7 => {
-                draft.constrain(it, field, "GROUP_BY", "");
-            }
             Some(field) => {
                 draft.origins.insert("placement/preferences".into(), it.place.clone());
                 super::context::add(&mut draft.service.placement.preferences, field.into());
@@ -165,8 +162,7 @@ fn update<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, startup: f64) {
     let monitor = get("monitor")
         .and_then(|given| seconds(given.as_str()))
         .map(|time| context.bounded(node, time));
-    draft.service.lifecycle.monitor = monitor
-        .filter(|time: &Seconds| time.ms < MONITOR_MS && !context.target.existing.lacks_level_7);
+    draft.service.lifecycle.monitor = monitor.filter(|time: &Seconds| time.ms < MONITOR_MS);
     match get("failure_action").map(|it| (it, it.as_str())) {
         Some((_, action @ ("rollback" | "pause"))) => {
             let deadline = DEADLINE_SECONDS + startup + ready.unwrap_or(0.0);

@@ -8,14 +8,10 @@ use scheduler_core::template::{Mount, Resources, Template, VolumeKind};
 /// The volumes and the deployed mounts of a project.
 #[derive(Clone, Debug, Default)]
 pub struct Existing {
-    /// The origin of each group volume, by its name. The volumes of release 0.3.0 have none.
+    /// The origin of each group volume, by its name. It is absent if none was recorded.
     pub volumes: BTreeMap<String, Option<String>>,
     /// The kinds of those volumes whose records have one.
     pub kinds: BTreeMap<String, VolumeKind>,
-    /// Whether the masters accept only the definitions of release 0.4.0 or earlier.
-    pub lacks_level_7: bool,
-    /// Whether the masters accept only the mounts of release 0.3.0.
-    pub has_older_masters: bool,
     /// Where services have, or had, the files of their host paths.
     pub homes: Vec<Home>,
     /// The hostname of each group volume's agent, as far as it is known.
@@ -58,14 +54,9 @@ pub(super) enum Backing {
 }
 
 impl Existing {
-    /// Starts with the volumes, and with whether the masters accept the metadata of files and volumes.
-    pub fn new(volumes: BTreeMap<String, Option<String>>, accepts_metadata: bool) -> Self {
-        Self {
-            volumes,
-            has_older_masters: !accepts_metadata,
-            lacks_level_7: !accepts_metadata,
-            ..Self::default()
-        }
+    /// Starts with the origin of each group volume.
+    pub fn new(volumes: BTreeMap<String, Option<String>>) -> Self {
+        Self { volumes, ..Self::default() }
     }
 
     /// Adds a service or job, with the hostname of one of its instances.

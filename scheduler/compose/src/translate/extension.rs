@@ -93,7 +93,7 @@ fn scratch(context: &mut Context<'_>, draft: &mut Draft<'_>, extension: &Node) {
         let path = if it.as_str() == "true" { "/" } else { it.as_str() };
         if !path.starts_with('/') {
             context.error(it, "expected true, or absolute paths in the container");
-        } else if !context.target.existing.has_older_masters {
+        } else {
             add(&mut draft.service.lifecycle.scratch, path.into());
         }
     }

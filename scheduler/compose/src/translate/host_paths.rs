@@ -43,7 +43,7 @@ impl Home {
         let paths: Vec<String> = template.written_host_paths().map(str::to_owned).collect();
         let mut hosts: Vec<String> =
             running.filter(|it| !it.is_empty()).map(str::to_owned).collect();
-        // Only the scheduler knows the hosts of an older service that is between two instances.
+        // Only the scheduler knows the hosts of a service without `keeps_containers` that is between two instances.
         let is_between =
             hosts.is_empty() && !lifecycle.keeps_containers && template.has_unanchored_host_paths();
         let declared = lifecycle.homes.clone().or_else(|| is_between.then(Vec::new));
@@ -85,11 +85,7 @@ pub(super) fn host<'a>(
     if let Some(it) = mount.get("bind").and_then(|it| it.get("create_host_path"))
         && it.as_str() == "false"
     {
-        if context.target.existing.lacks_level_7 {
-            context.warn(it, "ignored until the masters are upgraded to feature level 7");
-        } else {
-            add(&mut draft.container.required_paths, path.into());
-        }
+        add(&mut draft.container.required_paths, path.into());
     }
     if !is_system_path(path) {
         draft.is_exclusive |= !mount.is_set("read_only");
@@ -122,9 +118,7 @@ fn back_up(
     let other = context.volumes.entry(name.clone()).or_insert_with(|| path.into()).clone();
     let is_spread = draft.instances() > 1
         && draft.node.get("deploy").is_some_and(|it| it.get("placement").is_some());
-    let obstacle = if existing.lacks_level_7 {
-        "that requires feature level 7; finish upgrading the masters"
-    } else if mount.is_set("read_only") {
+    let obstacle = if mount.is_set("read_only") {
         "this mount is read-only; set `backup` on a writable one"
     } else if is_shared || draft.is_global() || is_spread {
         "several agents have it; use a named volume, or back it up in another way"
@@ -184,11 +178,11 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let is_placed = draft.host_paths.is_empty() || names_agent || draft.is_global();
     let home = home(context, draft, name);
     let declared = home.and_then(|it| it.declared.clone());
-    let can_stay = draft.kind == Kind::Service && !context.target.existing.has_older_masters;
-    let stays = can_stay && !is_placed && declared.is_some();
+    let is_service = draft.kind == Kind::Service;
+    let stays = is_service && !is_placed && declared.is_some();
     draft.service.lifecycle.homes = declared.filter(|_| stays);
     // A service with instances cannot lose its last volume.
-    if draft.kind == Kind::Service && matches!(deployed, Some(MountSource::Volume(_))) {
+    if is_service && matches!(deployed, Some(MountSource::Volume(_))) {
         return anchor_each(draft);
     } else if is_placed || stays && context.deployed(name).is_some() {
         return;
@@ -211,9 +205,9 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     } else if !is_spread || deployed.is_some() {
         anchor_all(context, draft, (name, home), writes);
         "is on one agent, which the service stays on; to choose it, add a constraint on node.hostname"
-    } else if draft.kind == Kind::Service && (can_stay || context.deployed(name).is_none()) {
+    } else if is_service {
         let anchor = || anchored_host(context, draft, name).map(|host| vec![host]);
-        let hosts = home.map(|it| it.hosts.clone()).or_else(anchor).filter(|_| can_stay);
+        let hosts = home.map(|it| it.hosts.clone()).or_else(anchor);
         if context.deployed(name).is_none() {
             anchor_each(draft);
             draft.service.lifecycle.homes = hosts;
@@ -285,8 +279,7 @@ fn anchor_all(
     };
     let former =
         home.filter(|it| writes && !is_anchored(it)).and_then(|it| it.hosts.first().cloned());
-    let host =
-        running.and_then(|it| it.host.clone()).or(former).filter(|_| !existing.has_older_masters);
+    let host = running.and_then(|it| it.host.clone()).or(former);
     let own = own_anchor(service);
     let (name, host) = match context.deployed_at(service, ANCHOR_PATH) {
         Some(MountSource::Group(it)) if context.has_volume(&it.name) => {

@@ -25,14 +25,11 @@ pub(super) fn describe(
     origin: &str,
 ) -> GroupVolume {
     let existing = &context.target.existing;
-    let is_stored = (1..=ORIGIN_BYTES_MAX).contains(&origin.len()) && !existing.has_older_masters;
+    let is_stored = (1..=ORIGIN_BYTES_MAX).contains(&origin.len());
     let origin =
         existing.volumes.get(name).cloned().unwrap_or_else(|| is_stored.then(|| origin.into()));
-    let kind = if context.has_volume(name) {
-        existing.kinds.get(name).copied()
-    } else {
-        (!existing.lacks_level_7).then_some(kind)
-    };
+    let kind =
+        if context.has_volume(name) { existing.kinds.get(name).copied() } else { Some(kind) };
     GroupVolume {
         kind,
         group: context.names.group(),
@@ -58,7 +55,7 @@ pub(super) fn find_named(
     if volume.is_set("external") && name == key && existing.volumes.contains_key(&own) {
         return Some(own);
     }
-    // Release 0.3.0 knew a volume by its key, which is now that or a part of its name.
+    // A volume without an origin is named after its key, which is now that or a part of its `name`.
     let former = name.strip_prefix(&format!("{}_", project.name)).map(volume_name);
     // A restore of the masters can lose the origin.
     let renamed = unreserved(&own);
@@ -76,10 +73,7 @@ fn unreserved(name: &str) -> String {
 pub(super) fn new_name(project: &Project, existing: &Existing, name: &str) -> String {
     let first = project.model.entries_of("volumes").find(|(_, it)| it.str_of("name") == name);
     let key = first.map_or(name, |(key, _)| key);
-    let name_of = |text: &str| {
-        let name = volume_name(text);
-        if existing.has_older_masters { name } else { unreserved(&name) }
-    };
+    let name_of = |text: &str| unreserved(&volume_name(text));
     let own = name_of(key);
     if existing.volumes.contains_key(&own) { name_of(&format!("{key}.{name}")) } else { own }
 }

@@ -13,8 +13,7 @@ const RETRIES: u32 = 10;
 const READY_SECONDS: f64 = 1.0;
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    draft.service.lifecycle.keeps_containers =
-        draft.kind.is_service() && !context.target.existing.has_older_masters;
+    draft.service.lifecycle.keeps_containers = draft.kind.is_service();
     dependencies(context, draft);
     restart(context, draft);
     rollback(context, draft);
@@ -75,14 +74,7 @@ fn default_policy(context: &Context<'_>, draft: &Draft<'_>) -> &'static str {
     let is_server = ["ports", "expose"].into_iter().any(has)
         || draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1)
         || draft.node.get(EXTENSION).is_some_and(|it| it.get("ingress").is_some());
-    if draft.kind == Kind::Service && (is_server || draft.is_global()) {
-        "always"
-    } else if draft.kind == Kind::Service && context.target.existing.has_older_masters {
-        // An unchanged file deploys nothing during an upgrade.
-        "on-failure"
-    } else {
-        "no"
-    }
+    if draft.kind == Kind::Service && (is_server || draft.is_global()) { "always" } else { "no" }
 }
 
 fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {

@@ -54,7 +54,7 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         target: target.into(),
         mode: None,
         is_bind: true,
-        is_writable: !(mount.is_set("read_only") || context.target.existing.has_older_masters),
+        is_writable: !mount.is_set("read_only"),
         prunes: deletions(context, source),
         secrets: Vec::new(),
         place: mount.place.clone(),
@@ -204,10 +204,7 @@ fn is_upload(context: &Context<'_>, draft: &Draft<'_>, mount: &Node, name: &str)
         }
         "" if all.iter().all(|(_, it)| it.is_set("read_only")) => true,
         "" if needs_several_agents(all) => has_files(),
-        "" => {
-            context.target.existing.has_older_masters
-                && (source.is_file() || matches!(deployed, Some(MountSource::Directory(_))))
-        }
+        "" => false,
         given => given == "true",
     }
 }
@@ -240,9 +237,6 @@ fn explain_volume(
     has_seed: bool,
 ) {
     let effect = match (context.has_volume(name), has_seed) {
-        (_, true) if context.target.existing.has_older_masters => {
-            "receives local edits only once the masters are upgraded"
-        }
         (true, true) if users(context, mount).iter().all(|(_, it)| it.is_set("read_only")) => {
             "receives local edits; if it has no data, `upload: true` in the mount's x-mesolith lets its services run anywhere"
         }

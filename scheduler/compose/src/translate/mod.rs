@@ -125,10 +125,6 @@ fn add_one_off(model: &mut Node, run: &OneOff) {
     for (key, is_set) in [("stdin_open", run.has_input), ("tty", run.has_terminal)] {
         copy.make_map().extend(is_set.then(|| (key.to_owned(), place.plain(true))));
     }
-    // With an agent of release 0.3.0, the client reads the log files.
-    if let Some(logging) = copy.get_mut("logging").filter(|_| run.has_input) {
-        logging.entry("options").remove("max-size");
-    }
     let list = |all: &[String]| place.list(all.iter().map(|it| place.text(it)));
     if let Some(entrypoint) = &run.entrypoint {
         *copy.entry("entrypoint") = list(std::slice::from_ref(entrypoint));
@@ -166,9 +162,6 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     }
     let Draft { kind, mut service, job, container, image, uploads, seeds, origins, .. } = draft;
     service.template.containers.push(Container { image: Some(Box::new(image)), ..container });
-    if context.target.existing.has_older_masters {
-        service.template.restrict_checks_to_level_5();
-    }
     let id = if kind.is_service() { context.names.service(name) } else { context.names.job(name) };
     let definition = if kind.is_service() {
         Definition::Service(ServiceDefinition { id: id.clone(), ..service })
@@ -178,7 +171,7 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     };
     let (name, place) = (name.into(), node.place.clone());
     let workload = Workload { name, id, place, kind, definition, uploads, seeds, origins };
-    // The master checks this too, but only after the images are built, and not if it is an older release.
+    // The master checks this too, but only after the images are built.
     launchable::check(workload.template(), kind.is_service(), &mut |field, cause| {
         context.errors.push(workload.report(field, cause));
     });

@@ -36,7 +36,7 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         }
         match (mount.str_of("type"), mount.get("source")) {
             ("volume", None) => {
-                if draft.kind == Kind::Scheduled || context.target.existing.has_older_masters {
+                if draft.kind == Kind::Scheduled {
                     context.warn(
                         mount,
                         "its files are deleted with each instance; name the volume to keep them",

@@ -18,8 +18,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         networks.into_iter().flat_map(Node::entries).map(|(it, _)| it).collect();
     draft.take("links");
     // Docker never has two containers with one name.
-    draft.is_exclusive |=
-        draft.take("container_name").is_some() && !context.target.existing.has_older_masters;
+    draft.is_exclusive |= draft.take("container_name").is_some();
     // Its sidecars can follow only one instance, and its health may depend on them.
     draft.is_exclusive |= context.index.joined.contains(draft.name);
     match draft.take("network_mode").map(|it| (it, it.as_str())) {
@@ -59,9 +58,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let segments = segments.into_iter().map(Into::into).collect();
     let mut cluster =
         ClusterNetwork { segments, internal: is_internal, ..ClusterNetwork::default() };
-    if !context.target.existing.lacks_level_7 {
-        close(context, &mut cluster);
-    }
+    close(context, &mut cluster);
     if is_internal {
         let reason = "all networks of the service are internal; add one that is not";
         context.ignore(draft.node, &["ports"], reason);
@@ -75,9 +72,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             );
             publish(context, draft, port, &mut cluster);
         }
-        if !context.target.existing.lacks_level_7 {
-            cluster.exposed = exposed(draft.node);
-        }
+        cluster.exposed = exposed(draft.node);
     } else {
         context.ignore(draft.node, &["ports"], "a job publishes no ports; remove them");
     }

@@ -6,7 +6,7 @@ use scheduler_core::template::{Amount, Container, Limit};
 use super::context::{Context, Draft, megabytes, number};
 use crate::node::Node;
 
-/// Each with the default of release 0.3.0, which a deployed service keeps, so that an unchanged file restarts nothing.
+/// The default, and a second value that a deployed service keeps, so that an unchanged file restarts nothing.
 const DEFAULT_CPUS: [f64; 2] = [0.005, 0.05];
 const DEFAULT_MEGABYTES: [f64; 2] = [8.0, 64.0];
 /// The smallest amount that the scheduler represents.

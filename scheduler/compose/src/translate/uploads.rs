@@ -25,7 +25,7 @@ pub(super) fn add(
     } else {
         context.notes.push(mount.error(format!("{shown} is uploaded, and mounted read-only")));
     }
-    if upload.is_writable || context.target.existing.has_older_masters {
+    if upload.is_writable {
         reject_secrets(context, mount);
     } else {
         upload.secrets = mount_secrets(context, draft, mount);
@@ -39,7 +39,7 @@ fn add_missing(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, s
         mount.get("bind").is_some_and(|bind| bind.str_of("create_host_path") == "false");
     let deployed =
         context.deployed(draft.name).and_then(|deployed| deployed.mount(mount.str_of("target")));
-    if is_required || context.target.existing.has_older_masters {
+    if is_required {
         context.error(mount, format!("{shown} does not exist; create it"));
     } else if deployed.is_some_and(|deployed| deployed.files().next().is_some()) {
         let choice = "restore it, or create an empty directory to deploy that";
@@ -91,7 +91,7 @@ fn mount_secrets(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node)
             }
             continue;
         }
-        // Release 0.4.0 has uploaded an unused secret, and an unchanged file must restart nothing.
+        // A deployed upload can contain an unused secret, and an unchanged file must restart nothing.
         let deployed =
             context.deployed(draft.name).filter(|deployed| deployed.mount(&path).is_none());
         let mut uploaded = deployed

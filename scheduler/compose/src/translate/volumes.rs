@@ -54,7 +54,6 @@ pub(super) fn named<'a>(
     let can_move = !(is_elsewhere
         || is_external && found.is_none()
         || draft.is_global()
-        || context.target.existing.has_older_masters
         || host.is_some() && has_host_path(context, draft.node));
     if let Some(it) = host.filter(|_| !can_move) {
         draft.constrain(it, "hostname", "IS", it.as_str());
@@ -95,7 +94,7 @@ pub(super) fn set_seed(
             volume.checkout.clone_from(&deployed.checkout);
             volume.prunes.clone_from(&deployed.prunes);
         }
-    } else if starts_empty && !context.target.existing.has_older_masters {
+    } else if starts_empty {
         volume.seed = empty_directory();
     }
 }
@@ -119,7 +118,7 @@ fn identify(
     let name = found.unwrap_or_else(|| new_name(context.project, &context.target.existing, given));
     let is_renamed = given != format!("{}_{key}", context.project.name) && !is_external;
     if is_renamed && !is_new && context.target.existing.origin(&name).is_none() {
-        context.ignore(volume, &["name"], "the cluster knows this older volume only by its key");
+        context.ignore(volume, &["name"], "the cluster knows this volume only by its key");
     }
     // A scheduled job creates its volumes at its first run.
     let is_deployed =
@@ -135,7 +134,7 @@ fn identify(
         && let Some(old) = context.index.abandoned_volume.get_or_init(|| abandoned(context)).clone()
     {
         let problem = format!("'{name}' starts empty, and the files no longer mount '{old}'");
-        // Release 0.3.0 did not record the name, so it may be this one.
+        // The name of a volume without an origin is unknown, so it may be this one.
         if is_renamed && context.target.existing.origin(&old).is_none() {
             context.error(
                 volume,

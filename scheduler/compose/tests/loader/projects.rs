@@ -29,7 +29,7 @@ fn a_service_is_private_if_all_its_networks_are() {
             .map(|(_, network)| network)
             .collect();
         let keys = own.iter().map(|network| network.0).collect::<Vec<_>>().join(", ");
-        let (text, mut target) = (
+        let (text, target) = (
             format!("services: {{a: {{image: a, networks: [{keys}]}}}}\nnetworks: {{{declared}}}"),
             Target::default(),
         );
@@ -45,19 +45,14 @@ fn a_service_is_private_if_all_its_networks_are() {
             own.iter().filter_map(|network| network.3).collect::<Vec<_>>(),
             "{keys}"
         );
-        target.existing.lacks_level_7 = true;
-        assert!(!first(&text, &target).template().has_project_settings());
     }
 }
 
 #[test]
-fn single_tcp_ports_of_expose_are_probed_from_level_7() {
+fn single_tcp_ports_of_expose_are_probed() {
     let text = "services: {a: {image: a, expose: [80, 81/udp, 82/tcp, 90-91]}}";
-    let mut target = Target::default();
-    let probed = first(text, &target).template().probed_ports();
+    let probed = first(text, &Target::default()).template().probed_ports();
     assert_eq!(probed.into_iter().map(|own| own.port).collect::<Vec<_>>(), ["80", "82"]);
-    target.existing.lacks_level_7 = true;
-    assert!(!first(text, &target).template().has_project_settings());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::translation::translate;
 
 pub(crate) fn having(name: &str, origin: Option<&str>) -> Target {
     let volumes = [(name.to_owned(), origin.map(str::to_owned))].into();
-    Target { existing: Existing::new(volumes, true), ..Target::default() }
+    Target { existing: Existing::new(volumes), ..Target::default() }
 }
 
 fn file(source: &str, volumes: &str) -> String {

@@ -19,10 +19,3 @@ words! {
         StrayTask = "stray-task",
     }
 }
-
-impl ReasonCode {
-    /// Returns whether a reason is the launch delay. Masters up to release 0.3.0 send no code, and always this text.
-    pub fn is_backoff(code: Option<Self>, reason: &str) -> bool {
-        code.map_or_else(|| reason.starts_with("backing off"), |code| code == Self::Backoff)
-    }
-}

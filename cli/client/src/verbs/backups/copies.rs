@@ -43,7 +43,7 @@ pub(super) async fn list(leader: &Leader, path: Option<&str>, json: bool) -> any
     let KeptCopies { copies, unlisted_hosts } = read(leader, path).await?;
     if !unlisted_hosts.is_empty() {
         say(&format!(
-            "warning: the copies on {} are not listed, because their agents are disconnected or need an upgrade",
+            "warning: the copies on {} are not listed, because their agents are disconnected",
             unlisted_hosts.join(", ")
         ));
     }

@@ -212,7 +212,7 @@ impl Scope {
     async fn back_up(self) -> anyhow::Result<()> {
         let leader = self.masters.leader();
         Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
-        back_up(&leader, self.path).await.map(drop)
+        back_up(&leader, self.path).await
     }
 
     async fn list(self) -> anyhow::Result<Vec<api::Backup>> {
@@ -287,17 +287,4 @@ impl Enable {
         say("backups are on; `mesolith backup status` shows them");
         Ok(())
     }
-}
-
-/// Backs up the volumes of a project before a release. A new project has none.
-pub(super) async fn snapshot(leader: &Leader, group: &str) -> anyhow::Result<()> {
-    if !read(leader, Some(group)).await?.subjects.is_empty() {
-        let taken = super::details::time_ms(
-            back_up(leader, Some(group.to_owned())).await.context("cannot take the snapshot")?,
-        );
-        say(&format!(
-            "if this release fails and is rolled back, `mesolith compose restore --at {taken}` returns the data too"
-        ));
-    }
-    Ok(())
 }

@@ -13,8 +13,8 @@ use crate::say::say;
 /// A backup is polled at a fiftieth of its duration so far, between this interval and [`POLL_INTERVAL`].
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(40);
 
-/// Waits for new backups of everything under a path, and returns the time of the last.
-pub(super) async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<u64> {
+/// Waits for new backups of everything under a path.
+pub(super) async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Result<()> {
     for Unprotected { workload, path, reason } in read(leader, path.as_deref()).await?.unprotected {
         say(&format!("{workload}: {path} is not saved: {reason}"));
     }
@@ -27,7 +27,6 @@ pub(super) async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Re
         ensure!(is_enabled, "backups were turned off");
         subjects.retain(|it| !it.is_excluded && it.name != api::VERIFICATION);
         ensure!(!subjects.is_empty(), "it has no volume that backups include");
-        let newest = subjects.iter().filter_map(|it| it.last_ms).max().max(since);
         // The cluster's backup counts once it lists the requested ones of the volumes.
         let volumes_at = last_requested(&subjects, &backups, since).max(since);
         let is_done = |it: &Subject| match it.name.as_str() {
@@ -55,7 +54,7 @@ pub(super) async fn back_up(leader: &Leader, path: Option<String>) -> anyhow::Re
                 .filter(|it| has_failed(it))
                 .map(|it| format!("{}: {}", it.name, it.failure.as_deref().unwrap_or_default()));
             match failed.collect::<Vec<_>>().as_slice() {
-                [] => return Ok(newest.unwrap_or_default()),
+                [] => return Ok(()),
                 causes => bail!("{}", causes.join("; ")),
             }
         }

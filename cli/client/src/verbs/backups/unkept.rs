@@ -16,7 +16,7 @@ async fn find(leader: &Leader, path: &str, host: Option<&str>) -> anyhow::Result
     let names = services.iter().map(|it| format!("{} on {}", it.id, it.unkept_hosts.join(" and ")));
     Ok(names.reduce(|all, it| format!("{all}, {it}")).map(|names| {
         format!(
-            "any anonymous volumes of {names}, whose containers run as in release 0.3.0; finish the upgrade, or see the agent's log"
+            "any anonymous volumes of {names}, whose containers are not kept yet; see the agent's log"
         )
     }))
 }

@@ -1,8 +1,6 @@
 //! Runs a job whose container waits for this client, and connects the streams of the two.
 
 use std::collections::BTreeSet;
-use std::process::ExitCode;
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -12,7 +10,6 @@ use protocol::v1::{ContainerId, Task, TaskState};
 use routes::types::{Job, Run, StartRun};
 
 use crate::client::{AgentTarget, ContainerError, ContainerOutput, Containers, Leader};
-use crate::execute::exit_status;
 use crate::exit;
 use crate::resolve;
 use crate::say::say;
@@ -22,8 +19,6 @@ use crate::verbs::task_console::{Console, Ends, SessionEnd};
 use crate::verbs::task_exec::container_id;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long an agent may take to confirm that this client owns the output. One of release 0.3.0 never does.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the exit status may take after the end of the output.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -34,44 +29,27 @@ pub(super) async fn run(
     console: Console,
     ends: Ends,
 ) -> anyhow::Result<u8> {
-    let number = leader.call(routes::START_RUN.at(name).with(&StartRun::default())).await?.run;
+    leader.call(routes::START_RUN.at(name).with(&StartRun::default())).await?;
     let Some(task) = started(leader, name).await? else { return status(leader, name).await };
     let mut attached = None;
     if let Some(container) = container_id(&task).filter(|_| !task.state().is_terminal()) {
         let agent = Containers(AgentTarget::task(leader, &task).reach("access=exec").await?);
         attached = watch(&agent, &container).await?.map(|output| (agent, container, output));
     }
-    let Some((agent, container, mut output)) = attached else {
+    let Some((agent, container, output)) = attached else {
         let code = status(leader, name).await?;
         let mut logs = sandbox_of(leader, &task);
         logs.copy().await?;
         ensure!(!logs.has_gap(), "the output is incomplete");
         return Ok(code);
     };
-    if !is_owner(&mut output).await? {
-        if !console.is_terminal {
-            drop(output);
-            let writes = AtomicU64::new(0);
-            let printed = tokio::select! {
-                code = Box::pin(job::follow(leader, name, number, true)) => code?,
-                Err(error) = Box::pin(console.copy_input((&agent, container), ends.input, &writes)) => return Err(error),
-            };
-            let code = status(leader, name).await?;
-            return Ok(if code == 0 && printed != ExitCode::SUCCESS {
-                exit::NOT_RUN
-            } else {
-                code
-            });
-        }
-        sandbox_of(leader, &task).copy().await?;
-    }
     match console.connect((&agent, container), output, ends).await? {
         SessionEnd::Interrupted(code) => Ok(code),
         SessionEnd::Ended | SessionEnd::Detached => status(leader, name).await,
     }
 }
 
-/// Subscribes to a container's output. Returns `None` if it has terminated.
+/// Subscribes to a container's output. Returns `None` if it has terminated, or another client owns it.
 async fn watch(
     agent: &Containers,
     container: &ContainerId,
@@ -81,23 +59,17 @@ async fn watch(
         attach_container_output: Some(AttachContainerOutput { container_id: container.clone() }),
         ..Call::default()
     };
-    match agent.watch(&call).await {
-        Err(ContainerError::Rejected { status: 400 | 404 | 410, .. }) => Ok(None),
-        output => Ok(Some(output?)),
-    }
-}
-
-/// Returns whether the stream starts with the empty record that promises all output. Otherwise the logs have it.
-async fn is_owner(output: &mut ContainerOutput) -> anyhow::Result<bool> {
-    let first = async {
-        while let Some(message) = output.next().await? {
-            if let Some(chunk) = message.data {
-                return Ok(chunk.data().is_empty());
-            }
-        }
-        anyhow::Ok(false)
+    let mut output = match agent.watch(&call).await {
+        Err(ContainerError::Rejected { status: 400 | 404 | 410, .. }) => return Ok(None),
+        output => output?,
     };
-    tokio::time::timeout(CONFIRMATION_TIMEOUT, first).await.unwrap_or(Ok(false))
+    while let Some(message) = output.next().await? {
+        // The owner's stream starts with an empty record, which promises all output.
+        if let Some(chunk) = message.data {
+            return Ok(chunk.data().is_empty().then_some(output));
+        }
+    }
+    Ok(None)
 }
 
 /// Waits until the first attempt has ended, and returns its exit code. It fails if the command has none.
@@ -126,11 +98,11 @@ fn exit_code(run: &Run) -> anyhow::Result<Option<u8>> {
         return Ok(Some(0));
     }
     let message = attempt.message.as_deref().unwrap_or("its task was lost");
-    // Masters of release 0.3.0 have only the message.
-    let code = attempt.exit_code.or_else(|| exit_status::reported(message));
     // A command that was stopped has not written all its output, even if it exits with 0.
-    let code =
-        code.filter(|it| *it != 0).with_context(|| format!("it did not complete: {message}"))?;
+    let code = attempt
+        .exit_code
+        .filter(|it| *it != 0)
+        .with_context(|| format!("it did not complete: {message}"))?;
     if code > exit::SIGNALLED {
         say(message);
     }

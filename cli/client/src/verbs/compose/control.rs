@@ -7,7 +7,6 @@ use clap::Args;
 use routes::types::{ControlAction, ControlGroup, ServiceState, Started};
 
 use super::project::ProjectFlags;
-use super::seeds::volumes_of;
 use super::up::Timeout;
 use crate::client::Leader;
 use crate::say::say;
@@ -15,13 +14,13 @@ use crate::verbs::service::{DeployFlags, Submission};
 
 /// The services that a command acts on.
 #[derive(Debug, Args)]
-pub(super) struct Selection {
+struct Selection {
     /// Only these services
     #[arg(value_name = "SERVICE")]
-    pub(super) services: Vec<String>,
+    services: Vec<String>,
 
     #[command(flatten)]
-    pub(super) timeout: Timeout,
+    timeout: Timeout,
 }
 
 /// The flag of every command that stops containers.
@@ -34,7 +33,7 @@ pub(super) struct GracePeriod {
 
 impl Selection {
     /// Returns the project's group, and the request for the selected services.
-    pub(super) async fn request(
+    async fn request(
         &self,
         leader: &Leader,
         flags: &ProjectFlags,
@@ -166,20 +165,9 @@ impl Restart {
         leader: &Leader,
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
+        leader.check_supported().await?;
         let (group, body) = self.selection.request(leader, flags, ControlAction::Restart).await?;
         let timeout = self.selection.timeout;
-        if volumes_of(&leader.call(routes::VOLUMES).await?, &group).has_older_masters {
-            say(
-                "warning: until all masters are upgraded, this creates new containers and anonymous volumes",
-            );
-            let submissions: Vec<_> = body
-                .services
-                .iter()
-                .map(|id| Submission::new(routes::RESTART_SERVICE.at(id)))
-                .collect();
-            let flags = DeployFlags { dry_run: false, force: false, wait: timeout.flags() };
-            return flags.deploy(leader, &submissions).await;
-        }
         if self.grace.seconds.is_some() {
             let stop = ControlGroup {
                 action: ControlAction::Stop,

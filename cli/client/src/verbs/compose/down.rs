@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::Args;
 use compose::Names;
 use images::pack::cluster_name;
@@ -143,6 +143,7 @@ impl Down {
         leader: &Leader,
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
+        leader.check_supported().await?;
         let deployed = flags.deployed(leader).await?.select(&self.services)?;
         let (names, mounted) = (&deployed.names, self.mounted(leader, &deployed).await?);
         let purged = self.check_target(leader, flags, names).await?;
@@ -305,10 +306,6 @@ async fn purged_folder(
     names: &Names,
 ) -> anyhow::Result<String> {
     check_name(flags.given_name(), names)?;
-    ensure!(
-        leader.call(routes::VOLUMES).await?.has_level_7,
-        "--purge requires that all masters are upgraded"
-    );
     let shared = || {
         format!(
             "{} is a whole namespace, whose secrets and images other projects share; use `down -v`",

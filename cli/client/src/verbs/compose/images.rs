@@ -190,6 +190,7 @@ impl Pull {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let (project, namespace) = (flags.load(&self.services)?, flags.namespace.as_deref());
+        leader.check_supported().await?;
         let store = Store::read(leader, &project, namespace, BuildFlags::default()).await?;
         let names = Names::new(namespace, &project.name);
         let (mut pulled, mut seen) = (Pulled::read(leader, &names).await?, BTreeSet::new());

@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::project::ProjectFlags;
-use super::record_jobs;
+use super::{records, stored};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::table::{self, JsonFlag, Row, or_dash};
@@ -91,9 +91,7 @@ impl Ls {
         for (segments, state) in of_services.chain(of_jobs) {
             let (namespace, name) = match segments.collect::<Vec<_>>()[..] {
                 [name, _] => (None, name),
-                [namespace, name, _]
-                    if ![record_jobs::IMAGES, record_jobs::HOMES].contains(&name) =>
-                {
+                [namespace, name, _] if ![records::IMAGES, stored::HOMES].contains(&name) => {
                     (Some(namespace), name)
                 }
                 _ => continue,

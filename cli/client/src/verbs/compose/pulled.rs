@@ -9,10 +9,11 @@ use anyhow::{Context, anyhow, ensure};
 use compose::{AWAITS_CLIENT, Names, Workload};
 use scheduler_core::template::Image;
 use serde_json::json;
-use task_launch::legacy::DIGEST_PROGRAM;
+use uuid::Uuid;
 
 use super::attach;
-use super::records::Records;
+use super::records::{IMAGES, Records, job_prefix};
+use super::stack::delete_job_if_any;
 use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::verbs::task_console::{Console, Ends};
@@ -33,7 +34,9 @@ impl<'a> Pulled<'a> {
 
     /// Pulls an image on one agent, and records its digest.
     pub(super) async fn pull(&mut self, image: &Image, is_quiet: bool) -> anyhow::Result<()> {
-        let (name, id) = (&image.name, self.records.jobs.pull_name());
+        let name = &image.name;
+        let prefix = job_prefix(&self.records.group, IMAGES);
+        let id = format!("{prefix}{:.8}", Uuid::new_v4().to_string());
         let report = |text: &str| {
             if !is_quiet {
                 say(text);
@@ -41,7 +44,7 @@ impl<'a> Pulled<'a> {
         };
         report(&format!("pulling {name}"));
         let digest = Box::pin(self.resolve(&id, image)).await;
-        self.records.jobs.delete(&id).await?;
+        delete_job_if_any(self.leader, &id).await?;
         match digest {
             Ok(digest) if digest.is_empty() => {
                 say(&format!("warning: {name} has no digest, so `up` cannot follow its tag"));
@@ -51,12 +54,6 @@ impl<'a> Pulled<'a> {
                 report(&format!("pulled {name}@{digest}"));
             }
             Ok(_) => report(&format!("{name} is up to date")),
-            // An agent of release 0.3.0 looks for the tool in the image.
-            Err(error) if error.to_string().contains(DIGEST_PROGRAM) => {
-                say(&format!(
-                    "warning: `up` cannot follow the tag of {name} until the agents are upgraded"
-                ));
-            }
             Err(error) => return Err(error.context(format!("cannot pull {name}"))),
         }
         Ok(())
@@ -82,16 +79,21 @@ impl<'a> Pulled<'a> {
         Ok(digest)
     }
 
+    /// Defines the job of a pull, with a container of the minimum size.
     async fn define(&self, id: &str, image: &Image) -> anyhow::Result<()> {
-        let (mut container, mut parameters) =
-            (json!({}), vec![json!({"key": "label", "value": AWAITS_CLIENT})]);
-        if self.records.has_older_masters {
-            parameters.push(json!({"key": "entrypoint", "value": DIGEST_PROGRAM}));
-        } else {
-            container["printsDigest"] = true.into();
-        }
-        container["image"] = json!({"name": image.name, "pullSecret": image.pull_secret, "forcePull": true, "parameters": parameters});
-        self.records.jobs.define(id, container).await
+        let container = json!({
+            "image": {
+                "name": image.name,
+                "runtime": "docker",
+                "pullSecret": image.pull_secret,
+                "forcePull": true,
+                "parameters": [{"key": "label", "value": AWAITS_CLIENT}],
+            },
+            "resources": {"cpus": 0.01, "mem": 32},
+            "printsDigest": true,
+        });
+        let body = json!({"jobs": [{"name": id, "template": {"containers": [container]}}]});
+        self.leader.call(routes::DEFINE_JOBS.with_bytes(body.to_string().into())).await.map(drop)
     }
 
     /// Gives a workload's image the pulled digest, unless the service already runs that under the plain tag.

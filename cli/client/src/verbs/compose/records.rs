@@ -1,36 +1,34 @@
 //! Reads and writes the records of a project: its pulled digests, and the hosts of its removed services.
 
 use compose::Names;
-use routes::types::{ChangeProject, ErrorCode, HostPaths, ProjectRecords};
+use routes::types::{ChangeProject, HostPaths, ProjectRecords};
 
-use super::record_jobs::RecordJobs;
-use crate::client::{Leader, ServiceError, TooOld};
+use super::stored::RecordJobs;
+use crate::client::Leader;
+
+/// The part of a pull's job name after the project. The name of no project or service on the cluster has an underscore.
+pub(super) const IMAGES: &str = "pulled_images";
+
+/// Returns the start of the names of a project's jobs of one kind.
+pub(super) fn job_prefix(group: &str, kind: &str) -> String {
+    format!("{}.{kind}.", group.trim_start_matches('/').replace('/', "."))
+}
 
 /// The records of one project.
 pub(super) struct Records<'a> {
     leader: &'a Leader,
-    group: String,
+    pub(super) group: String,
     pub(super) current: ProjectRecords,
-    /// Whether the cluster is below feature level 7, and can keep records only as `jobs`.
-    pub(super) has_older_masters: bool,
-    pub(super) jobs: RecordJobs<'a>,
+    jobs: RecordJobs<'a>,
 }
 
 impl<'a> Records<'a> {
     pub(super) async fn read(leader: &'a Leader, names: &Names) -> anyhow::Result<Self> {
         let group = names.group();
-        let stored = match leader.call(routes::PROJECT.at(&group)).await {
-            Err(error)
-                if error.is::<TooOld>() || ServiceError::has(&error, ErrorCode::Conflict) =>
-            {
-                None
-            }
-            found => Some(found?),
-        };
-        let (has_older_masters, mut current) = (stored.is_none(), stored.unwrap_or_default());
+        let mut current = leader.call(routes::PROJECT.at(&group)).await?;
         // Each change deletes the jobs that it replaces, so a remaining job is the later record.
         let jobs = Box::pin(RecordJobs::read(leader, &group, &mut current)).await?;
-        Ok(Self { leader, group, current, has_older_masters, jobs })
+        Ok(Self { leader, group, current, jobs })
     }
 
     /// Sets or deletes the digest of an image.
@@ -42,7 +40,7 @@ impl<'a> Records<'a> {
         let mut change = ChangeProject::default();
         change.images.insert(name.into(), digest.clone());
         self.store(&change).await?;
-        self.jobs.set_image(name, digest.as_deref().filter(|_| self.has_older_masters)).await?;
+        self.jobs.delete_pulls(Some(name)).await?;
         self.current.images.remove(name);
         self.current.images.extend(digest.map(|digest| (name.into(), digest)));
         Ok(())
@@ -65,16 +63,13 @@ impl<'a> Records<'a> {
         let mut change = ChangeProject::default();
         change.homes.insert(service.into(), home.clone());
         self.store(&change).await?;
-        self.jobs.set_home(service, home.as_ref().filter(|_| self.has_older_masters)).await?;
+        self.jobs.delete_home(service).await?;
         self.current.homes.remove(service);
         self.current.homes.extend(home.map(|home| (service.into(), home)));
         Ok(())
     }
 
     async fn store(&self, change: &ChangeProject) -> anyhow::Result<()> {
-        if self.has_older_masters {
-            return Ok(());
-        }
         self.leader.call(routes::CHANGE_PROJECT.at(&self.group).with(change)).await
     }
 }

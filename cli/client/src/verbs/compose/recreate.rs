@@ -1,6 +1,5 @@
 //! The flags of `mesolith compose up` that decide which services get new containers.
 
-use anyhow::ensure;
 use clap::Args;
 use compose::Definition;
 
@@ -23,7 +22,7 @@ pub(super) struct RecreateFlags {
 
 impl RecreateFlags {
     /// Adds their parameters to the requests of a stack. They replace no mere dependency of the `named` services.
-    pub(super) fn apply(self, mut stack: Stack, named: &[String]) -> anyhow::Result<Stack> {
+    pub(super) fn apply(self, mut stack: Stack, named: &[String]) -> Stack {
         if self.no_recreate {
             stack.parameters = vec![("noRecreate", true.to_string())];
         } else if self.force_recreate || self.renew_anon_volumes {
@@ -41,10 +40,6 @@ impl RecreateFlags {
                 }
             }
         }
-        ensure!(
-            stack.parameters.is_empty() || !stack.has_older_masters,
-            "--force-recreate, --no-recreate and -V require that all masters are upgraded"
-        );
-        Ok(stack)
+        stack
     }
 }

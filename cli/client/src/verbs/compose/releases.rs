@@ -7,13 +7,13 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use compose::Names;
 use routes::types::{
-    DefineRelease, DeploymentState, ErrorCode, JobChanges, Plan, Release, ReleaseState,
-    ServiceState, StartedRelease,
+    DefineRelease, DeploymentState, JobChanges, Plan, Release, ReleaseState, ServiceState,
+    StartedRelease,
 };
 
 use super::project::{Deployed, ProjectFlags};
 use super::stack::Stack;
-use crate::client::{Leader, ServiceError, TooOld};
+use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::table::{self, JsonFlag, Row, or_dash};
 use crate::verbs::service::WaitFlags;
@@ -62,16 +62,6 @@ impl Releases {
         let listed = leader.call(routes::RELEASES.at(&flags.names()?.0.group())).await?;
         table::print(&listed.releases, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
-    }
-}
-
-/// Returns whether all masters are recent enough to carry out releases.
-pub(super) async fn are_supported(leader: &Leader, group: &str) -> anyhow::Result<bool> {
-    match read(leader, group, 0).await {
-        Err(error) if error.is::<TooOld>() || ServiceError::has(&error, ErrorCode::Conflict) => {
-            Ok(false)
-        }
-        other => other.map(|_| true),
     }
 }
 

@@ -11,7 +11,6 @@ use uuid::Uuid;
 
 use super::attach;
 use super::images::{BuildFlags, Policy};
-use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, delete_job};
 use super::up::Timeout;
@@ -139,13 +138,12 @@ impl Run {
             stacks.push(Stack::prepare(leader, &project, target, policy.repeated()).await?);
         }
         for stack in &stacks {
-            stack.validate(leader, &[]).await?;
-            check_writers(leader, stack, &deployed, &[]).await?;
+            stack.validate(leader).await?;
         }
         for stack in &stacks {
             stack.store(leader).await?;
-            if !stack.plan(leader, &stack.services(), &[]).await?.services.is_empty() {
-                let code = stack.deploy(leader, &[], self.timeout.flags()).await?;
+            if !stack.plan(leader, &stack.services()).await?.services.is_empty() {
+                let code = stack.deploy(leader, self.timeout.flags()).await?;
                 ensure!(
                     code == ExitCode::SUCCESS,
                     "the services that '{}' depends on have failed",

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use compose::{Names, Workload};
+use compose::Names;
 use routes::types::ChangeProject;
 
 use crate::client::Leader;
@@ -39,17 +39,10 @@ impl ScopeFlags {
         &self,
         leader: &Leader,
         names: &Names,
-        workloads: &[Workload],
         is_dry_run: bool,
     ) -> anyhow::Result<()> {
         if self.stop_timeout.is_some() {
             say("warning: --timeout is ignored; replaced instances get their `stop_grace_period`");
-        }
-        let mut networks =
-            workloads.iter().filter_map(|workload| workload.template().network.cluster());
-        if self.isolate == Some(true) || networks.any(|network| network.private || network.internal)
-        {
-            crate::verbs::network::warn_of_older_hosts(leader).await;
         }
         let Some(is_isolated) = self.isolate else { return Ok(()) };
         let group = names.group();

@@ -27,10 +27,9 @@ pub(super) fn volumes_of(all: &Volumes, group: &str) -> Existing {
         .iter()
         .filter(|it| it.shared && it.service == group && it.state != VolumeState::Destroying);
     let origins = own.clone().map(|it| (it.name.clone(), it.origin.clone()));
-    let mut existing = Existing::new(origins.collect(), all.accepts_metadata);
+    let mut existing = Existing::new(origins.collect());
     existing.kinds =
         own.clone().filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
-    existing.lacks_level_7 = !all.has_level_7;
     let located = own.filter(|it| !it.host.is_empty());
     existing.hosts = located.map(|it| (it.name.clone(), it.host.clone())).collect();
     existing
@@ -71,11 +70,11 @@ pub(super) fn add_files(
             Source::Path(path) => Path::new(path),
         };
         let deployed = existing.mount(&id, target);
-        let older = deployed.filter(|it| read_only && it.is_uploaded() && !it.has_metadata());
+        let bare = deployed.filter(|it| read_only && it.is_uploaded() && !it.has_metadata());
         let is_unchanged = upload.secrets.is_empty()
-            && older
+            && bare
                 .is_some_and(|old| Files::default().add(path, target).is_ok_and(|it| it == *old));
-        let mount = if !upload.is_bind || existing.has_older_masters || is_unchanged {
+        let mount = if !upload.is_bind || is_unchanged {
             files.add(path, target)
         } else {
             files.add_tree(path, &upload.secrets).map(|tree| {
@@ -101,23 +100,17 @@ fn add_seeds(
         let (path, has_metadata) = (Path::new(path), mount.has_metadata());
         let MountSource::Group(volume) = &mut mount.source else { continue };
         let exists = existing.volumes.contains_key(&volume.name);
-        let plain = |files: &mut Files| {
-            files.add(path, "").map(|it| it.entries().cloned().unwrap_or_default())
-        };
-        let is_older = exists
+        let plain =
+            || Files::default().add(path, "").map(|it| it.entries().cloned().unwrap_or_default());
+        let is_bare = exists
             && volume.origin.is_none()
             && !has_metadata
             && existing.mount(&id, &seed.target).is_some();
-        if is_older
-            && (existing.has_older_masters
-                || plain(&mut Files::default()).is_ok_and(|it| it == volume.seed))
-        {
+        if is_bare && plain().is_ok_and(|it| it == volume.seed) {
             continue;
         }
         let mut own = Files::default();
-        let read =
-            if existing.has_older_masters { plain(&mut own) } else { own.add_tree(path, &[]) };
-        match read {
+        match own.add_tree(path, &[]) {
             Ok(mut tree) => {
                 if let Some(name) = &volume.subpath {
                     let file = tree.insert(String::new(), plain_directory());
@@ -125,7 +118,7 @@ fn add_seeds(
                 }
                 let tree = unless_same(tree, Some(&volume.seed));
                 if tree != volume.seed {
-                    let is_merged = !existing.has_older_masters && volume.subpath.is_none();
+                    let is_merged = volume.subpath.is_none();
                     (volume.seed, volume.checkout) = (tree, checkout(path).filter(|_| is_merged));
                     volume.prunes.clear();
                 }

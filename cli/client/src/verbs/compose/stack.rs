@@ -27,14 +27,13 @@ pub(super) struct Stack {
     /// The services of the files that are not selected.
     shares_with: Vec<String>,
     /// The id of the service whose own command `run` starts.
-    pub(super) copy_of: Option<String>,
+    copy_of: Option<String>,
     /// Each comes after those that it needs.
     pub(super) workloads: Vec<Workload>,
     files: Files,
     pub(super) secrets: Vec<(String, Vec<u8>)>,
     /// Further query parameters of the deployment.
     pub(super) parameters: Vec<(&'static str, String)>,
-    pub(super) has_older_masters: bool,
 }
 
 impl Stack {
@@ -45,6 +44,7 @@ impl Stack {
         mut target: Target,
         policy: Policy,
     ) -> anyhow::Result<Self> {
+        leader.check_supported().await?;
         let names = compose::Names::new(target.namespace.as_deref(), &project.name);
         target.existing = Box::pin(read_existing(leader, names.clone())).await?;
         let application = match project.translate(&target) {
@@ -70,28 +70,15 @@ impl Stack {
         let (group, shares_with) = (names.group(), others.collect());
         let copy = target.one_off.filter(|run| run.command.is_empty() && run.entrypoint.is_none());
         let copy_of = copy.map(|run| names.service(&run.service));
-        Ok(Self {
-            group,
-            shares_with,
-            copy_of,
-            workloads,
-            files,
-            secrets,
-            parameters: Vec::new(),
-            has_older_masters: target.existing.has_older_masters,
-        })
+        Ok(Self { group, shares_with, copy_of, workloads, files, secrets, parameters: Vec::new() })
     }
 
     pub(super) fn services(&self) -> Vec<&Workload> {
         self.workloads.iter().filter(|it| it.kind.is_service()).collect()
     }
 
-    pub(super) fn jobs(&self) -> Vec<&Workload> {
-        self.workloads.iter().filter(|it| !it.kind.is_service()).collect()
-    }
-
-    fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
-        let body = json!({"services": definitions(services), "remove": remove});
+    fn submission(&self, services: &[&Workload]) -> Submission {
+        let body = json!({"services": definitions(services)});
         let change = routes::DEFINE_GROUP
             .at(&self.group)
             .query("origin", &"compose")
@@ -152,44 +139,37 @@ impl Stack {
         Ok(workloads)
     }
 
-    /// Validates the deployment of some services and the removal of others, and returns what it would do.
+    /// Validates the deployment of some services, and returns what it would do.
     pub(super) async fn plan(
         &self,
         leader: &Leader,
         services: &[&Workload],
-        remove: &[String],
     ) -> anyhow::Result<Plan> {
         // A member of a namespace may not send a change that names no service.
-        if services.is_empty() && remove.is_empty() {
+        if services.is_empty() {
             return Ok(Plan::default());
         }
-        let plan = self.submission(services, remove).check(leader, true).await;
+        let plan = self.submission(services).check(leader, true).await;
         plan.map_err(|error| locate(error, &[("services", services)]))
     }
 
     /// Validates all workloads before anything is stored.
-    pub(super) async fn validate(
-        &self,
-        leader: &Leader,
-        remove: &[String],
-    ) -> anyhow::Result<(Plan, JobChanges)> {
+    pub(super) async fn validate(&self, leader: &Leader) -> anyhow::Result<()> {
         let workloads = self.checkable(leader).await?;
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
             workloads.iter().partition(|it| it.kind.is_service());
-        let plan = self.plan(leader, &services, remove).await?;
-        print_warnings(&plan);
-        Ok((plan, self.define_jobs(leader, &jobs, true).await?))
+        print_warnings(&self.plan(leader, &services).await?);
+        self.define_jobs(leader, &jobs, true).await
     }
 
     /// Deploys all services and waits. It supersedes a running deployment of the same services.
     pub(super) async fn deploy(
         &self,
         leader: &Leader,
-        remove: &[String],
         wait: WaitFlags,
     ) -> anyhow::Result<ExitCode> {
         let flags = DeployFlags { dry_run: false, force: true, wait };
-        flags.deploy(leader, &[self.submission(&self.services(), remove)]).await
+        flags.deploy(leader, &[self.submission(&self.services())]).await
     }
 
     /// Uploads the files and stores the secrets that differ. No service changes until it is deployed.
@@ -209,9 +189,9 @@ impl Stack {
         leader: &Leader,
         jobs: &[&Workload],
         is_dry_run: bool,
-    ) -> anyhow::Result<JobChanges> {
+    ) -> anyhow::Result<()> {
         if jobs.is_empty() {
-            return Ok(JobChanges::default());
+            return Ok(());
         }
         let body = json!({"jobs": definitions(jobs)}).to_string();
         let mut change = routes::DEFINE_JOBS
@@ -221,12 +201,20 @@ impl Stack {
         if let Some(id) = &self.copy_of {
             change = change.query("copyOf", id);
         }
-        leader.call(change).await.map_err(|error| locate(error, &[("jobs", jobs)]))
+        leader.call(change).await.map(drop).map_err(|error| locate(error, &[("jobs", jobs)]))
     }
 }
 
 pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()> {
     leader.call(routes::DELETE_JOB.at(name)).await.map(drop)
+}
+
+/// Deletes a job, unless another client has done so.
+pub(super) async fn delete_job_if_any(leader: &Leader, name: &str) -> anyhow::Result<()> {
+    match delete_job(leader, name).await {
+        Err(error) if ServiceError::is_not_found(&error) => Ok(()),
+        result => result,
+    }
 }
 
 fn print_warnings(plan: &Plan) {

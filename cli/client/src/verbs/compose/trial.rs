@@ -31,6 +31,7 @@ pub(super) async fn restore(
         name.chars().all(is_name) && !name.is_empty() && name.trim_matches(['-', '_']) == name,
         "the name must have lowercase letters and digits, with - or _ between them"
     );
+    leader.check_supported().await?;
     let (original, names) =
         (project.deployed(leader).await?, Names::new(project.namespace.as_deref(), name));
     let (from, to) = (original.names.group(), names.group());
@@ -96,7 +97,6 @@ async fn deploy(
     selection: &Selection,
     timeout: Timeout,
 ) -> anyhow::Result<ExitCode> {
-    crate::verbs::network::warn_of_older_hosts(leader).await;
     let isolation = ChangeProject { isolated: Some(true), ..ChangeProject::default() };
     leader.call(routes::CHANGE_PROJECT.at(group).with(&isolation)).await?;
     let users = release.services.iter().filter(|it| it.template.has_group_volumes());

@@ -14,7 +14,6 @@ use super::homes;
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
-use super::older_masters::{self, check_writers};
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
 use super::releases;
@@ -147,13 +146,13 @@ impl Up {
         // The masters have responded, so their restart must not make the command fail, least of all after its release.
         let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
-        let stack = self.recreate.apply(stack, &self.services)?;
+        let stack = self.recreate.apply(stack, &self.services);
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (remove, remove_jobs) = self.obsolete(&stack, &deployed);
         let (group, services) = (deployed.names.group(), stack.services());
-        let is_release = stack.workloads.len() + remove.len() + remove_jobs.len() > 0
-            && releases::are_supported(leader, &group).await?;
+        // The files can select nothing, for example through their profiles.
+        let is_release = stack.workloads.len() + remove.len() + remove_jobs.len() > 0;
         let mut request = DefineRelease {
             remove,
             remove_jobs,
@@ -164,11 +163,10 @@ impl Up {
         let (plan, changes) = if is_release {
             releases::validate(leader, &stack, &deployed.names, &mut request).await?
         } else {
-            stack.validate(leader, &request.remove).await?
+            (Plan::default(), JobChanges::default())
         };
-        check_writers(leader, &stack, &deployed, &request.remove).await?;
         ensure_allowed(&plan.services, &changes.jobs)?;
-        self.scope.apply(leader, &deployed.names, &stack.workloads, self.dry_run).await?;
+        self.scope.apply(leader, &deployed.names, self.dry_run).await?;
         if self.dry_run {
             print_plan(&stack, &plan, &changes, &request.remove_jobs)?;
             return Ok(ExitCode::SUCCESS);
@@ -190,7 +188,8 @@ impl Up {
             release = started.release;
             releases::follow(leader, &group, &started, wait).await?
         } else {
-            Box::pin(older_masters::deploy(leader, &stack, &deployed, &request, wait)).await?
+            say("no changes");
+            ExitCode::SUCCESS
         };
         if code != ExitCode::SUCCESS {
             return Ok(code);

@@ -6,7 +6,7 @@ use scheduler_core::template::{
     ClusterNetwork, Labels, Network, PublishedPort, Template, Transport,
 };
 
-use crate::client::{Leader, TooOld};
+use crate::client::Leader;
 use crate::say::say;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -141,10 +141,7 @@ fn published(text: &str) -> Result<PublishedPort, &'static str> {
     })
 }
 
-/// Returns whether images use the cluster network by default. A master of an older release has no network.
+/// Returns whether images use the cluster network by default.
 async fn is_default(leader: &Leader) -> anyhow::Result<bool> {
-    match leader.call(routes::NETWORK.query("brief", &true)).await {
-        Err(error) if error.is::<TooOld>() => Ok(false),
-        overview => Ok(overview?.is_default),
-    }
+    Ok(leader.call(routes::NETWORK.query("brief", &true)).await?.is_default)
 }

@@ -24,7 +24,6 @@ pub(super) use self::control::start;
 pub(super) use self::logs::task_ids;
 pub(super) use self::target::find_if_any;
 pub(super) use self::usage::describe_usage;
-pub(super) use self::wait::follow;
 use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\
@@ -56,7 +55,6 @@ enum Verb {
     #[command(visible_alias = "ls")]
     List(inspect::List),
     #[command(visible_alias = "history")]
-    #[command(alias = "inspect")]
     Show(inspect::Show),
     Runs(inspect::ListRuns),
     Failed(inspect::Failed),

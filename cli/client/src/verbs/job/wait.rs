@@ -88,7 +88,7 @@ async fn wait_for_all(leader: &Leader, name: &str, latest: u64) -> anyhow::Resul
 }
 
 /// Reports a run's progress until it ends, and returns its result. `prints` adds the output and exit code of a run with one index.
-pub(crate) async fn follow(
+pub(super) async fn follow(
     leader: &Leader,
     name: &str,
     number: u64,

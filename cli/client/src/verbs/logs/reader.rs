@@ -1,4 +1,4 @@
-//! Reads the stored lines of some workloads, and the sandboxes of the tasks that have none, as under earlier releases.
+//! Reads the stored lines of some workloads, and the sandboxes of the tasks that have none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,7 +12,7 @@ use task_usage::names::short_name;
 use super::flags::LineFlags;
 use super::printer::{Layout, Printer};
 use super::sandboxes::{Listed, Sandboxes};
-use crate::client::{Leader, ServiceError, TooOld};
+use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::say::say;
 
@@ -89,9 +89,7 @@ impl Reader {
             }
             // The ACLs may allow only the sandboxes of some users.
             Err(error)
-                if is_plain
-                    && self.query.cursor.is_none()
-                    && (error.is::<TooOld>() || ServiceError::is_denied(&error)) => {}
+                if is_plain && self.query.cursor.is_none() && ServiceError::is_denied(&error) => {}
             Err(error) => return Err(error),
         }
         self.print_raw(leader, framework, tasks).await

@@ -288,7 +288,7 @@ impl TaskOutput {
         tasks: &[Listed],
     ) -> anyhow::Result<()> {
         let first = leader.call(routes::LOGS.with(&self.reader.query)).await;
-        // An earlier release has no store, the ACLs may allow only sandboxes, and those may have lines that retention has deleted.
+        // The ACLs may allow only sandboxes, and those may have lines that retention has deleted.
         let is_whole =
             |page: &Page| page.framework_id == framework && page.deleted_until.is_empty();
         if self.reader.query.cursor.is_none() && !first.as_ref().is_ok_and(is_whole) {

@@ -12,7 +12,7 @@ use nix::sys::termios::{self, LocalFlags, SetArg};
 use protocol::access::Credential;
 
 use super::browser::SsoFlags;
-use crate::client::{self, Leader, MasterSource, OtherCluster, TooOld};
+use crate::client::{self, Leader, MasterSource, OtherCluster};
 use crate::say::say;
 use crate::verbs::block_on;
 
@@ -78,13 +78,6 @@ impl Login {
         let leader = Leader::new(client::masters_of(&context));
         let anonymous = OtherCluster::of(&context, None)?;
         let methods = match anonymous.scope(leader.call(routes::METHODS)).await {
-            Err(error)
-                if error.is::<TooOld>()
-                    && self.credential.is_none()
-                    && self.token_file.is_none() =>
-            {
-                Methods::default()
-            }
             Err(error) if context.ca.is_none() => {
                 return Err(client::explain_trust(&leader, error).await);
             }

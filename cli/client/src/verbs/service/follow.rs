@@ -171,9 +171,7 @@ impl WaitFlags {
 
 /// Prints the outcome of a deployment, after the output of the task that failed it unless `printed` says that it was read.
 async fn conclude(leader: &Leader, deployment: &Deployment, printed: &BTreeMap<String, bool>) {
-    // Masters up to release 0.3.0 do not name the service.
-    let first = deployment.actions.first().filter(|_| deployment.cause.is_some());
-    let culprit = deployment.failed_service.as_ref().or(first.map(|action| &action.service));
+    let culprit = deployment.failed_service.as_ref();
     if let Some(service) = culprit.filter(|service| printed.get(*service) != Some(&true)) {
         print_output(leader, service, deployment).await;
     }
@@ -272,7 +270,7 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     }
     // The remaining delay would print a line per poll.
     if let Some(reason) = &service.reason
-        && !ReasonCode::is_backoff(service.reason_code, reason)
+        && service.reason_code != Some(ReasonCode::Backoff)
     {
         let _ = write!(line, "; {reason}");
     }

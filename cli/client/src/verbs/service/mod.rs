@@ -65,7 +65,6 @@ enum Verb {
     #[command(visible_alias = "ls")]
     List(inspect::List),
     /// Show a service with its instances and what it waits for, or the services of a group
-    #[command(alias = "inspect")]
     Show(inspect::Inspect),
     /// List the versions of a service, with their changes and outcomes
     History(inspect::Inspect),

@@ -1,0 +1,82 @@
+//! Reads and deletes the records of a project that release 0.4.0 stored, which are jobs that never run.
+//!
+//! Masters convert them when the cluster reaches feature level 8.
+
+use routes::types::{HostPaths, ProjectRecords};
+use scheduler_core::template::{Container, Variable};
+
+use super::records::{IMAGES, job_prefix};
+use super::stack::delete_job_if_any;
+use crate::client::Leader;
+use crate::verbs::job;
+
+/// The part of a job's name after the project, if the job has the hosts of a service.
+pub(super) const HOMES: &str = "host_paths";
+
+/// The jobs of one project.
+pub(super) struct RecordJobs<'a> {
+    leader: &'a Leader,
+    /// The name of each pull's job, and of its image without the digest. An interrupted pull leaves one too.
+    pulls: Vec<(String, String)>,
+    /// The name of each job with hosts, and of their service.
+    homes: Vec<(String, String)>,
+}
+
+impl<'a> RecordJobs<'a> {
+    /// Finds the jobs, and adds their contents to `records`.
+    pub(super) async fn read(
+        leader: &'a Leader,
+        group: &str,
+        records: &mut ProjectRecords,
+    ) -> anyhow::Result<Self> {
+        let [of_images, of_homes] = [IMAGES, HOMES].map(|kind| job_prefix(group, kind));
+        let (mut jobs, mut pulls, mut homes) = (Vec::new(), Vec::new(), Vec::new());
+        for listed in leader.call(routes::JOBS).await?.jobs {
+            if listed.name.starts_with(&of_images) || listed.name.starts_with(&of_homes) {
+                jobs.extend(job::find_if_any(leader, &listed.name).await?);
+            }
+        }
+        jobs.sort_by(|one, other| one.defined_at.cmp(&other.defined_at));
+        for job in jobs {
+            let Some(container) = job.template.containers.first() else { continue };
+            if let Some(service) = job.summary.name.strip_prefix(&of_homes) {
+                let [paths, hosts] = ["PATHS", "HOSTS"].map(|variable| items(container, variable));
+                records.homes.insert(service.into(), HostPaths { paths, hosts });
+                homes.push((job.summary.name.clone(), service.to_owned()));
+            } else if let Some(image) = &container.image {
+                let pulled = image.name.split_once('@');
+                records.images.extend(pulled.map(|(name, digest)| (name.into(), digest.into())));
+                pulls.push((
+                    job.summary.name,
+                    pulled.map_or(image.name.as_str(), |(name, _)| name).to_owned(),
+                ));
+            }
+        }
+        Ok(Self { leader, pulls, homes })
+    }
+
+    /// Deletes the jobs that were found for one image, or for all.
+    pub(super) async fn delete_pulls(&self, only: Option<&str>) -> anyhow::Result<()> {
+        for (job, image) in &self.pulls {
+            if only.is_none_or(|name| name == image) {
+                delete_job_if_any(self.leader, job).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the job that was found for the hosts of a service.
+    pub(super) async fn delete_home(&self, service: &str) -> anyhow::Result<()> {
+        match self.homes.iter().find(|(_, own)| own == service) {
+            Some((job, _)) => delete_job_if_any(self.leader, job).await,
+            None => Ok(()),
+        }
+    }
+}
+
+fn items(container: &Container, variable: &str) -> Vec<String> {
+    match container.environment.get(variable) {
+        Some(Variable::Text(text)) => text.split(':').map(str::to_owned).collect(),
+        _ => Vec::new(),
+    }
+}
