@@ -18,14 +18,6 @@ check() {
     fail "cannot install $version: it does not support the cluster's feature level $level, which never decreases"
 }
 
-# Stands in for `join --restart`, which release 0.3.0 lacks.
-restart_outdated() {
-  for unit in mesolith-master.service mesolith-agent.service; do
-    [ ! -e /etc/systemd/system/$unit ] || cmp -s "/proc/$(systemctl show --property=MainPID --value $unit)/exe" "$path" ||
-      systemctl restart $unit
-  done
-}
-
 start=$(cat /etc/systemd/system/mesolith-agent.service /etc/systemd/system/mesolith-master.service 2>/dev/null | grep -m 1 '^ExecStart=') ||
   fail "the host has no units of \`mesolith init\` or \`mesolith join\`; upgrade it by hand, and pass --skip"
 path=$(echo "$start" | cut -d '"' -f 2)
@@ -65,11 +57,4 @@ case $name in
   cmp -s "$copy" "$path" || mv "$copy" "$path"
   ;;
 esac
-if "$path" join --restart --help >/dev/null 2>&1; then
-  "$path" join --restart --work-dir "$work_dir"
-else
-  # `join` needs working daemons, and may then give their units another path.
-  restart_outdated
-  "$path" join --work-dir "$work_dir"
-  restart_outdated
-fi
+"$path" join --restart --work-dir "$work_dir"

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::connection::Masters;
 use super::quorum;
-use crate::client::Leader;
+use crate::client::{Leader, support};
 use crate::say::{chain, say};
 use crate::ssh::Installer;
 use crate::times::parse_duration;
@@ -28,8 +28,11 @@ The followers go first, then the leader, then the agents. Tasks keep running. Th
 the first host that does not become healthy; run it again to continue. Hosts that run the package
 already are not restarted. Take a backup first.
 
+A rolling upgrade spans one release. It is rejected before any host changes if a host or the
+feature level is older than the previous release.
+
 Examples:
-  mesolith node upgrade mesolith_0.4.0_amd64.deb
+  mesolith node upgrade mesolith_0.5.0_amd64.deb
   mesolith node upgrade --user admin --skip host7    # installs this executable";
 
 /// Install a package on each host over SSH, one at a time, and restart its daemons
@@ -111,6 +114,18 @@ impl Health {
         self.nodes.iter().find(|it| it.name == name)
     }
 
+    /// Fails if this release cannot run beside the masters or beside any node, even a skipped one.
+    fn check_supported(&self) -> Result<(), support::Unsupported> {
+        // No master runs at a level that it does not know.
+        support::check_level(self.feature_level)?;
+        for node in &self.nodes {
+            if let Some(release) = &node.release {
+                support::check_release(&node.name, release)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if a node is not healthy, or a service has lost instances since `before`.
     fn check(&self, name: &str, before: &Self) -> anyhow::Result<()> {
         let node = self.node(name).context("it was removed")?;
@@ -130,6 +145,7 @@ impl Upgrade {
         let (leader, installer) =
             (self.masters.leader(), Installer { ssh_flags: self.ssh_flags.clone() });
         let mut health = Health::read(&leader).await.context("cannot read the cluster's health")?;
+        health.check_supported().context("cannot start a rolling upgrade")?;
         if let Some(unknown) = self.skip.iter().find(|it| health.node(it).is_none()) {
             bail!("cannot skip node '{unknown}': it does not exist");
         }
@@ -201,6 +217,55 @@ impl Upgrade {
                 Err(_) => healthy_since = None,
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks a cluster whose agent `host2` has reported a release.
+    fn check(feature_level: u32, release: Option<&str>) -> Result<(), String> {
+        let node = |name: &str, role, release: Option<&str>| NodeInfo {
+            name: name.into(),
+            role,
+            ip: [10, 0, 0, 1].into(),
+            quorum: None,
+            agent: None,
+            ca_generation: 1,
+            expires_ms: 0,
+            release: release.map(Into::into),
+            problems: Vec::new(),
+            is_probing: false,
+        };
+        let nodes =
+            vec![node("host1", Role::Master, Some("0.5.0")), node("host2", Role::Agent, release)];
+        let health = Health { nodes, feature_level, ..Health::default() };
+        health.check_supported().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_rolling_upgrade_spans_one_release() {
+        for (level, release, cause) in [
+            (6, "0.5.0", "the cluster is at feature level 6"),
+            (0, "0.5.0", "the cluster is at feature level 1"),
+            (7, "0.4.0", "host2 runs release 0.4.0"),
+            (8, "0.3.12", "host2 runs release 0.3.12"),
+        ] {
+            let error = check(level, Some(release)).expect_err(cause);
+            assert!(error.starts_with(cause), "{error}");
+            assert!(
+                error.contains("to 0.5.0 first") && error.contains("stop all daemons"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_previous_release_and_later_ones_can_be_mixed() {
+        for release in [Some("0.5.0"), Some("0.6.0-rc.1"), Some("0.10.0"), Some("1.0.0"), None] {
+            assert_eq!([check(7, release), check(8, release)], [Ok(()), Ok(())], "{release:?}");
         }
     }
 }

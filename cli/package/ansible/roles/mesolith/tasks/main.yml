@@ -17,16 +17,20 @@
         get_checksum: false
       register: _mesolith_node
 
-    - name: Check for the role of release 0.2.0
+    - name: Check for a certificate that the cluster has not issued
       ansible.builtin.stat:
         path: /etc/mesolith/host.pem
         get_checksum: false
-      register: _mesolith_earlier
+      register: _mesolith_foreign
 
     - name: Leave a cluster with its own certificates alone
       ansible.builtin.fail:
-        msg: The role of release 0.2.0 has installed this host. Keep using that role for it; see docs/operate/ansible.md.
-      when: _mesolith_earlier.stat.exists
+        msg: This host has its own certificate in /etc/mesolith, so it is no node of a managed cluster; see docs/operate/ansible.md.
+      when: _mesolith_foreign.stat.exists
+
+    - name: Check that the upgrade spans one release
+      ansible.builtin.import_tasks: check_release.yml
+      when: _mesolith_node.stat.exists
 
     - name: Install and configure
       ansible.builtin.import_tasks: install.yml

@@ -6,6 +6,10 @@ _mesolith_is_agent: "{{ inventory_hostname in _mesolith_agents }}"
 _mesolith_name: "{{ mesolith_hostname | default(inventory_hostname) }}"
 _mesolith_dir: /var/lib/mesolith/node
 
+# The previous release, and its feature level.
+_mesolith_oldest_release: 0.5.0
+_mesolith_oldest_level: 7
+
 # The flags of `init` and `join`.
 _mesolith_host_flags: >-
   {{ ['--name=' ~ _mesolith_name, '--port=' ~ mesolith_master_port]
