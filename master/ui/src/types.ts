@@ -90,8 +90,7 @@ export interface Incident {
 
 export interface IncidentReport {
   until: number;
-  /** Masters of release 0.4.0 omit it. */
-  causes?: Incident[];
+  causes: Incident[];
   incidents: Incident[];
   conditions: Incident[];
   actions: Incident[];

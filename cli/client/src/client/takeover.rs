@@ -23,7 +23,7 @@ impl Leader {
     pub async fn takeover(&self) -> anyhow::Result<TakeoverStatus> {
         let read = self.get_json("/takeover").await;
         Ok(read
-            .context("cannot read /takeover; --master must name Mesolith masters of this version")?
+            .context("cannot read /takeover; --master must name Mesolith masters")?
             .1)
     }
 }

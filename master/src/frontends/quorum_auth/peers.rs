@@ -169,7 +169,7 @@ impl PeerVerifier {
                 tracing::warn!(
                     address,
                     "a member does not authenticate its peers; accepting anonymous Raft traffic \
-                     until it is upgraded and has authentication enabled"
+                     until it has authentication enabled"
                 );
             }
             if let Some(Ok(hash)) = header(TOKEN_HASH).map(Hash::from_hex) {

@@ -70,7 +70,7 @@ function List({ items, isAction = false }: { items: Incident[]; isAction?: boole
 }
 
 /** Lists the conditions that no cause has, latest first. */
-function otherConditions({ causes = [], conditions }: IncidentReport): Incident[] {
+function otherConditions({ causes, conditions }: IncidentReport): Incident[] {
   const key = (it: Incident): string => `${it.kind} ${it.name} ${it.first}`;
   const shown = new Set(causes.flatMap((it) => [it, ...(it.consequences ?? [])]).map(key));
   return conditions.filter((it) => !shown.has(key(it))).reverse();
@@ -91,7 +91,7 @@ export function Incidents({ name }: { name?: string }): VNode {
         {(report) => (
           <div class="stack">
             <Card name="What went wrong">
-              <List items={report.causes ?? [...report.incidents].reverse()} />
+              <List items={report.causes} />
             </Card>
             {otherConditions(report).length > 0 && (
               <Card name="Conditions">

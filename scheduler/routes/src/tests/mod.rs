@@ -84,7 +84,7 @@ fn the_description_has_every_route_and_resolves_its_references() {
 }
 
 #[test]
-fn released_errors_get_codes() {
+fn plain_errors_get_codes() {
     for (status, body, code, message) in [
         (403, "denied\n", ErrorCode::Forbidden, "denied"),
         (404, "404 Not Found.", ErrorCode::UnknownRoute, "404 Not Found."),

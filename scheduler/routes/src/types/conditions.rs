@@ -8,7 +8,7 @@ words! {
 body! {
     /// A period in which an object has a problem.
     pub struct Condition {
-        /// A word such as `service-down`. Later releases add codes.
+        /// A word such as `service-down`. Clients must accept unknown codes.
         pub code: String,
         /// The kind of the object, such as `service` or `host`.
         pub kind: String,

@@ -1,6 +1,6 @@
 //! The bodies of the typed API. Times are RFC 3339 texts in UTC, unless a field says otherwise.
 
-/// Declares a body. Clients must ignore unknown fields, and a field that an older master lacks has its default.
+/// Declares a body. Clients must ignore unknown fields, and a missing field has its default.
 macro_rules! body {
     ($($item:item)*) => {
         $(
@@ -11,7 +11,7 @@ macro_rules! body {
     };
 }
 
-/// Declares an enumeration of words. A word of a later release reads as `Unknown`.
+/// Declares an enumeration of words. Any other word reads as `Unknown`.
 macro_rules! words {
     ($($(#[$doc:meta])* $name:ident { $($variant:ident = $word:literal),* $(,)? })*) => {
         $(

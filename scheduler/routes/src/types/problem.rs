@@ -50,7 +50,7 @@ body! {
 }
 
 impl Problem {
-    /// Reads an error in this form, or in a released one: plain text, or JSON without a code.
+    /// Reads an error in this form, or in that for other clients: plain text, or JSON without a code.
     pub fn read(status: u16, body: &[u8]) -> Self {
         let parsed = serde_json::from_slice::<Self>(body).ok();
         let text =

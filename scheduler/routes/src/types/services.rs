@@ -182,7 +182,7 @@ body! {
         pub instances: Vec<Instance>,
         /// Describes the uploaded edits that the volumes of its current tasks have not received.
         pub skipped_edits: Vec<String>,
-        /// Whether any of those edits is more than a deletion. Older masters omit it.
+        /// Whether any of those edits is more than a deletion.
         pub has_stale_files: Option<bool>,
         /// Describes the latest step of autoscaling, with its time and its measurement.
         pub last_scaling: Option<String>,
