@@ -11,7 +11,6 @@
 //! any time and recover from its work directory. See `docs/internals/agent.md`.
 
 mod checkpoint;
-mod compat;
 mod http;
 mod leases;
 mod run;
@@ -21,7 +20,6 @@ mod testing;
 mod volumes;
 
 pub use self::checkpoint::log::CheckpointError;
-pub use self::compat::*;
 pub use self::run::check::{notices, validate};
 pub use self::run::error::RunError;
 pub use self::run::host_shutdown::stop_containers;
@@ -29,9 +27,7 @@ pub use self::run::mesos::MesosAgent;
 pub use self::run::serve;
 pub use self::runtime::info::InfoError;
 pub use self::runtime::oversubscribe::OversubscriptionError;
-pub use agent_config::{
-    Config, Flags, Masters, Options, ReconfigurationPolicy, accept_underscores,
-};
+pub use agent_config::{Flags, Masters, ReconfigurationPolicy, accept_underscores};
 pub use agent_containers::images::load::load as load_images;
 pub use agent_containers::isolators::network_helper_main;
 pub use agent_shim::allocator::ExceptInShims;

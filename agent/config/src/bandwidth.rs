@@ -1,16 +1,16 @@
 //! Flags that limit the network bandwidth of containers.
 
 use clap::Args;
+use protocol::size_text;
 use serde::{Serialize, Serializer};
 
-use crate::bytes;
 use crate::listing::{self, listed_as};
 
 /// Rate limits for containers that have a network namespace.
 #[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct BandwidthFlags {
     /// Limit on each container's outgoing traffic, in bytes per second, such as 100MB. Default: unlimited
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes, conflicts_with = "egress_rate_per_cpu")]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes, conflicts_with = "egress_rate_per_cpu")]
     #[serde(serialize_with = "or_zero")]
     pub egress_rate_limit_per_container: Option<u64>,
 
@@ -21,27 +21,27 @@ pub struct BandwidthFlags {
     pub egress_rate_per_cpu: Option<PerCpu>,
 
     /// Lower bound of a container's egress limit, in bytes per second
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub minimum_egress_rate_limit: Option<u64>,
 
     /// Upper bound of a container's egress limit, in bytes per second
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub maximum_egress_rate_limit: Option<u64>,
 
     /// Peak rate of an egress burst, in bytes per second. Default: unlimited
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub egress_ceil_limit: Option<u64>,
 
     /// Amount of outgoing data that may exceed the limit after an idle period. Default: 50 ms of traffic
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub egress_burst: Option<u64>,
 
     /// Limit on each container's incoming traffic, in bytes per second, such as 100MB. Default: unlimited
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes, conflicts_with = "ingress_rate_per_cpu")]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes, conflicts_with = "ingress_rate_per_cpu")]
     #[serde(serialize_with = "or_zero")]
     pub ingress_rate_limit_per_container: Option<u64>,
 
@@ -52,27 +52,27 @@ pub struct BandwidthFlags {
     pub ingress_rate_per_cpu: Option<PerCpu>,
 
     /// Lower bound of a container's ingress limit, in bytes per second
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub minimum_ingress_rate_limit: Option<u64>,
 
     /// Upper bound of a container's ingress limit, in bytes per second
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub maximum_ingress_rate_limit: Option<u64>,
 
     /// Peak rate of an ingress burst, in bytes per second. Default: unlimited
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub ingress_ceil_limit: Option<u64>,
 
     /// Amount of incoming data that may exceed the limit after an idle period. Default: 50 ms of traffic
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub ingress_burst: Option<u64>,
 
     /// Link speed for `auto` rates, in bytes per second. Default: the speed of --eth0-name
-    #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size_text::parse_bytes)]
     #[serde(serialize_with = "or_zero")]
     pub network_link_speed: Option<u64>,
 }
@@ -121,7 +121,7 @@ impl BandwidthFlags {
 
 listed_as!(PerCpu => |rate| match rate {
     PerCpu::Auto => "auto".to_owned(),
-    PerCpu::Bytes(rate) => bytes::format(*rate),
+    PerCpu::Bytes(rate) => size_text::format(*rate),
 });
 
 /// Lists an unset rate as zero, which also means unset on the command line.
@@ -136,5 +136,5 @@ fn per_cpu_or_zero<S: Serializer>(rate: &Option<PerCpu>, to: S) -> Result<S::Ok,
 }
 
 fn parse_per_cpu(text: &str) -> Result<PerCpu, String> {
-    if text == "auto" { Ok(PerCpu::Auto) } else { bytes::parse_bytes(text).map(PerCpu::Bytes) }
+    if text == "auto" { Ok(PerCpu::Auto) } else { size_text::parse_bytes(text).map(PerCpu::Bytes) }
 }

@@ -14,7 +14,6 @@ const DEFAULT_DOMAIN: &str = "mesos";
 
 /// Whether and how containers resolve the names of tasks.
 #[derive(Debug, Clone, Default, PartialEq, Args, Serialize)]
-#[non_exhaustive]
 pub struct ClusterDnsFlags {
     /// Make the names of tasks resolve in containers. Give the masters' --dns-port, or list the DNS servers. Requires root,
     /// and enables the isolator `filesystem/linux`
@@ -39,7 +38,6 @@ pub struct ClusterDnsFlags {
 
 /// The value of `--cluster-dns`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ClusterDnsServers {
     /// Every master, on this port.
     Masters(u16),

@@ -6,8 +6,7 @@ use serde::Serialize;
 use crate::listing;
 
 /// Whether the agent evicts, and what it keeps free.
-#[derive(Debug, Clone, Default, PartialEq, Args, Serialize)]
-#[non_exhaustive]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct EvictionFlags {
     /// Evict the heaviest user above its reservation when memory, processes, disk space or a namespace's quota run out,
     /// and rotate the logs of services. `init` and `join` enable it. Default: false

@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use protocol::duration_text;
+use protocol::{duration_text, size_text};
 use serde::Serialize;
 
-use crate::bytes;
 use crate::listing;
 
 /// Download and cache settings of the fetcher.
@@ -32,7 +31,7 @@ pub struct FetcherFlags {
         long,
         env = "MESOLITH_FETCHER_CACHE_SIZE",
         default_value = "2GB",
-        value_parser = bytes::parse
+        value_parser = size_text::parse
     )]
     #[serde(serialize_with = "listing::size")]
     pub fetcher_cache_size: u64,

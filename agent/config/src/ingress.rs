@@ -7,8 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 /// How this agent runs its proxy. The masters decide whether it does, and on which ports.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize)]
-#[non_exhaustive]
+#[derive(Debug, Clone, PartialEq, Eq, Args, Serialize)]
 pub struct IngressFlags {
     /// IP address on which the ingress serves HTTP and HTTPS. Default: all addresses, or --ip if that is a loopback
     /// address

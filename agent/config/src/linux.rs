@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use protocol::json::{from_slice, to_vec};
+use protocol::size_text;
 use protocol::v1::{CapabilityInfo, DeviceAccess};
 use serde::Serialize;
 
-use crate::bytes;
 use crate::listing::{self, listed_as};
 
 /// Defaults and limits for the kernel features of containers.
@@ -15,7 +15,7 @@ use crate::listing::{self, listed_as};
 pub struct LinuxFlags {
     /// Size of a private `/dev/shm` if the container specifies none, such as `64MB` (`namespaces/ipc`). Default: half
     /// of the host's memory
-    #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_SHM_SIZE", value_parser = bytes::parse)]
+    #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_SHM_SIZE", value_parser = size_text::parse)]
     #[serde(serialize_with = "listing::size")]
     pub default_container_shm_size: Option<u64>,
 

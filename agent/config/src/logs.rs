@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use agent_shim::container::log::{Rotation, Rotations};
 use clap::Args;
+use protocol::size_text;
 use serde::{Serialize, Serializer};
 
-use crate::bytes;
 use crate::listing;
 
 /// Minimum rotation size.
@@ -86,8 +86,8 @@ fn as_options<S: Serializer>(count: &u32, to: S) -> Result<S::Ok, S::Error> {
 
 /// Parses a rotation size.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let size = bytes::parse(text)?;
-    let too_small = || format!("the minimum is {}", bytes::format(MIN_BYTES));
+    let size = size_text::parse(text)?;
+    let too_small = || format!("the minimum is {}", size_text::format(MIN_BYTES));
     if size < MIN_BYTES { Err(too_small()) } else { Ok(size) }
 }
 

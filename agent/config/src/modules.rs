@@ -4,7 +4,7 @@ use clap::Args;
 use modules::{LoadError, ManifestFlags};
 use serde::Serialize;
 
-use crate::Config;
+use crate::Flags;
 use crate::oversubscription::{ControllerKind, EstimatorKind, IDLE};
 
 /// Module selection. Mesos's default names select the built-in implementations.
@@ -35,7 +35,7 @@ pub struct ModuleFlags {
     pub authenticatee: String,
 }
 
-impl Config {
+impl Flags {
     /// Validates the manifests and the selected names.
     pub fn check_modules(&self) -> Vec<LoadError> {
         let (flags, mut selected) = (&self.modules, Vec::new());

@@ -4,10 +4,9 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use clap::Args;
-use protocol::value_text;
+use protocol::{size_text, value_text};
 use serde::Serialize;
 
-use crate::bytes;
 use crate::listing::{self, listed_as};
 
 /// Quota settings of `disk/xfs`.
@@ -31,7 +30,7 @@ pub struct XfsFlags {
         long,
         env = "MESOLITH_XFS_QUOTA_HEADROOM",
         default_value = "10MB",
-        value_parser = bytes::parse
+        value_parser = size_text::parse
     )]
     #[serde(serialize_with = "listing::size")]
     pub xfs_quota_headroom: u64,

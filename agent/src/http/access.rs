@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_containers::container::secrets::references;
 use agent_core::state::Task;
 use agent_model::container_id;
@@ -72,7 +72,7 @@ pub(super) enum ContainerAction<'a> {
 impl Access {
     /// Determines from the flags which realms require authentication.
     pub(crate) fn new(
-        config: &Config,
+        config: &Flags,
         tokens: Option<Tokens>,
         security: Arc<Security>,
         modules: Arc<AgentModules>,

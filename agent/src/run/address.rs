@@ -2,14 +2,14 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
-use agent_config::Config;
+use agent_config::Flags;
 
 /// Documentation addresses (RFC 5737, RFC 3849), which only a default route leads to.
 const DEFAULT_ROUTES: [&str; 2] = ["203.0.113.1:9", "[2001:db8::1]:9"];
 
 /// Returns the configured address. An agent that listens on all addresses uses the one on the route to a master, or else
 /// that of the default route.
-pub(super) fn advertised_ip(config: &Config) -> IpAddr {
+pub(super) fn advertised_ip(config: &Flags) -> IpAddr {
     if let Some(ip) = config.advertise_ip.or(Some(config.ip).filter(|ip| !ip.is_unspecified())) {
         return ip;
     }

@@ -1,7 +1,7 @@
 //! Validates an agent's configuration without starting it.
 
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
-use agent_config::{Config, Flags};
 use agent_containers::isolators::registry::IsolationError;
 use agent_containers::isolators::{
     default_seccomp_profile_error, kernel_support, seccomp_profile_errors,
@@ -35,7 +35,7 @@ pub fn validate(config: &Flags) -> Vec<RunError> {
 }
 
 /// Returns warnings about a valid configuration on this host.
-pub fn notices(config: &Config) -> Vec<String> {
+pub fn notices(config: &Flags) -> Vec<String> {
     let mut notices = kernel_support::notices(config);
     notices.extend(seccomp_profile_errors(&config.linux));
     notices
@@ -62,7 +62,7 @@ mod tests {
         let config = |name: &str| {
             parse(&format!("{flags} --seccomp_profile_name {name}")).expect("valid flags")
         };
-        let problems = validate(&config("typo.json").into());
+        let problems = validate(&config("typo.json"));
         assert_eq!(problems.len(), 1, "{problems:?}");
         assert!(problems[0].to_string().contains("did you mean 'syscalls'"), "{problems:?}");
 

@@ -1,24 +1,23 @@
 //! Sets up `--cluster-dns`.
 
-use agent_config::Config;
-use agent_config::cluster_dns::ClusterDnsFlags;
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
 use agent_containers::isolators::Resolver;
 use agent_containers::isolators::registry::IsolationError;
 use tokio::sync::watch;
 
 /// Enables `filesystem/linux` if needed, because a container without a mount namespace sees the host's `resolv.conf`.
-pub(super) fn require_mount_namespaces(config: &mut Config, flags: &ClusterDnsFlags) {
-    if flags.cluster_dns.is_some() {
+pub(super) fn require_mount_namespaces(config: &mut Flags) {
+    if config.cluster_dns.cluster_dns.is_some() {
         config.isolation.require(IsolatorKind::FileSystem);
     }
 }
 
-/// Starts the containers' resolver, if the flags ask for one. The sender tells it about the masters.
+/// Starts the containers' resolver, if the flags ask for one. The sender passes it the addresses of the masters.
 pub(super) fn start(
-    config: &Config,
-    flags: &ClusterDnsFlags,
+    config: &Flags,
 ) -> Result<(Option<Resolver>, watch::Sender<Vec<String>>), IsolationError> {
+    let flags = &config.cluster_dns;
     let is_listed = config.master.zookeeper().is_none();
     let (masters, known) =
         watch::channel(if is_listed { config.master.0.clone() } else { Vec::new() });

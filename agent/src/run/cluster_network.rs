@@ -14,7 +14,7 @@ pub(super) fn config(
     address: IpAddr,
     isolation: &Isolation,
 ) -> Result<Config, RunError> {
-    let refusal = if flags.options.no_cluster_network {
+    let refusal = if flags.no_cluster_network {
         Some("the agent runs with --no-cluster-network")
     } else if !isolation.optional.contains(&IsolatorKind::Network) {
         Some(
@@ -27,7 +27,7 @@ pub(super) fn config(
         Some(executable) => executable.clone(),
         None => std::env::current_exe().map_err(RunError::Executable)?,
     };
-    let dns = &flags.options.cluster_dns;
+    let dns = &flags.cluster_dns;
     let cluster_dns = dns.cluster_dns.as_ref().map(|_| (dns.domain().to_string(), dns.address()));
     Ok(Config { address, executable, cluster_dns, refusal: refusal.map(str::to_owned) })
 }

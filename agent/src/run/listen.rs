@@ -8,7 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use agent_config::Config;
+use agent_config::Flags;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::RunError;
@@ -20,7 +20,7 @@ const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 const PATH_BYTES_MAX: usize = 107;
 
 /// Binds the port. Returns the listener, the bound port and the advertised address.
-pub(crate) async fn port(config: &Config) -> Result<(TcpListener, u16, SocketAddr), RunError> {
+pub(crate) async fn port(config: &Flags) -> Result<(TcpListener, u16, SocketAddr), RunError> {
     let address = SocketAddr::new(config.ip, config.port);
     let failed = |source| RunError::Listen { address, source };
     let listener =
@@ -31,7 +31,7 @@ pub(crate) async fn port(config: &Config) -> Result<(TcpListener, u16, SocketAdd
 }
 
 /// Binds the executor socket if it is enabled, and returns it with its path.
-pub(crate) async fn socket(config: &Config) -> Result<Option<(UnixListener, PathBuf)>, RunError> {
+pub(crate) async fn socket(config: &Flags) -> Result<Option<(UnixListener, PathBuf)>, RunError> {
     let Some(path) = config.executors.socket(&config.work_dir) else { return Ok(None) };
     if config.tls.requires_client_cert() {
         let message = "client certificates are not supported on a Unix socket: remove \

@@ -64,7 +64,7 @@ fn boxed(config: Flags, stop: CancellationToken) -> LocalBoxFuture<'static, Resu
 async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), RunError> {
     let unregister_signal = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     startup::reset_inherited_state();
-    cluster_dns::require_mount_namespaces(&mut config.base, &config.options.cluster_dns);
+    cluster_dns::require_mount_namespaces(&mut config);
     let security = Arc::new(Security::load::<RunError>(startup::security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (_renewal, current_masters) = node::spawn(&config, Arc::clone(&security)).unzip();
@@ -75,7 +75,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let oversubscription = Oversubscription::new(&config.oversubscription)?;
     let tokens = startup::tokens(&config)?;
     let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone())
-        .with_certificates(config.options.node_dir.is_some());
+        .with_certificates(config.node_dir.is_some());
     mesos::import(&config.work_dir)?;
     let (mut log, state) = recovery::open_checkpoint(&config, &mut info, &mut address)?;
     let history =
@@ -91,7 +91,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let _renewals = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&leases).run(feed.clone())));
     let isolation =
         Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
-    let (_resolver, known_masters) = cluster_dns::start(&config, &config.options.cluster_dns)?;
+    let (_resolver, known_masters) = cluster_dns::start(&config)?;
     let member = Arc::clone(&isolation.network);
     let networking = Arc::clone(&member).run(
         cluster_network::config(&config, address.ip(), &isolation)?,
@@ -100,7 +100,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     );
     // Unused images go before any task does, and pushed ones leave another part of the reserve by themselves.
     let (min_free, reserve) =
-        (config.options.min_free_disk.unwrap_or(0), eviction::disk_reserve_bytes(&config));
+        (config.min_free_disk.unwrap_or(0), eviction::disk_reserve_bytes(&config));
     let pushed = agent_containers::images::pushed::node(&config.work_dir, tls.clone())
         .reserving(min_free.max(reserve / 2));
     let containerizer =

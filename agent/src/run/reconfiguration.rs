@@ -1,6 +1,6 @@
 //! Decides whether an agent may resume from its checkpoint after its configuration has changed.
 
-use agent_config::{Config, Flags};
+use agent_config::Flags;
 use agent_core::state::State;
 use protocol::v1::resource::reservation_info::Type;
 use protocol::v1::value::{Ranges, Scalar, Set};
@@ -12,7 +12,7 @@ use crate::runtime::info::{InfoError, check_change};
 use crate::runtime::sizes::{Commitments, Sizes};
 
 /// Returns whether the host has rebooted since the agent last ran.
-pub(super) fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunError> {
+pub(super) fn has_rebooted(config: &Flags, state: &State) -> Result<bool, RunError> {
     let kernel_boot = state.boot_id.split('/').next().unwrap_or_default();
     Ok(!boot_id(&config.runtime_dir())?.starts_with(kernel_boot))
 }
@@ -36,7 +36,7 @@ pub(super) fn check(config: &Flags, state: &State, now: &mut AgentInfo) -> Resul
         return Ok(());
     };
     let with_new_attributes = AgentInfo { attributes: now.attributes.clone(), ..before.clone() };
-    let source = match config.options.allow_attribute_changes {
+    let source = match config.allow_attribute_changes {
         Some(true) => check_change(&with_new_attributes, now, config.reconfiguration_policy).err(),
         _ => Some(source),
     };
@@ -121,10 +121,10 @@ mod tests {
     #[test]
     fn allowing_attribute_changes_allows_no_other_change() {
         let flags = parse("--master a:1 --work_dir /w --resources cpus:4");
-        let mut config = Flags::from(flags.expect("valid flags"));
+        let mut config = flags.expect("valid flags");
         let state = registered(info("h", "rack:a", 4.0));
         check(&config, &state, &mut info("h", "rack:b", 4.0)).expect_err("not allowed");
-        config.options.allow_attribute_changes = Some(true);
+        config.allow_attribute_changes = Some(true);
         check(&config, &state, &mut info("h", "rack:b", 4.0)).expect("allowed");
         let error = check(&config, &state, &mut info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
         assert!(error.to_string().contains("resources changed"), "{error}");

@@ -58,11 +58,7 @@ pub(super) fn open_checkpoint(
     reconfiguration::check(config, &state, info)?;
     let has_tasks = !has_rebooted && state.identity.is_some() && !state.containers().is_empty();
     // The masters follow a node to its new address.
-    registered_address::record(
-        config,
-        address.ip(),
-        has_tasks && config.options.node_dir.is_none(),
-    )?;
+    registered_address::record(config, address.ip(), has_tasks && config.node_dir.is_none())?;
     Ok((log, state))
 }
 

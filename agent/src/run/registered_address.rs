@@ -4,7 +4,7 @@
 use std::net::{IpAddr, UdpSocket};
 use std::{fs, io};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_core::state::State;
 
 use super::address::source_address;
@@ -17,7 +17,7 @@ const FILE: &str = "meta/address";
 ///
 /// After a reboot there are no tasks to protect, and the agent only avoids a change to loopback.
 pub(super) fn kept(
-    config: &Config,
+    config: &Flags,
     state: &State,
     detected: IpAddr,
     has_rebooted: bool,
@@ -33,7 +33,7 @@ pub(super) fn kept(
 }
 
 /// Records the advertised address for the next start. Fails if it has changed while the agent has running tasks.
-pub(super) fn record(config: &Config, advertised: IpAddr, has_tasks: bool) -> Result<(), RunError> {
+pub(super) fn record(config: &Flags, advertised: IpAddr, has_tasks: bool) -> Result<(), RunError> {
     let path = config.work_dir.join(FILE);
     match read(config) {
         Some(previous) if previous == advertised => {}
@@ -54,16 +54,16 @@ pub(super) fn record(config: &Config, advertised: IpAddr, has_tasks: bool) -> Re
     Ok(())
 }
 
-fn is_detected(config: &Config) -> bool {
+fn is_detected(config: &Flags) -> bool {
     config.advertise_ip.is_none() && config.ip.is_unspecified()
 }
 
-fn read(config: &Config) -> Option<IpAddr> {
+fn read(config: &Flags) -> Option<IpAddr> {
     fs::read_to_string(config.work_dir.join(FILE)).ok()?.parse().ok()
 }
 
 /// Infers the address of a release that recorded none: the one on the route to the first master.
-fn infer(config: &Config, hostname: &str) -> Option<IpAddr> {
+fn infer(config: &Flags, hostname: &str) -> Option<IpAddr> {
     if config.hostname.is_none() {
         // An agent on loopback is named after its address.
         return hostname.parse().ok();

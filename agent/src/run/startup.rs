@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::Flags;
 use agent_containers::container::user::SwitchUser;
 use agent_containers::containerizer::Containerizer;
@@ -71,7 +71,7 @@ fn make_directory(path: &Path) -> Result<PathBuf, RunError> {
 }
 
 /// Returns this agent's own cache directory, so that agents with the same flag do not evict each other's files.
-fn fetcher_cache_dir(config: &Config) -> Result<PathBuf, RunError> {
+fn fetcher_cache_dir(config: &Flags) -> Result<PathBuf, RunError> {
     let Some(shared) = &config.fetcher.fetcher_cache_dir else {
         return Ok(config.work_dir.join(layout::FETCHED));
     };
@@ -82,7 +82,7 @@ fn fetcher_cache_dir(config: &Config) -> Result<PathBuf, RunError> {
 
 /// Takes the locks that show other agents that this one is running.
 pub(super) fn lock_directories(
-    config: &Config,
+    config: &Flags,
     cgroups: Option<&Cgroups>,
 ) -> Result<Vec<File>, RunError> {
     let path = config.runtime_dir();
@@ -103,7 +103,7 @@ pub(super) fn security_sources(config: &Flags) -> SecuritySources {
 }
 
 /// Loads the key that signs executor tokens, if one is configured.
-pub(super) fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
+pub(super) fn tokens(config: &Flags) -> Result<Option<Tokens>, RunError> {
     let Some(path) = &config.secrets.jwt_secret_key else {
         return if config.secrets.authenticate_http_executors {
             Err(RunError::NoKey)
@@ -118,7 +118,7 @@ pub(super) fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
 }
 
 pub(super) fn settings(
-    config: &Config,
+    config: &Flags,
     address: SocketAddr,
     containerizer: &MesosContainerizer,
 ) -> Settings {
@@ -152,18 +152,18 @@ pub(super) fn settings(
     }
 }
 
-pub(super) fn backend(config: &Config) -> Result<Backend, IsolationError> {
+pub(super) fn backend(config: &Flags) -> Result<Backend, IsolationError> {
     let what = "--image-provisioner-backend=overlay".to_owned();
     backend::choose(config).map_err(|why| IsolationError { what, why })
 }
 
 /// Returns the host's cgroups, or the reason why they cannot be used.
-pub(super) fn cgroups(config: &Config) -> Result<Arc<Cgroups>, String> {
+pub(super) fn cgroups(config: &Flags) -> Result<Arc<Cgroups>, String> {
     let flags = &config.isolation;
     Cgroups::find(&flags.cgroups_hierarchy, &flags.cgroups_root, &config.work_dir).map(Arc::new)
 }
 
-pub(super) fn volume_directories(config: &Config, state: &State) -> Arc<VolumeDirectories> {
+pub(super) fn volume_directories(config: &Flags, state: &State) -> Arc<VolumeDirectories> {
     let volumes = VolumeDirectories::new(&config.work_dir);
     Arc::new(volumes.checkpointed_through(state.last_directive_index))
 }
@@ -200,13 +200,13 @@ pub(super) fn containerizer(
         SwitchUser::new(config.switch_user),
         secrets,
         fetcher,
-        images.with_node(node).with_mirrors(config.options.docker_registry_mirrors.clone()),
+        images.with_node(node).with_mirrors(config.docker_registry_mirrors.clone()),
     )
     .with_leases(work_dir.join(crate::leases::DIRECTORY)))
 }
 
 fn secrets(
-    config: &Config,
+    config: &Flags,
     modules: &modules::Modules,
 ) -> Result<Box<dyn SecretResolver>, RunError> {
     let path = config.secrets.secret_resolver.clone();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agent_config::{Config, Flags};
+use agent_config::Flags;
 use agent_containers::containerizer::nested::remove_sandbox;
 use agent_containers::containerizer::{Containerizer, nested_isolated};
 use agent_core::state::Executor;
@@ -51,8 +51,7 @@ pub(crate) async fn run(
         let usage = disk_usage(&config.work_dir);
         let age = allowed_age(config.gc.gc_delay, config.gc.gc_disk_headroom, usage);
         // Eviction frees the disk then, and spares results.
-        let results_age =
-            if config.options.eviction.is_enabled() { config.gc.gc_delay } else { age };
+        let results_age = if config.eviction.is_enabled() { config.gc.gc_delay } else { age };
         let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());
         let (counts, data, sandboxes) = (Arc::clone(&counts), data.clone(), sandboxes.clone());
         let scan = move || {
@@ -77,7 +76,7 @@ pub(crate) async fn run(
 }
 
 /// Removes unused images whenever too little of the disk is free, if `--image-gc-config` is set.
-pub(crate) async fn prune_images(config: &Config, containerizer: Arc<dyn Containerizer>) {
+pub(crate) async fn prune_images(config: &Flags, containerizer: Arc<dyn Containerizer>) {
     let Some(gc) = &config.images.image_gc_config else { return std::future::pending().await };
     loop {
         sleep(gc.watch_interval).await;

@@ -41,7 +41,7 @@ impl Health {
         let work_dir = &config.work_dir;
         Self {
             directories: [work_dir.clone(), work_dir.join("slaves"), config.runtime_dir()],
-            min_free_bytes: config.options.min_free_disk,
+            min_free_bytes: config.min_free_disk,
             fault: watch::Sender::new(None),
             probing: Arc::default(),
         }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::net::IpAddr;
 
 use agent_config::isolation::IsolatorKind;
-use agent_config::{Config, ReconfigurationPolicy};
+use agent_config::{Flags, ReconfigurationPolicy};
 use agent_containers::isolators::gpu::nvidia;
 use agent_model::allocation::scalar;
 use protocol::attribute::{self, AttributeError};
@@ -55,7 +55,7 @@ pub enum InfoError {
 }
 
 /// Describes the agent that listens on `port`.
-pub(crate) fn describe(config: &Config, ip: IpAddr, port: u16) -> Result<AgentInfo, InfoError> {
+pub(crate) fn describe(config: &Flags, ip: IpAddr, port: u16) -> Result<AgentInfo, InfoError> {
     Ok(AgentInfo {
         hostname: hostname(config, ip),
         port: Some(i32::from(config.advertise_port.unwrap_or(port))),
@@ -67,7 +67,7 @@ pub(crate) fn describe(config: &Config, ip: IpAddr, port: u16) -> Result<AgentIn
 }
 
 /// Returns the hostname. An agent on a loopback address uses that address, since the host's name may resolve elsewhere.
-pub(crate) fn hostname(config: &Config, ip: IpAddr) -> String {
+pub(crate) fn hostname(config: &Flags, ip: IpAddr) -> String {
     if let Some(configured) = &config.hostname {
         return configured.clone();
     }
@@ -75,7 +75,7 @@ pub(crate) fn hostname(config: &Config, ip: IpAddr) -> String {
     own.filter(|_| config.hostname_lookup && !ip.is_loopback()).unwrap_or_else(|| ip.to_string())
 }
 
-fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
+fn resources(config: &Flags) -> Result<Vec<Resource>, InfoError> {
     let configured = resource::parse(&config.resources, &config.default_role)?;
     let is_named = |name: &str| configured.iter().any(|resource| resource.name == name);
     let mut detected = String::new();

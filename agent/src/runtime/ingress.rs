@@ -27,7 +27,7 @@ pub(crate) fn run(
     usage: Arc<Recorder>,
 ) -> impl Future<Output = ()> + use<> {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let given = &flags.options.ingress;
+    let given = &flags.ingress;
     let executable = flags.launcher_exe.clone().or_else(|| std::env::current_exe().ok());
     let LogStore { root, bytes_max, .. } = LogStore::new(flags);
     let options = Options {
@@ -57,7 +57,7 @@ pub(crate) fn run(
 /// Returns the address of the proxy's ports.
 pub(crate) fn address(flags: &Flags) -> IpAddr {
     let default = if flags.ip.is_loopback() { flags.ip } else { Ipv6Addr::UNSPECIFIED.into() };
-    flags.options.ingress.ingress_address.unwrap_or(default)
+    flags.ingress.ingress_address.unwrap_or(default)
 }
 
 /// Stops the proxies of an agent that will not return.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_core::decide::Input;
 use agent_core::outlet::Outbound;
 use agent_core::state::Executor;
@@ -26,7 +26,7 @@ pub(crate) struct AgentModules {
 
 impl AgentModules {
     /// Starts the modules, and lets the hooks decorate the agent's resources and attributes.
-    pub(crate) fn start(config: &Config, info: &mut AgentInfo) -> Result<Arc<Self>, LoadError> {
+    pub(crate) fn start(config: &Flags, info: &mut AgentInfo) -> Result<Arc<Self>, LoadError> {
         let flags = &config.modules;
         let all = Modules::start(&flags.manifests)?;
         let hooks = Hooks::select(&all, &flags.hooks)?;

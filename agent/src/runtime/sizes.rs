@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use agent_config::{Config, ReconfigurationPolicy};
+use agent_config::{Flags, ReconfigurationPolicy};
 use agent_model::allocation::scalar;
 use host_record::{Shortfall, is_similar};
 use nix::sys::statvfs::statvfs;
@@ -33,7 +33,7 @@ pub(crate) struct Commitments<'a> {
 }
 
 impl Sizes {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Flags) -> Self {
         let configured =
             resource::parse(&config.resources, &config.default_role).unwrap_or_default();
         let names = ["cpus", "mem", "disk"]

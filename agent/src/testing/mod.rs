@@ -3,14 +3,14 @@
 use std::ffi::OsString;
 
 use agent_config::oversubscription::OversubscriptionFlags;
-use agent_config::{Config, accept_underscores};
+use agent_config::{Flags, accept_underscores};
 use clap::{Args, Command, FromArgMatches};
 
 /// Parses space-separated agent flags.
-pub(crate) fn parse(flags: &str) -> Result<Config, clap::Error> {
+pub(crate) fn parse(flags: &str) -> Result<Flags, clap::Error> {
     let arguments = accept_underscores(format!("agent {flags}").split(' ').map(OsString::from));
-    Config::from_arg_matches(
-        &Config::augment_args(Command::new("agent")).try_get_matches_from(arguments)?,
+    Flags::from_arg_matches(
+        &Flags::augment_args(Command::new("agent")).try_get_matches_from(arguments)?,
     )
 }
 

@@ -206,7 +206,7 @@ fn check_configuration(
     let errors = if command.get_name() == "master" {
         master::Flags::from_arg_matches(&matches)?.modules.check()
     } else {
-        let config = agent::Config::from_arg_matches(&matches)?;
+        let config = agent::Flags::from_arg_matches(&matches)?;
         if let Err(error) = protocol::resource::parse(&config.resources, &config.default_role) {
             reject("resources", &error.to_string());
         }

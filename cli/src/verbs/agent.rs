@@ -70,8 +70,8 @@ impl FromArgMatches for Daemon {
         let mut flags = agent::Flags::from_arg_matches(matches)?;
         // Only the command line shows whether the policy was chosen or is the default.
         if matches.value_source("reconfiguration_policy") == Some(ValueSource::DefaultValue) {
-            flags.options.allow_attribute_changes.get_or_insert(true);
-            flags.base.reconfiguration_policy = agent::ReconfigurationPolicy::Additive;
+            flags.allow_attribute_changes.get_or_insert(true);
+            flags.reconfiguration_policy = agent::ReconfigurationPolicy::Additive;
         }
         Ok(Self(Some(flags)))
     }
@@ -109,7 +109,7 @@ impl Agent {
     }
 
     pub(super) fn notices(&self) -> Vec<String> {
-        self.config.0.iter().flat_map(|flags| agent::notices(flags)).collect()
+        self.config.0.iter().flat_map(agent::notices).collect()
     }
 
     pub(super) fn log_file(&self) -> Option<PathBuf> {

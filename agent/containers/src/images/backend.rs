@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::layout::IMAGES;
 use agent_shim::container::image_root::{self, Backend, ImageRoot};
 use agent_sys::remove::remove;
@@ -11,7 +11,7 @@ use agent_sys::root::Root;
 use super::layer;
 
 /// Selects the backend. Fails if the requested one does not work on this host.
-pub fn choose(config: &Config) -> Result<Backend, String> {
+pub fn choose(config: &Flags) -> Result<Backend, String> {
     let requested = config.images.image_provisioner_backend;
     let has_images = config.has_mounts();
     if !has_images || requested.is_some_and(|requested| requested != Backend::Overlay) {

@@ -1,13 +1,13 @@
 //! Checks that the kernel has the system calls that the selected isolators need.
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
 use agent_sys::mount_attributes::{has_mount_api, has_mount_setattr};
 
 use super::registry::IsolationError;
 
 /// Returns an error for each isolator in `--isolation` that the kernel cannot support.
-pub fn problems(config: &Config) -> Vec<IsolationError> {
+pub fn problems(config: &Flags) -> Vec<IsolationError> {
     let named = IsolatorKind::ALL.into_iter().filter(|kind| config.isolation.is_named(*kind));
     named
         .filter_map(|kind| {
@@ -17,7 +17,7 @@ pub fn problems(config: &Config) -> Vec<IsolationError> {
 }
 
 /// Returns warnings about implied features that the kernel cannot support.
-pub fn notices(config: &Config) -> Vec<String> {
+pub fn notices(config: &Flags) -> Vec<String> {
     let mut notices = Vec::new();
     if config.has_mounts() && !config.isolation.is_named(IsolatorKind::FileSystem) {
         let why = check(IsolatorKind::FileSystem).err();

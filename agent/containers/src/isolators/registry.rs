@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::Flags;
 use agent_config::docker::{DockerFlags, DockerUser};
 use agent_config::isolation::{IsolatorKind, LauncherKind};
@@ -109,15 +109,13 @@ const ISOLATORS: &[Entry] = &[
     }),
     // The rest depend on whether `filesystem/linux` gave the container a mount namespace.
     Entry::Always(|it| Box::new(EtcFiles { runtime_dir: it.config.runtime_dir() })),
-    Entry::IfNeeded(|it| {
-        Some(Box::new(ClusterDns::new(it.config, &it.config.options.cluster_dns)?))
-    }),
+    Entry::IfNeeded(|it| Some(Box::new(ClusterDns::new(it.config)?))),
     Entry::Always(|it| Box::new(PersistentVolumes::new(it.config, Arc::clone(&it.volumes)))),
     Entry::Always(|it| Box::new(SandboxPaths::new(&it.config.work_dir))),
     Entry::Always(|it| {
         Box::new(HostPaths {
             creatable: it.config.docker.host_path_volume_force_creation.clone(),
-            allows_agent_directories: it.config.options.allow_agent_host_paths,
+            allows_agent_directories: it.config.allow_agent_host_paths,
             data: HostData::new(&it.config.work_dir),
         })
     }),
@@ -129,7 +127,7 @@ const ISOLATORS: &[Entry] = &[
     Entry::IfNeeded(|it| Some(Box::new(ImageChanges::new(it.config)?))),
     // Reads the mounts of all others.
     Entry::IfNeeded(|it| {
-        let is_enabled = it.config.options.eviction.is_enabled();
+        let is_enabled = it.config.eviction.is_enabled();
         is_enabled.then(|| {
             Box::new(Reservations::new(it.full_volumes.clone(), it.disk_gate.clone())) as _
         })
@@ -207,7 +205,7 @@ pub(crate) struct DockerSupport {
 }
 
 impl DockerSupport {
-    fn new(config: &Config, directories: Arc<VolumeDirectories>) -> Self {
+    fn new(config: &Flags, directories: Arc<VolumeDirectories>) -> Self {
         let user = config.docker.docker_user.unwrap_or(DockerUser::Task);
         Self {
             flags: config.docker.clone(),
@@ -286,7 +284,7 @@ impl Isolation {
         complete(&mut isolators, config)?;
         let has_mounts = context.enabled.contains(&IsolatorKind::FileSystem);
         let docker = has_mounts.then(|| DockerSupport::new(config, context.volumes.clone()));
-        let (optional, allows_slots) = (context.enabled, config.options.task_slots != Some(false));
+        let (optional, allows_slots) = (context.enabled, config.task_slots != Some(false));
         Ok(Self {
             isolators,
             optional,
@@ -339,7 +337,7 @@ fn warn(what: &dyn Display, why: &str) {
 
 /// Returns whether a cgroup tracks each container's processes.
 fn uses_linux_launcher(
-    config: &Config,
+    config: &Flags,
     cgroups: &Result<Arc<Cgroups>, String>,
 ) -> Result<bool, IsolationError> {
     if config.isolation.launcher == Some(LauncherKind::Posix) {
@@ -360,7 +358,7 @@ fn uses_linux_launcher(
 
 /// Returns the isolator for limits that a previous agent run set with isolators that are now disabled.
 fn inherited_limits(
-    config: &Config,
+    config: &Flags,
     cgroups: &Arc<Cgroups>,
     chosen: &[IsolatorKind],
 ) -> Option<Box<dyn Isolator>> {
@@ -406,7 +404,7 @@ fn build_optional(
                 flags.enforce_container_disk_quota,
             )
             .with_scanner(context.disk_scanner.clone())
-            .ignoring_docker(config.options.docker_ignore_disk_quota),
+            .ignoring_docker(config.docker_ignore_disk_quota),
         ),
         IsolatorKind::Xfs => Box::new(Xfs::new(config)?),
         IsolatorKind::Cpu => {
@@ -414,15 +412,14 @@ fn build_optional(
             cgroups.open(Subsystem::Cpu)?;
             cgroups.open(Subsystem::Cpuacct)?;
             Box::new(
-                Cpu::new(cgroups, flags)
-                    .weighing_only_reservations(config.options.eviction.is_enabled()),
+                Cpu::new(cgroups, flags).weighing_only_reservations(config.eviction.is_enabled()),
             )
         }
         IsolatorKind::Memory => {
             let cgroups = cgroups?;
             cgroups.open(Subsystem::Memory)?;
             let memory = Memory::new(cgroups, flags.cgroups_limit_swap)
-                .limiting_swap_if_possible(config.options.eviction.is_enabled());
+                .limiting_swap_if_possible(config.eviction.is_enabled());
             memory.check_swap()?;
             Box::new(memory)
         }

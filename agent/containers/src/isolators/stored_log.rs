@@ -37,7 +37,7 @@ impl LogStore {
         let size = disk.map_or(u64::MAX, |disk| disk.blocks().saturating_mul(disk.fragment_size()));
         let total_bytes_max = size / DISK_DIVISOR;
         let default = DEFAULT_BYTES.min(total_bytes_max / LOG_DIVISOR);
-        let bytes_max = config.options.workload_log_size.unwrap_or(default);
+        let bytes_max = config.workload_log_size.unwrap_or(default);
         Self { root: config.work_dir.join(WORKLOAD_LOGS), bytes_max, total_bytes_max }
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::layout::TOP_LEVEL_ENTRIES;
 use agent_model::sandbox_layout;
 use agent_model::volume::ROLES;
@@ -20,7 +20,7 @@ pub struct AgentDirectories {
 
 impl AgentDirectories {
     /// Fails if a volume disk is invalid.
-    pub fn of(config: &Config) -> Result<Self, String> {
+    pub fn of(config: &Flags) -> Result<Self, String> {
         let work_dir = config.work_dir.clone();
         let mut all = vec![work_dir.clone(), config.runtime_dir()];
         all.extend(config.fetcher.fetcher_cache_dir.clone());

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::volume::{DiskSource, Volume};
 
 use super::root_volumes;
@@ -50,7 +50,7 @@ impl VolumePath for Volume {
 
 /// Returns the volume disks other than the work directory's. They are hidden entirely: hiding only the volumes would
 /// require accessing each disk for every container, and one may be unresponsive or mounted later.
-pub(crate) fn disks(config: &Config) -> Result<Vec<PathBuf>, String> {
+pub(crate) fn disks(config: &Flags) -> Result<Vec<PathBuf>, String> {
     let declared = protocol::resource::parse(&config.resources, &config.default_role);
     let declared = declared.map_err(|error| error.to_string())?;
     let of_others = declared.iter().filter_map(DiskSource::of).filter(|disk| !disk.is_work_dirs());

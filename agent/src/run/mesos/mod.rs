@@ -8,7 +8,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_containers::storage::root_volumes;
 use agent_containers::storage::volume_directories::forget;
 use agent_core::state::wire::Wire;
@@ -152,7 +152,7 @@ pub(super) fn import(work_dir: &Path) -> Result<(), RunError> {
 }
 
 /// Gives an imported agent the hostname that it had in Mesos, which placement constraints and maintenance schedules name.
-pub(super) fn keep_hostname(config: &Config, state: &State, now: &mut AgentInfo) {
+pub(super) fn keep_hostname(config: &Flags, state: &State, now: &mut AgentInfo) {
     // The import has reported an unreadable checkpoint, and later starts do not depend on it.
     if let Ok(Some(mesos)) = records::agent_info(&config.work_dir.join("meta")) {
         inherit_hostname(&mesos, state, config.hostname.is_some(), now);

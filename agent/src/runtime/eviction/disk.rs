@@ -39,7 +39,7 @@ const HOST_SHORTAGE: &str = "the host ran out of disk space";
 
 /// Returns the free space that eviction maintains, or 0 if it is disabled.
 pub(crate) fn reserve_bytes(config: &Flags) -> u64 {
-    let flags = &config.options.eviction;
+    let flags = &config.eviction;
     let size = space(&config.work_dir).filter(|_| flags.is_enabled());
     size.map_or(0, |(size, _)| {
         flags.host_disk_reserve.unwrap_or(RESERVE_BYTES.min(size / RESERVE_DIVISOR))

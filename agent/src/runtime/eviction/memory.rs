@@ -73,7 +73,7 @@ impl MemoryMonitor {
         let pending_limit = host_memory_mb().and_then(|(total_mb, _)| {
             let total = total_mb << 20;
             let default = HOST_RESERVE_BYTES.min(total / HOST_RESERVE_DIVISOR);
-            let limit = total.saturating_sub(config.options.eviction.host_memory_reserve.unwrap_or(default));
+            let limit = total.saturating_sub(config.eviction.host_memory_reserve.unwrap_or(default));
             let error = cgroups.limit_total_memory(limit).err()?;
             tracing::warn!(%error, limit, "cannot limit the memory of all containers (--host-memory-reserve)");
             Some(limit)

@@ -41,7 +41,7 @@ pub(crate) fn start(
     sandboxes: Sandboxes,
     (data, containerizer, feed): (SharedData, Arc<MesosContainerizer>, Feed),
 ) -> Vec<mpsc::Sender<()>> {
-    if !config.options.eviction.is_enabled() {
+    if !config.eviction.is_enabled() {
         feed.report(|all| &mut all.memory_shortage, &String::new());
         feed.report(|all| &mut all.disk_shortage, &String::new());
         return Vec::new();

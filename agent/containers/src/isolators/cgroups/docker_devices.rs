@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
 use agent_model::launch::IsolateError;
 use agent_shim::cgroups::Cgroups;
@@ -34,7 +34,7 @@ pub(crate) struct DockerDevices {
 
 impl DockerDevices {
     pub(crate) fn new(
-        config: &Config,
+        config: &Flags,
         cgroups: Option<&Arc<Cgroups>>,
         selected: &[IsolatorKind],
     ) -> Self {

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
 use agent_model::allocation::Allocation;
 use agent_model::exit::Limitation;
@@ -40,7 +40,7 @@ pub(crate) struct DockerLimits {
 
 impl DockerLimits {
     pub(crate) fn new(
-        config: &Config,
+        config: &Flags,
         cgroups: Option<&Arc<Cgroups>>,
         selected: &[IsolatorKind],
     ) -> Self {

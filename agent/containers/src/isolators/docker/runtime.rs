@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
 use agent_config::linux::LinuxFlags;
 use agent_model::launch::IsolateError;
@@ -65,7 +65,7 @@ impl DockerRuntime {
     }
 
     pub(crate) fn new(
-        config: &Config,
+        config: &Flags,
         cgroups: Option<&Arc<Cgroups>>,
         selected: &[IsolatorKind],
     ) -> Self {

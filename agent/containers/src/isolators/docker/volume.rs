@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::{directory_id, file};
@@ -51,7 +51,7 @@ pub(crate) fn named_by(volume: &v1::Volume) -> Option<&DockerVolume> {
 }
 
 impl DockerVolumes {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Flags) -> Self {
         let (flags, work_dir) = (&config.docker, &config.work_dir);
         let mut records = work_dir.join(&flags.docker_volume_checkpoint_dir);
         if !records.starts_with(work_dir) {

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::container_id;
 use agent_model::error_text::error_chain;
 use agent_model::launch::IsolateError;
@@ -53,7 +53,7 @@ pub(crate) struct ImageChanges {
 
 impl ImageChanges {
     /// Returns `None` if the layers are inside the runtime directories, and are removed with them.
-    pub(crate) fn new(config: &Config) -> Option<Self> {
+    pub(crate) fn new(config: &Flags) -> Option<Self> {
         let run = config.work_dir.join(RUN);
         let run = run.canonicalize().unwrap_or(run);
         (run != config.runtime_dir()).then_some(Self { run })

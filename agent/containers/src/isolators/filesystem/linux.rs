@@ -8,9 +8,8 @@ use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
-use agent_config::options::VisibleSandboxes;
+use agent_config::{Flags, VisibleSandboxes};
 use agent_model::environment;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::{FileSystem, SHARED_MEMORY, Tmpfs};
@@ -68,7 +67,7 @@ impl LinuxFilesystem {
             work_dir: config.work_dir.clone(),
             cgroups,
             is_selected,
-            visible_sandboxes: config.options.visible_sandboxes,
+            visible_sandboxes: config.visible_sandboxes,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use agent_config::options::VisibleSandboxes;
+use agent_config::VisibleSandboxes;
 
 /// The JVM options of a Spark executor, which Spark's scheduler always sets.
 const SPARK_OPTIONS: &str = "SPARK_EXECUTOR_OPTS";

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::allocation::{Allocation, scalar};
 use agent_model::container_id;
 use agent_model::launch::IsolateError;
@@ -41,7 +41,7 @@ pub struct Gpus {
 }
 
 /// Returns the agent's GPUs: those in `--nvidia-gpu-devices`, which must exist, or all of the host's.
-pub fn found(config: &Config) -> Result<Vec<PathBuf>, String> {
+pub fn found(config: &Flags) -> Result<Vec<PathBuf>, String> {
     let device = |number: &u32| PathBuf::from(format!("{PREFIX}{number}"));
     driver::initialize();
     if let Some(indexes) = &config.isolation.nvidia_gpu_devices {
@@ -100,7 +100,7 @@ fn append_path(environment: &mut Vec<(String, String)>, variable: &str, director
 
 impl Gpus {
     /// Fails if a listed GPU or the devices controller is unavailable.
-    pub fn new(config: &Config, cgroups: Arc<Cgroups>) -> Result<Self, String> {
+    pub fn new(config: &Flags, cgroups: Arc<Cgroups>) -> Result<Self, String> {
         let all = found(config)?;
         if !all.is_empty() {
             load_unified_memory();

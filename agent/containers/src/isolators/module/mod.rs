@@ -8,7 +8,7 @@ mod tail;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use agent_config::Config;
+use agent_config::Flags;
 use modules::{Hooks, LoadError, Modules, api};
 
 use self::hooks::ContainerHooks;
@@ -19,7 +19,7 @@ use crate::container::Container;
 
 /// Returns the isolators for the modules in `--isolation`, `--hooks` and `--container-logger`.
 pub fn select(
-    config: &Config,
+    config: &Flags,
     modules: &Modules,
     hooks: &Hooks,
 ) -> Result<Vec<Box<dyn Isolator>>, LoadError> {

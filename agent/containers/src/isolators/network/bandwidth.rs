@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::bandwidth::{PerCpu, RatePolicy};
 use agent_model::allocation::{Allocation, scalar};
 use agent_model::launch::IsolateError;
@@ -34,7 +34,7 @@ pub(crate) struct Bandwidth {
 }
 
 impl Bandwidth {
-    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+    pub(crate) fn new(config: &Flags) -> Result<Self, String> {
         let mut policies = config.network.bandwidth.policies();
         for policy in &mut policies {
             if policy.maximum.is_some_and(|maximum| maximum > 0 && policy.minimum > Some(maximum)) {
@@ -160,7 +160,7 @@ fn limit(policy: &RatePolicy, share: &Allocation) -> Option<Limit> {
 }
 
 /// Divides the link speed by the agent's CPUs.
-fn automatic_rate(config: &Config) -> Result<u64, String> {
+fn automatic_rate(config: &Flags) -> Result<u64, String> {
     let detected = links::uplink_property(config.network.eth0_name.as_deref(), "speed");
     let speed = config
         .network

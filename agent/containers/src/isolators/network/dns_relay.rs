@@ -13,7 +13,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use agent_config::Config;
+use agent_config::Flags;
 use dns::{Action, Handler, Listener, Query, Upstreams};
 use ipnet::Ipv4Net;
 use network::host::helper::VERB;
@@ -37,7 +37,7 @@ pub(super) struct DnsRelay {
 }
 
 impl DnsRelay {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Flags) -> Self {
         let executable = config.launcher_exe.clone().or_else(|| std::env::current_exe().ok());
         Self { executable: executable.unwrap_or_default() }
     }

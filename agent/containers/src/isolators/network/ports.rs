@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::allocation::{Allocation, Ranges, ports};
 use agent_model::container_id;
 use agent_model::exit::{Limitation, LimitedResource};
@@ -37,7 +37,7 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Flags) -> Self {
         let (flags, runtime_dir) = (&config.network, config.runtime_dir());
         let offered = flags.check_agent_port_range_only.then(|| {
             let resources = protocol::resource::parse(&config.resources, "*").unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::launch::IsolateError;
 use agent_shim::container::image_root::{Backend, ImageRoot};
 use agent_shim::container::spec::Spec;
@@ -27,7 +27,7 @@ pub(crate) fn named_by(volume: &v1::Volume) -> Option<ImageRequest<'_>> {
 }
 
 impl ImageVolumes {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Flags) -> Self {
         let (layers, backend) = (images::layers(&config.work_dir), config.images.backend());
         Self { layers, backend, work_dir: config.work_dir.clone() }
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::allocation::Allocation;
 use agent_model::container_id;
 use agent_model::exit::Limitation;
@@ -63,7 +63,7 @@ struct ProjectDirectory {
 
 impl Xfs {
     /// Fails unless the work directory has XFS project quotas.
-    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+    pub(crate) fn new(config: &Flags) -> Result<Self, String> {
         let (flags, work_dir) = (&config.isolation, config.work_dir.clone());
         let is_enforced = flags.enforce_container_disk_quota;
         projects::check(&work_dir, is_enforced)?;

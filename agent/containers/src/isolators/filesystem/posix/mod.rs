@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::allocation::Allocation;
 use agent_model::launch::{IsolateError, ParentExecutor};
 use agent_model::volume::Volume;
@@ -40,7 +40,7 @@ pub(crate) struct PersistentVolumes {
 }
 
 impl PersistentVolumes {
-    pub(crate) fn new(config: &Config, directories: Arc<VolumeDirectories>) -> Self {
+    pub(crate) fn new(config: &Flags, directories: Arc<VolumeDirectories>) -> Self {
         Self {
             work_dir: config.work_dir.clone(),
             runtime_dir: config.runtime_dir(),

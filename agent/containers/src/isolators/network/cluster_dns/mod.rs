@@ -7,8 +7,7 @@ use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 
-use agent_config::Config;
-use agent_config::cluster_dns::ClusterDnsFlags;
+use agent_config::Flags;
 use agent_config::dns::Dns;
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
@@ -26,7 +25,8 @@ pub(crate) struct ClusterDns {
 
 impl ClusterDns {
     /// Returns `None` without `--cluster-dns`.
-    pub(crate) fn new(config: &Config, flags: &ClusterDnsFlags) -> Option<Self> {
+    pub(crate) fn new(config: &Flags) -> Option<Self> {
+        let flags = &config.cluster_dns;
         flags
             .cluster_dns
             .is_some()

@@ -25,7 +25,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::network::NetworkFlags;
 use agent_model::container_id;
 use agent_model::layout::NETWORKS;
@@ -61,7 +61,7 @@ pub(crate) struct Networks {
 
 impl Networks {
     /// Fails if network namespaces are unavailable.
-    pub(crate) fn new(config: &Config, cluster: Arc<Member>) -> Result<Self, String> {
+    pub(crate) fn new(config: &Flags, cluster: Arc<Member>) -> Result<Self, String> {
         namespaces::check("net")?;
         let plugins = std::env::split_paths(&config.network.network_cni_plugins_dir).collect();
         Ok(Self {

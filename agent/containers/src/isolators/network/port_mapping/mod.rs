@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::network::{EPHEMERAL_PORTS, NetworkFlags};
 use agent_model::allocation::{Allocation, Ranges, ports};
 use agent_model::container_id::{self, outermost};
@@ -54,7 +54,7 @@ struct Mapping {
 }
 
 impl PortMapping {
-    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+    pub(crate) fn new(config: &Flags) -> Result<Self, String> {
         namespaces::check("net")?;
         iptables::check().map_err(|error| error.to_string())?;
         let host_range = host_range().ok_or("cannot read net.ipv4.ip_local_port_range")?;
