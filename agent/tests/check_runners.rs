@@ -1,8 +1,6 @@
 //! Tests of repeated command checks, which reuse their runner. Requires root, cgroups and busybox-static.
 
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use agent_sys::process;
@@ -175,20 +173,4 @@ async fn a_lost_runner_fails_no_check_and_none_outlives_its_agent_or_container()
             poll(victim, || process::stat(pid).is_none_or(|it| it.state == 'Z').then_some(()));
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_earlier_agent_can_execute_its_check_through_this_release() {
-    let Some(host) = Host::start().await else { return };
-    host.launch("t", &docker(&[]), "true", "true").await;
-    let mut directories = fs::read_dir(host.work.path().join("run")).expect("listed").flatten();
-    let directory = directories.find(|it| it.path().join("spec").exists()).expect("a container");
-    let program = Path::new("/proc").join(host.agent.pid().to_string()).join("exe");
-    let mut command = Command::new(program);
-    command.arg("shim").arg(directory.path());
-    command.args(["/bin/sh", "sh", "-c", "[ -e /etc/word ] && exit $CODE$LOST"]);
-    command.env_clear().envs([("TASK_CODE", "7"), ("LOST", "1")]).stdin(Stdio::piped());
-    let mut child = command.stdout(Stdio::null()).spawn().expect("started");
-    let _open = child.stdin.take();
-    assert_eq!(child.wait().expect("reaped").code(), Some(7));
 }

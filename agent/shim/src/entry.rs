@@ -38,13 +38,13 @@ const SHIM_FAILED: i32 = 4;
 /// Delay between attempts to persist the exit status on a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs the fork server, whose children run the containers. If `arguments` are a runtime directory and a
-/// command, executes the command in that container instead. Returns the process's exit status.
+/// Runs the fork server, whose children run the containers. Returns the process's exit status, which is a failure
+/// if there are `arguments`.
 pub fn shim_main(arguments: &[OsString]) -> i32 {
     // It was executed through `/proc/self/fd`, and would be named after the descriptor.
     let _ = set_name(c"mesolith");
-    if let [directory, command @ ..] = arguments {
-        return exec_in_container::run_once(directory, command).unwrap_or(SHIM_FAILED);
+    if !arguments.is_empty() {
+        return SHIM_FAILED;
     }
     match fork_server::serve() {
         Ok(Some(Role::Shim(directory))) => shim(directory),

@@ -8,7 +8,7 @@
 //! The command's descendants are killed when it exits, or when the socket closes because the agent has timed out or died.
 
 use std::collections::BTreeMap;
-use std::ffi::{CStr, OsStr, OsString};
+use std::ffi::{CStr, OsString};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -77,30 +77,6 @@ pub(crate) fn serve() -> io::Result<()> {
         kill_process_group()?;
     }
     responded
-}
-
-/// Runs a command for an agent up to release 0.4.0, which executes the file that an upgrade may have replaced. Returns the
-/// exit status. Standard input closes on a timeout.
-pub(crate) fn run_once(directory: &OsStr, words: &[OsString]) -> io::Result<i32> {
-    let text = |text: &OsString| text.to_string_lossy().into_owned();
-    let environment = std::env::vars_os().filter_map(|(name, value)| {
-        Some((text(&name).strip_prefix("TASK_")?.to_owned(), text(&value)))
-    });
-    let hook = std::env::var_os("IS_HOOK").map(|_| HookSettings {
-        user: std::env::var("HOOK_USER").ok(),
-        working_directory: std::env::var("HOOK_DIRECTORY").ok(),
-    });
-    let request = Request {
-        directory: directory.to_owned(),
-        words: words.iter().map(text).collect(),
-        environment: environment.collect(),
-        hook,
-    };
-    let status = run(request, &io::stdin().as_fd().try_clone_to_owned()?.into(), false);
-    if status.is_none() {
-        kill_process_group()?;
-    }
-    Ok(status.unwrap_or(NOT_RUN).into())
 }
 
 /// Kills this process, and the orphans in a PID namespace that no cgroup identifies.

@@ -7,7 +7,6 @@
 //! | `control` | agent | a FIFO of commands, one per line |
 //! | `claim` | shim | the shim's [`Process`]; the first writer runs the container |
 //! | | | at byte 128 the container's first [`Process`]; at byte 256 its [`Exit`] |
-//! | `started` | older shims | the same two records, at bytes 0 and 128 |
 //! | `slot` | shim | the [progress](crate::progress_file) of a task slot |
 //! | `streams` | shim | the switchboard socket, if the container has one |
 //! | `limitation` | agent | the exceeded limit for which the container is killed |
@@ -139,10 +138,8 @@ impl RuntimeDirectory {
 
     /// Returns the records after the claim: none, or the init process and possibly the exit.
     fn after_claim(&self) -> io::Result<Option<Vec<u8>>> {
-        match read_all(&self.claim_file())? {
-            Some(mut all) if all.len() > RECORD_BYTES => Ok(Some(all.split_off(RECORD_BYTES))),
-            _ => read_all(&self.0.join("started")),
-        }
+        let longer = read_all(&self.claim_file())?.filter(|all| all.len() > RECORD_BYTES);
+        Ok(longer.map(|mut all| all.split_off(RECORD_BYTES)))
     }
 
     /// Appends a record to the claim file. It is atomic for readers, because the size grows only after the page is
@@ -189,7 +186,7 @@ impl RuntimeDirectory {
     }
 
     pub fn exit(&self) -> io::Result<Option<Exit>> {
-        // Written for a container that never ran, and by older shims.
+        // Written for a container that never ran.
         if let Some(exit) = read(&self.0.join("exit"))? {
             return Ok(Some(exit));
         }

@@ -41,7 +41,7 @@ fn an_old_spec_round_trips_without_loss() {
 fn records_of_old_shims_are_read() {
     let process = |pid, start_time_ticks| Some(Process { pid, start_time_ticks });
     assert_eq!(directory().claimant().expect("read"), process(8, 9));
-    assert_eq!(directory().started().expect("read"), process(10, 11));
+    assert_eq!(directory().started().expect("read"), None);
     let (killed, failure) = (Some(KillReason::MaxCompletionTime), Some("f".to_owned()));
     let exit = Exit { status: Some(256), killed, failure, ..Exit::default() };
     assert_eq!(directory().exit().expect("read"), Some(exit));
@@ -51,13 +51,11 @@ fn records_of_old_shims_are_read() {
 }
 
 #[test]
-fn merged_record_files_are_read() {
-    for name in ["container-in-two-files", "container-in-one-file"] {
-        let newer = RuntimeDirectory(directory().0.with_file_name(name));
-        assert_eq!(newer.claimant().expect("read"), directory().claimant().expect("read"));
-        assert_eq!(newer.started().expect("read"), directory().started().expect("read"));
-        assert_eq!(newer.exit().expect("read"), directory().exit().expect("read"));
-    }
+fn the_records_of_a_container_that_ran_are_read_from_its_claim() {
+    let ran = RuntimeDirectory(directory().0.with_file_name("container-in-one-file"));
+    assert_eq!(ran.claimant().expect("read"), directory().claimant().expect("read"));
+    assert_eq!(ran.started().expect("read"), Some(Process { pid: 10, start_time_ticks: 11 }));
+    assert_eq!(ran.exit().expect("read"), directory().exit().expect("read"));
 }
 
 #[test]

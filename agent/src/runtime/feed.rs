@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_channel::rpc::{Encoded, TOKEN_HEADER, open_feed};
-use agent_channel::{Dialect, Feed, Reports};
+use agent_channel::{Feed, Reports, codec};
 use protocol::rpc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::WatchStream;
@@ -12,15 +12,10 @@ use tonic::{Request, Status};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Receives views and sends reports. Never returns. An older master sends no token, and the view stays as it is.
-pub(super) async fn follow<T>(
-    feed: &Feed,
-    channel: rpc::Channel,
-    dialect: Dialect,
-    session: MetadataMap,
-) -> T {
+/// Receives views and sends reports. Never returns. Without a token in `session`, the view stays as it is.
+pub(super) async fn follow<T>(feed: &Feed, channel: rpc::Channel, session: MetadataMap) -> T {
     while let Some(token) = session.get(TOKEN_HEADER) {
-        if let Err(status) = watch(feed, channel.clone(), dialect, token.clone()).await {
+        if let Err(status) = watch(feed, channel.clone(), token.clone()).await {
             tracing::debug!(%status, "the feed from the leader has ended; opening it again");
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -31,18 +26,17 @@ pub(super) async fn follow<T>(
 async fn watch(
     feed: &Feed,
     channel: rpc::Channel,
-    dialect: Dialect,
     token: AsciiMetadataValue,
 ) -> Result<(), Status> {
     let mut sent = Reports::default();
     let reports = WatchStream::new(feed.reports()).map(move |all: Reports| {
         let changed = all.changed_since(&sent);
         sent = all;
-        dialect.encode_reports(changed)
+        codec::encode_reports(changed)
     });
     let mut request = Request::<Encoded>::new(Box::pin(reports));
     request.metadata_mut().insert(TOKEN_HEADER, token);
-    let mut messages = open_feed(channel, dialect, request).await?.into_inner();
+    let mut messages = open_feed(channel, request).await?.into_inner();
     while let Some(message) = messages.message().await? {
         if let Some(update) = message {
             feed.receive(update);

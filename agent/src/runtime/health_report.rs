@@ -31,7 +31,7 @@ impl HealthReporter {
         request
     }
 
-    /// Reports each later change. Never returns. An older master sends no token and receives no reports.
+    /// Reports each later change. Never returns. Without a token in `response`, it reports nothing.
     pub(super) async fn run<T>(mut self, response: MetadataMap) -> T {
         let token = response.get(rpc::HEALTH_TOKEN_HEADER).and_then(|it| it.to_str().ok());
         let mut client = AgentHealthClient::new(self.channel);

@@ -179,15 +179,8 @@ mod tests {
         Mark::of(&SharedData::with_history(State::default(), history))
     }
 
-    /// Reads a file as release 0.4.0 does, and returns its executors.
-    fn read_as_released(mut rest: &[u8]) -> String {
-        rmp_serde::from_read::<_, (String, Vec<Wire<FrameworkInfo>>)>(&mut rest).expect("a header");
-        let all = std::iter::from_fn(|| rmp_serde::from_read::<_, EndedExecutor>(&mut rest).ok());
-        all.map(|it| it.executor.container_id).collect()
-    }
-
     #[test]
-    fn only_new_entries_are_appended_to_the_form_of_release_0_4() -> io::Result<()> {
+    fn only_new_entries_are_appended() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
         let (work_dir, path) = (directory.path(), directory.path().join(FILE));
         fs::create_dir(work_dir.join("meta"))?;
@@ -209,13 +202,10 @@ mod tests {
         let whole = fs::read(&path)?;
         assert!(whole.starts_with(&snapshot) && whole.len() < snapshot.len() * 3 / 2);
         assert_eq!(restored(), ("abcdefghij".into(), "xzyw".into()));
-        assert_eq!(read_as_released(&whole), "hgfedcba");
         for length in snapshot.len()..whole.len() {
             fs::write(&path, &whole[..length])?;
             assert!(["abcdefgh", "abcdefghi"].contains(&restored().0.as_str()), "{length}");
         }
-        drop(file);
-        assert_eq!(read_as_released(&fs::read(&path)?), "jihgfedcba");
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_channel::rpc::open_session;
-use agent_channel::{Dialect, Feed, FromLeader, ToLeader};
+use agent_channel::{Feed, FromLeader, ToLeader, codec};
 use agent_core::decide::Input;
 use agent_core::outlet::{Outbound, Outlet};
 use agent_model::error_text::error_chain;
@@ -39,6 +39,9 @@ const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(2);
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// Maximum number of candidate masters.
 const CANDIDATES: usize = 32;
+/// The cause of a failed registration with a server that lacks the channel's gRPC service.
+const UNSUPPORTED_MASTER: &str = "the server is not a Mesolith master of release 0.5.0 or later; upgrade the \
+    masters, or run this agent with their release. Its tasks keep running";
 
 /// The outcome of one attempt to register.
 #[derive(Debug)]
@@ -47,8 +50,6 @@ enum Outcome {
     NotLeader { leader: Option<String>, masters: Vec<String> },
     /// The master must adopt this agent, and needs its inventory.
     InventoryRequested,
-    /// The master does not have the gRPC method.
-    Unimplemented,
     /// The connection or the registration failed, for this reason.
     Failed(String),
     /// The agent was registered, and the stream then broke.
@@ -185,7 +186,7 @@ impl Session {
         let mut tries = 0;
         let mut has_warned = false;
         let mut failures = FailureLog::default();
-        // Stays set until registration: at feature level 1, only the first leader after a restore detects it.
+        // Stays set until registration, so that each later leader also learns that this agent is ahead.
         let mut is_ahead = false;
         loop {
             self.detect().await;
@@ -227,9 +228,6 @@ impl Session {
                 Outcome::InventoryRequested => {
                     failures.log(&master, "the master ignored the inventory");
                 }
-                Outcome::Unimplemented => {
-                    failures.log(&master, "the server has no service for agents");
-                }
                 Outcome::Failed(cause) => failures.log(&master, &cause),
             }
             self.add_candidates(vec![master]);
@@ -266,22 +264,6 @@ impl Session {
     async fn try_master(&self, master: &str, with_inventory: bool) -> Result<Outcome, Outcome> {
         let channel = rpc::session_channel(master, &self.options)
             .map_err(|error| Outcome::Failed(error_chain(&error)))?;
-        for dialect in [Dialect::Typed, Dialect::Legacy] {
-            match Box::pin(self.register(master, channel.clone(), dialect, with_inventory)).await {
-                Err(Outcome::Unimplemented) => {}
-                outcome => return outcome,
-            }
-        }
-        Err(Outcome::Unimplemented)
-    }
-
-    async fn register(
-        &self,
-        master: &str,
-        channel: rpc::Channel,
-        dialect: Dialect,
-        with_inventory: bool,
-    ) -> Result<Outcome, Outcome> {
         let (outbound, OutletReceiver { messages: received, .. }) =
             channels::outlet(OUTBOUND_LIMIT);
         let hello = self
@@ -300,17 +282,17 @@ impl Session {
         let modules = Arc::clone(&self.modules);
         let messages = ReceiverStream::new(received)
             .then(move |it| Arc::clone(&modules).before_send(it))
-            .map(move |message| encode(dialect, message))
+            .map(encode)
             .boxed();
         let mut reporter =
             HealthReporter { channel: channel.clone(), fault: self.health.subscribe() };
         let mut request = reporter.attach(rpc::session_request(messages));
         self.fence.announce(request.metadata_mut());
-        let opened = open_session(channel.clone(), dialect, request);
+        let opened = open_session(channel.clone(), request);
         let timed_out = |_| Outcome::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
         let response = opened.map_err(|status| match status.code() {
-            Code::Unimplemented => Outcome::Unimplemented,
+            Code::Unimplemented => Outcome::Failed(UNSUPPORTED_MASTER.to_owned()),
             _ => Outcome::Failed(cause(&status)),
         })?;
         let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
@@ -320,8 +302,7 @@ impl Session {
             Duration::MAX
         };
         let reports = reporter.run(response.metadata().clone());
-        let feed =
-            super::feed::follow(&self.feed, channel.clone(), dialect, response.metadata().clone());
+        let feed = super::feed::follow(&self.feed, channel.clone(), response.metadata().clone());
         let secrets = self.secrets.0.attach(channel, response.metadata().clone(), self.secrets.1);
         let recovery = RecoveryTerm::of(response.metadata());
         let mut inbound = Inbound { messages: response.into_inner(), silence_max, recovery };
@@ -364,8 +345,7 @@ impl Session {
         let is_ours = self.request(|reply| Input::Welcomed { welcome, outbound, reply }).await?;
         if !is_ours {
             return Err(Outcome::Failed(format!(
-                "the master's term {term} is older than this agent's, or its cluster ID differs; if the \
-                 masters were restored from a backup, upgrade them so that they can adopt this agent"
+                "the master's term {term} is older than this agent's, or its cluster ID differs"
             )));
         }
         if let Some(recovery) = inbound.recovery.take() {
@@ -409,8 +389,8 @@ impl Session {
     }
 }
 
-fn encode(dialect: Dialect, message: Outbound) -> Vec<u8> {
-    dialect.encode_to_leader(match message {
+fn encode(message: Outbound) -> Vec<u8> {
+    codec::encode_to_leader(match message {
         Outbound::Base(base) => ToLeader::Base(base),
         Outbound::Notice(notice) => ToLeader::Notice(notice),
     })

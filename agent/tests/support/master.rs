@@ -1,17 +1,19 @@
 //! A fake master that accepts any agent, records its messages and sends directives from the test.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::Pin;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use protocol::agents::agents_server::Agents;
+use agent_channel::rpc::session_server;
+use agent_channel::{ToLeader, codec};
 use protocol::agents::{
-    Acknowledge, FromAgent, Hello, Kill, Launch, LaunchGroup, ToAgent, Unregistered, Update,
-    Welcome, from_agent, to_agent,
+    Acknowledge, Hello, Kill, Launch, LaunchGroup, ToAgent, Unregistered, Update, Welcome,
+    from_agent, to_agent,
 };
-use protocol::{rpc, v1};
+use protocol::{pb, v1};
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
@@ -30,7 +32,7 @@ pub(crate) struct Received {
     statuses: BTreeMap<String, Vec<v1::TaskStatus>>,
     pub(crate) messages: Vec<from_agent::Message>,
     pub(crate) confirmed: u64,
-    to_agent: Option<mpsc::Sender<Result<ToAgent, Status>>>,
+    to_agent: Option<mpsc::Sender<to_agent::Message>>,
     is_acknowledging: bool,
     /// All messages for the agent, including those sent while it was disconnected.
     sent: Vec<to_agent::Message>,
@@ -47,31 +49,35 @@ pub(crate) struct FakeMaster {
     pub(crate) port: u16,
 }
 
-struct Service(Arc<Mutex<Received>>);
-
-type Outbound = Pin<Box<dyn futures::Stream<Item = Result<ToAgent, Status>> + Send>>;
-
-#[tonic::async_trait]
-impl Agents for Service {
-    type SessionStream = Outbound;
-
-    async fn session(
-        &self,
-        request: Request<Streaming<FromAgent>>,
-    ) -> Result<Response<Outbound>, Status> {
+/// Serves an agent's session. It issues no token, so the agent calls no other method.
+async fn serve(
+    received: Arc<Mutex<Received>>,
+    request: http::Request<tonic::body::Body>,
+) -> Result<http::Response<tonic::body::Body>, Infallible> {
+    let open = tower::service_fn(move |request: Request<Streaming<ToLeader>>| {
         let (sender, outbound) = mpsc::channel(100_000);
-        let received = Arc::clone(&self.0);
-        let mut inbound = request.into_inner();
-        tokio::spawn(async move {
-            while let Ok(Some(FromAgent { message: Some(message) })) = inbound.message().await {
-                // Responds under the lock, because the welcome must be the first message on the stream.
-                let mut received = received.lock().expect("a lock");
-                for response in received.handle(message, &sender) {
-                    let _ = sender.try_send(Ok(ToAgent { message: Some(response) }));
-                }
-            }
-        });
-        Ok(Response::new(Box::pin(ReceiverStream::new(outbound))))
+        tokio::spawn(receive(Arc::clone(&received), request.into_inner(), sender));
+        let encode =
+            |message| Ok(codec::wrap_directive(&pb::to_vec(&ToAgent { message: Some(message) })));
+        std::future::ready(Ok::<_, Status>(Response::new(
+            ReceiverStream::new(outbound).map(encode),
+        )))
+    });
+    Ok(session_server().streaming(open, request).await)
+}
+
+async fn receive(
+    received: Arc<Mutex<Received>>,
+    mut inbound: Streaming<ToLeader>,
+    sender: mpsc::Sender<to_agent::Message>,
+) {
+    while let Ok(Some(message)) = inbound.message().await {
+        let ToLeader::Base(message) = message else { continue };
+        // Responds under the lock, because the welcome must be the first message on the stream.
+        let mut received = received.lock().expect("a lock");
+        for response in received.handle(message, &sender) {
+            let _ = sender.try_send(response);
+        }
     }
 }
 
@@ -79,7 +85,7 @@ impl Received {
     fn handle(
         &mut self,
         message: from_agent::Message,
-        sender: &mpsc::Sender<Result<ToAgent, Status>>,
+        sender: &mpsc::Sender<to_agent::Message>,
     ) -> Vec<to_agent::Message> {
         match message {
             from_agent::Message::Hello(hello) => {
@@ -158,7 +164,7 @@ impl Received {
     pub(crate) fn send(&mut self, message: to_agent::Message) {
         self.sent.push(message.clone());
         if let Some(sender) = &self.to_agent {
-            let _ = sender.try_send(Ok(ToAgent { message: Some(message) }));
+            let _ = sender.try_send(message);
         }
     }
 
@@ -191,7 +197,8 @@ impl FakeMaster {
         let received = Arc::new(Mutex::new(received));
         // Disables Nagle's algorithm, which would delay small messages.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-        let service = rpc::agents_server(Service(Arc::clone(&received)));
+        let shared = Arc::clone(&received);
+        let service = tower::service_fn(move |request| serve(Arc::clone(&shared), request));
         tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(service, incoming));
         Self { received, port }
     }

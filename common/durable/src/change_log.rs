@@ -3,7 +3,7 @@
 //! The snapshot must show where it ends. A separator and one [record](crate::record) for each change follow it. Nothing is synced.
 //! An interrupted append leaves the previous value, and no writer continues a file after that.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -25,8 +25,6 @@ pub trait Content {
 }
 
 /// The only writer of a file, which only its owner can read.
-///
-/// Dropping it replaces the changes with a snapshot, which is the form that releases up to 0.4.0 read after a rollback.
 #[derive(Debug)]
 pub struct ChangeLog<T: Content> {
     path: PathBuf,
@@ -84,17 +82,6 @@ impl<T: Content> ChangeLog<T> {
     }
 }
 
-impl<T: Content> Drop for ChangeLog<T> {
-    fn drop(&mut self) {
-        if let Some(value) = self.stored.take()
-            && fs::metadata(&self.path).is_ok_and(|it| it.len() > self.snapshot_bytes)
-        {
-            // After a failure, the file still has the value.
-            let _ = self.replace(&value);
-        }
-    }
-}
-
 /// Iterates over the intact changes in the bytes that follow a snapshot, oldest first.
 pub fn changes(after_snapshot: &[u8]) -> impl Iterator<Item = &[u8]> {
     record::bodies(after_snapshot.strip_prefix(&[SEPARATOR]).unwrap_or_default())
@@ -102,6 +89,7 @@ pub fn changes(after_snapshot: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::MetadataExt;
     use std::path::Path;
 
@@ -193,15 +181,6 @@ mod tests {
         }
         assert_eq!((snapshots, fs::metadata(&path)?.mode() & 0o777), (2, 0o600));
         assert_eq!(read(&path), text);
-        Ok(())
-    }
-
-    #[test]
-    fn a_stopped_writer_leaves_only_a_snapshot() -> io::Result<()> {
-        let directory = tempfile::tempdir()?;
-        let path = directory.path().join("file");
-        drop(log_of(&path, &["a", "ab", "ab"]));
-        assert_eq!(fs::read(&path)?, b"ab\n");
         Ok(())
     }
 }

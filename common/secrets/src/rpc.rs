@@ -31,7 +31,7 @@ pub struct Fetch {
     /// Reports that the agent has a `--secret-resolver`, instead of requesting anything.
     #[prost(bool, tag = "6")]
     pub announces_resolver: bool,
-    /// Whether the agent reads [`Fetched::layout`]. Release 0.3.0 does not.
+    /// Always set: a leader of the previous release sends [`Fetched::layout`] only if it is.
     #[prost(bool, tag = "7")]
     pub reads_trees: bool,
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_channel::rpc::{TOKEN_HEADER, feed_server};
-use agent_channel::{Dialect, Reports, Update};
+use agent_channel::{Reports, Update, codec};
 use backup::orders::Orders;
 use futures::Stream;
 use network::feed::View;
@@ -28,18 +28,16 @@ type Messages = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Status>> + Send>>;
 /// Serves one call.
 pub(crate) async fn handle(
     master: Arc<Master>,
-    dialect: Dialect,
     request: http::Request<GrpcUpload>,
 ) -> http::Response<tonic::body::Body> {
     let service = tower::service_fn(move |request: Request<Streaming<Reports>>| {
-        std::future::ready(open(master.clone(), dialect, request))
+        std::future::ready(open(master.clone(), request))
     });
-    feed_server(dialect).streaming(service, request).await
+    feed_server().streaming(service, request).await
 }
 
 fn open(
     master: Arc<Master>,
-    dialect: Dialect,
     request: Request<Streaming<Reports>>,
 ) -> Result<Response<Messages>, Status> {
     let token = request.metadata().get(TOKEN_HEADER).and_then(|it| it.to_str().ok());
@@ -49,7 +47,7 @@ fn open(
     let agent = agent.ok_or_else(|| Status::unavailable("the agent is not registered"))?;
     let mut published = master.feed.published.subscribe();
     published.mark_changed();
-    let (number, reports) = (master.feed.open(agent, dialect), request.into_inner());
+    let (number, reports) = (master.feed.open(agent), request.into_inner());
     let assignments = master.feed.assignments.subscribe();
     let probes = master.feed.probes.subscribe();
     let leases = master.feed.leases.subscribe();
@@ -67,8 +65,8 @@ fn open(
         lease_orders: None,
         sent: None,
     };
-    let messages = futures::stream::unfold(feed, move |mut feed| async move {
-        let message = dialect.encode_update(feed.next().await?);
+    let messages = futures::stream::unfold(feed, |mut feed| async move {
+        let message = codec::encode_update(feed.next().await?);
         Some((Ok(message), feed))
     });
     Ok(Response::new(Box::pin(messages)))

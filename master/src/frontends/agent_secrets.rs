@@ -140,8 +140,8 @@ fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Result<Fetched,
     };
     let volume = if let MountSource::Group(it) = &mount.source { Some(it) } else { None };
     let subpath = volume.and_then(|it| it.subpath.clone());
-    let mut all = mount.entries().into_iter().flatten();
-    if request.reads_trees && (mount.has_metadata() || subpath.is_some()) {
+    let all = mount.entries().into_iter().flatten();
+    if mount.has_metadata() || subpath.is_some() {
         let entries = all.filter_map(|(path, file)| {
             let FileMetadata { uid, gid, mtime, link } = file.metadata.clone()?;
             Some(Entry { uid, gid, mtime, link, ..entry(path, &file.digest, file.mode) })
@@ -150,10 +150,6 @@ fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Result<Fetched,
         let prunes = volume.map(|volume| volume.prunes.clone()).unwrap_or_default();
         let layout = Some(Layout { is_writable: !mount.read_only, subpath, checkout, prunes });
         return Ok(Fetched { is_directory: true, entries: entries.collect(), layout });
-    } else if subpath.is_some() || all.any(|(_, file)| file.link().is_some()) {
-        return Err(Status::failed_precondition(
-            "the agent supports neither symlinks nor a part of a volume; upgrade the agent",
-        ));
     }
     let entries: Vec<_> =
         mount.files().map(|(path, digest, mode)| entry(path, digest, mode)).collect();

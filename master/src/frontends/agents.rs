@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use agent_channel::{Dialect, ToLeader};
+use agent_channel::{ToLeader, codec};
 use futures::Stream;
 use protocol::agents::{
     ExecutorExited, ExecutorMessage, FrameworkStopped, HealthFault, Hello, NotLeader, Ping,
@@ -26,7 +26,7 @@ use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 use crate::service::nodes;
 use crate::sessions::liveness::{HEARTBEAT_AGENTS_MAX, Heartbeats, aligned_interval};
-use crate::sessions::streams::Opened;
+use crate::sessions::streams::{AgentKind, Opened};
 use crate::wire::convert;
 use crate::wire::validate::size;
 
@@ -35,17 +35,15 @@ type ToAgents = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Status>> + Send>>;
 /// Serves one call.
 pub(crate) async fn handle(
     master: Arc<Master>,
-    dialect: Dialect,
     request: http::Request<GrpcUpload>,
 ) -> http::Response<tonic::body::Body> {
-    let service = tower::service_fn(move |request| open(master.clone(), dialect, request));
-    agent_channel::rpc::session_server(dialect).streaming(service, request).await
+    let service = tower::service_fn(move |request| open(master.clone(), request));
+    agent_channel::rpc::session_server().streaming(service, request).await
 }
 
 #[expect(clippy::too_many_lines, reason = "the checks of a registration, in their required order")]
 async fn open(
     master: Arc<Master>,
-    dialect: Dialect,
     request: Request<Streaming<ToLeader>>,
 ) -> Result<Response<ToAgents>, Status> {
     let headers = request.metadata().as_ref();
@@ -72,7 +70,7 @@ async fn open(
     };
     let term = match master.leadership.now() {
         LeaderStatus::Leading(term) => term,
-        leader_status => return Ok(single_message(dialect, not_leader(&master, leader_status))),
+        leader_status => return Ok(single_message(not_leader(&master, leader_status))),
     };
     let address = address(peer, &hello);
     let Ok(principal) = authenticated else {
@@ -81,12 +79,12 @@ async fn open(
         } else {
             "authentication failed; check the agent's --credential"
         };
-        return Ok(single_message(dialect, reject(&master, &address, &hello, &reason)));
+        return Ok(single_message(reject(&master, &address, &hello, &reason)));
     };
     let cluster_id = master.journal.identity().cluster_id;
     if let Some(recovery) = recovery.filter(|it| it.supersedes(&cluster_id, term)) {
         let reason = superseded(&recovery, term);
-        return Ok(single_message(dialect, reject(&master, &address, &hello, &reason)));
+        return Ok(single_message(reject(&master, &address, &hello, &reason)));
     }
     if let Some(Peer(source)) = peer
         && let Err(reason) = nodes::registration::check_original(
@@ -97,9 +95,9 @@ async fn open(
         )
         .await
     {
-        return Ok(single_message(dialect, reject(&master, &address, &hello, &reason)));
+        return Ok(single_message(reject(&master, &address, &hello, &reason)));
     }
-    match register_agent(&master, term, dialect, (hello, fault), address, principal).await {
+    match register_agent(&master, term, (hello, fault), address, principal).await {
         Ok(opened) => {
             let session = opened.session;
             tokio::spawn(run_session(
@@ -119,17 +117,17 @@ async fn open(
             }
             Ok(response)
         }
-        Err(last) => Ok(single_message(dialect, last)),
+        Err(last) => Ok(single_message(last)),
     }
 }
 
 /// Returns a stream of one message.
-fn single_message(dialect: Dialect, message: to_agent::Message) -> Response<ToAgents> {
-    let message = dialect.wrap_directive(protocol::pb::to_vec(&ToAgent { message: Some(message) }));
+fn single_message(message: to_agent::Message) -> Response<ToAgents> {
+    let message = codec::wrap_directive(&protocol::pb::to_vec(&ToAgent { message: Some(message) }));
     Response::new(Box::pin(futures::stream::iter([Ok(message)])))
 }
 
-fn not_leader(master: &Master, leader_status: LeaderStatus) -> to_agent::Message {
+pub(super) fn not_leader(master: &Master, leader_status: LeaderStatus) -> to_agent::Message {
     let leader = match leader_status {
         LeaderStatus::Following(address) => address,
         _ => String::new(),
@@ -141,7 +139,6 @@ fn not_leader(master: &Master, leader_status: LeaderStatus) -> to_agent::Message
 async fn register_agent(
     master: &Master,
     term: u64,
-    dialect: Dialect,
     (hello, fault): (Hello, Option<HealthFault>),
     address: String,
     principal: Option<Principal>,
@@ -149,7 +146,7 @@ async fn register_agent(
     let bytes = prost::Message::encoded_len(&hello);
     let is_new = hello.agent_id.is_empty();
     master.counters.count_either(is_new, ["messages_register_slave", "messages_reregister_slave"]);
-    let opened = master.streams.open_agent(term, dialect);
+    let opened = master.streams.open_agent(term, AgentKind::Mesolith);
     let state = master.committed.state();
     let invalid = |error| reject(master, &address, &hello, &error);
     let mut register =
@@ -180,13 +177,13 @@ async fn register_agent(
 }
 
 /// Returns the IP address that the agent connected from, with the port of its HTTP API.
-fn address(peer: Option<Peer>, hello: &Hello) -> String {
+pub(super) fn address(peer: Option<Peer>, hello: &Hello) -> String {
     let port = hello.info.as_ref().and_then(|info| info.port().try_into().ok()).unwrap_or(0);
     peer.map_or_else(|| hello.ip.clone(), |peer| SocketAddr::new(peer.0, port).to_string())
 }
 
 /// Rejects a registration. The agent keeps its tasks and retries.
-fn reject(
+pub(super) fn reject(
     master: &Master,
     address: &str,
     hello: &Hello,

@@ -18,6 +18,7 @@ pub(crate) mod logs;
 pub(crate) mod marathon;
 pub(crate) mod mesos_agents;
 pub(crate) mod nodes;
+pub(crate) mod outdated_agents;
 pub(crate) mod quorum_auth;
 pub(crate) mod tasks;
 #[cfg(test)]

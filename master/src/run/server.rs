@@ -37,7 +37,9 @@ use crate::frontends::transport::{
     CoalescingStream, GrpcUpload, MeteredStream, PendingConnections, Socket, Upload,
 };
 use crate::frontends::v0;
-use crate::frontends::{agent_feed, agent_health, agent_secrets, agent_stream, agents};
+use crate::frontends::{
+    agent_feed, agent_health, agent_secrets, agent_stream, agents, outdated_agents,
+};
 use crate::quorum::features::FeatureGate;
 use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
@@ -190,11 +192,12 @@ impl Services {
         if request.uri().path() == task_secrets::rpc::PATH {
             return agent_secrets::serve(open.master, request).await.map(boxed);
         }
+        if request.uri().path() == outdated_agents::PATH {
+            return grpc(outdated_agents::server(open.master).oneshot(request).await);
+        }
         let response = match Method::parse(request.uri().path()) {
-            Some((Method::Session, dialect)) => agents::handle(open.master, dialect, request).await,
-            Some((Method::Feed, dialect)) => {
-                agent_feed::handle(open.master, dialect, request).await
-            }
+            Some(Method::Session) => agents::handle(open.master, request).await,
+            Some(Method::Feed) => agent_feed::handle(open.master, request).await,
             None => Status::unimplemented("unknown method").into_http(),
         };
         agent_stream::with_attached(response.map(boxed))

@@ -141,13 +141,7 @@ pub(crate) fn refused(reason: &Rejection) -> to_agent::Message {
     let gone = matches!(reason, Rejection::AgentGone(_));
     let shutdown =
         gone || matches!(reason, Rejection::AgentUnknown(_) | Rejection::AgentDismissed(_));
-    let reason = match reason {
-        // Only an agent that ignored the InventoryRequest reads this.
-        Rejection::InventoryRequired(_) => {
-            format!("{reason}; upgrade this agent, which keeps its tasks running")
-        }
-        _ => reason.to_string(),
-    };
+    let reason = reason.to_string();
     to_agent::Message::Refused(agents::Refused { reason, shutdown, gone })
 }
 

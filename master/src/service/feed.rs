@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agent_channel::{Dialect, Reports, Select};
+use agent_channel::{Reports, Select};
 use ingress::config::{AGENTS_KEY, KEY_PREFIX};
 use network::feed::{Json, Table, View};
 use statemachine::AgentId;
@@ -79,8 +79,8 @@ pub(crate) struct Hub {
     pub(crate) silent: watch::Sender<BTreeSet<AgentId>>,
     /// Each with the number of the stream that delivered them.
     reports: Mutex<BTreeMap<AgentId, (u64, Reports)>>,
-    /// The dialect of each agent's latest stream, also after its end.
-    dialects: Mutex<BTreeMap<AgentId, Dialect>>,
+    /// The agents that have opened a stream to this master, also if it has ended.
+    subscribers: Mutex<BTreeSet<AgentId>>,
     reported: watch::Sender<()>,
     streams: AtomicU64,
 }
@@ -108,14 +108,14 @@ impl Hub {
         self.reported.subscribe()
     }
 
-    /// Returns the dialect of an agent that has opened a stream to this master.
-    pub(crate) fn dialect(&self, agent: AgentId) -> Option<Dialect> {
-        self.dialects.lock().unwrap_or_else(PoisonError::into_inner).get(&agent).copied()
+    /// Returns whether an agent has opened a stream to this master. An Apache Mesos agent never does.
+    pub(crate) fn has_subscribed(&self, agent: AgentId) -> bool {
+        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner).contains(&agent)
     }
 
     /// Replaces an agent's stream, and returns the number of the new one.
-    pub(crate) fn open(&self, agent: AgentId, dialect: Dialect) -> u64 {
-        self.dialects.lock().unwrap_or_else(PoisonError::into_inner).insert(agent, dialect);
+    pub(crate) fn open(&self, agent: AgentId) -> u64 {
+        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner).insert(agent);
         let stream = self.streams.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(agent, (stream, Reports::default()));
         stream

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use agent_channel::Dialect;
 use platform_state::network::Settings;
 
 use super::master::Master;
@@ -84,10 +83,7 @@ fn network_obstacles(master: &Master, settings: Settings) -> Vec<String> {
             let needs_tools = encrypts && (has_joined || network.settings.is_none());
             overlap.or(record.encryption_obstacle().filter(|_| needs_tools).map(str::to_owned))
         } else {
-            // An older agent keeps no record, so only its result can be checked.
-            let is_older = agent.connection.is_connected()
-                && master.feed.dialect(agent.id) == Some(Dialect::Legacy);
-            (encrypts && has_joined && !is_older)
+            (encrypts && has_joined)
                 .then(|| "the agent does not report, and would keep sending plaintext; start or remove it".to_owned())
         };
         found.extend(obstacle.map(|cause| format!("On {}, {cause}", agent.description.hostname)));

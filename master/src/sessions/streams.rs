@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agent_channel::Dialect;
+use agent_channel::codec;
 use bytes::Bytes;
 use protocol::agents::{Ping, ToAgent, to_agent};
 use protocol::media::ContentType;
@@ -61,12 +61,21 @@ struct Scheduler {
     framework: Option<FrameworkId>,
 }
 
+/// The program that an agent runs, which determines the messages of its stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AgentKind {
+    /// It receives the session of the [channel](agent_channel).
+    Mesolith,
+    /// An Apache Mesos agent. Its front end receives bare [`ToAgent`] directives, and translates them.
+    Mesos,
+}
+
 /// An agent's stream.
 #[derive(Debug)]
 #[expect(clippy::struct_field_names, reason = "the id is named as in the other streams")]
 struct Agent {
-    dialect: Dialect,
-    /// The messages, encoded in that dialect.
+    kind: AgentKind,
+    /// The messages, encoded for that kind.
     outbox: Outbox<Vec<u8>>,
     /// Set once the registration is committed.
     agent: Option<AgentId>,
@@ -119,11 +128,11 @@ impl Streams {
     }
 
     /// Opens an agent's stream to the leader of `term`.
-    pub(crate) fn open_agent(&self, term: u64, dialect: Dialect) -> Opened<Vec<u8>> {
+    pub(crate) fn open_agent(&self, term: u64, kind: AgentKind) -> Opened<Vec<u8>> {
         let (outbox, opened) = self.opened(term);
         self.lock()
             .agents
-            .insert(opened.session, Agent { dialect, outbox, agent: None, unanswered: 0 });
+            .insert(opened.session, Agent { kind, outbox, agent: None, unanswered: 0 });
         opened
     }
 
@@ -233,18 +242,23 @@ impl Streams {
 
     /// Sends an encoded [`ToAgent`].
     pub(crate) fn direct_encoded(&self, session: Session, message: Vec<u8>) {
-        self.send_to_agent(session, |dialect| dialect.wrap_directive(message));
+        self.send_to_agent(session, |kind| match kind {
+            AgentKind::Mesolith => Some(codec::wrap_directive(&message)),
+            AgentKind::Mesos => Some(message),
+        });
     }
 
-    /// Sends an order of the built-in scheduler.
+    /// Sends an order of the built-in scheduler. Mesos has no orders, so its agents receive nothing.
     pub(crate) fn order(&self, session: Session, order: task_orders::Order) {
-        self.send_to_agent(session, |dialect| dialect.encode_order(order));
+        self.send_to_agent(session, |kind| {
+            (kind == AgentKind::Mesolith).then(|| codec::encode_order(order))
+        });
     }
 
-    fn send_to_agent(&self, session: Session, encode: impl FnOnce(Dialect) -> Vec<u8>) {
+    fn send_to_agent(&self, session: Session, encode: impl FnOnce(AgentKind) -> Option<Vec<u8>>) {
         let open = self.lock();
         let Some(agent) = open.agents.get(&session) else { return };
-        let message = encode(agent.dialect);
+        let Some(message) = encode(agent.kind) else { return };
         let is_full = agent.outbox.push(message.len(), message).is_err();
         drop(open);
         if is_full {

@@ -1,14 +1,15 @@
 //! An emulated agent.
 
+use agent_channel::rpc::{Encoded, open_session};
+use agent_channel::{FromLeader, ToLeader, codec};
 use protocol::agents::{
-    FromAgent, Hello, Launch, LaunchGroup, Pong, TaskReport, ToAgent, Update, Welcome, from_agent,
-    to_agent,
+    Hello, Launch, LaunchGroup, Pong, TaskReport, Update, Welcome, from_agent, to_agent,
 };
 use protocol::rpc;
 use protocol::v1::{AgentInfo, TaskState, TaskStatus, agent_info, task_status};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Request, Streaming};
 
 use super::DEADLINE;
 
@@ -16,8 +17,8 @@ use super::DEADLINE;
 pub(crate) struct Agent {
     pub(crate) id: String,
     pub(crate) welcome: Welcome,
-    sender: mpsc::Sender<FromAgent>,
-    receiver: Streaming<ToAgent>,
+    sender: mpsc::Sender<Vec<u8>>,
+    receiver: Streaming<FromLeader>,
     updates: u8,
 }
 
@@ -52,7 +53,7 @@ impl Agent {
     pub(crate) async fn try_connect(
         address: &str,
         hello: Hello,
-    ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {
+    ) -> (mpsc::Sender<Vec<u8>>, Streaming<FromLeader>, Option<to_agent::Message>) {
         Self::try_connect_with(&rpc::ConnectOptions::default(), address, hello).await
     }
 
@@ -61,15 +62,19 @@ impl Agent {
         options: &rpc::ConnectOptions,
         address: &str,
         hello: Hello,
-    ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {
-        let mut client = rpc::agents_client(rpc::channel(address, options).expect("an address"));
+    ) -> (mpsc::Sender<Vec<u8>>, Streaming<FromLeader>, Option<to_agent::Message>) {
+        let channel = rpc::channel(address, options).expect("an address");
         let (sender, receiver) = mpsc::channel(64);
-        let hello = FromAgent { message: Some(from_agent::Message::Hello(hello)) };
+        let hello = codec::encode_to_leader(ToLeader::Base(from_agent::Message::Hello(hello)));
         sender.send(hello).await.expect("capacity");
-        let responses = client.session(ReceiverStream::new(receiver)).await;
+        let request = Request::<Encoded>::new(Box::pin(ReceiverStream::new(receiver)));
+        let responses = open_session(channel, request).await;
         let mut responses = responses.expect("a session").into_inner();
         let first = tokio::time::timeout(DEADLINE, responses.message()).await.expect("in time");
-        let first = first.expect("a response").and_then(|first| first.message);
+        let first = match first.expect("a response") {
+            Some(FromLeader::Base(first)) => Some(first),
+            _ => None,
+        };
         (sender, responses, first)
     }
 
@@ -81,7 +86,10 @@ impl Agent {
     }
 
     pub(crate) async fn send(&self, message: from_agent::Message) {
-        self.sender.send(FromAgent { message: Some(message) }).await.expect("a session");
+        self.sender
+            .send(codec::encode_to_leader(ToLeader::Base(message)))
+            .await
+            .expect("a session");
     }
 
     /// Returns the next directive. Responds to pings, and skips resource and drain updates.
@@ -111,9 +119,12 @@ impl Agent {
     async fn any(&mut self) -> Option<to_agent::Message> {
         loop {
             let next = tokio::time::timeout(DEADLINE, self.receiver.message()).await;
-            match next.expect("a directive in time").ok()??.message? {
-                to_agent::Message::Ping(_) => self.send(from_agent::Message::Pong(Pong {})).await,
-                other => return Some(other),
+            match next.expect("a directive in time").ok()?? {
+                FromLeader::Base(to_agent::Message::Ping(_)) => {
+                    self.send(from_agent::Message::Pong(Pong {})).await;
+                }
+                FromLeader::Base(other) => return Some(other),
+                FromLeader::Order(_) | FromLeader::Unknown => {}
             }
         }
     }

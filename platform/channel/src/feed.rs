@@ -9,10 +9,10 @@ use durable_file::ChangeLog;
 use network::feed::{Reporter, View};
 use tokio::sync::watch;
 
-use crate::compat;
 use crate::message::Update;
 use crate::reports::Reports;
-use crate::stored_view::StoredView;
+use crate::stored;
+use crate::view_file::StoredView;
 
 /// Writes of the file are spaced by this multiple of the time that the last one took.
 const WRITE_SPACING: u32 = 10;
@@ -42,7 +42,7 @@ impl Feed {
         let saving = save(feed.subscribe(), path);
         // The first write also replaces the changes that a crash has left with a snapshot.
         feed.view.send_if_modified(|view| {
-            compat::feed::remove_orders(&mut view.table) || !view.table.is_empty()
+            stored::remove_orders(&mut view.table) || !view.table.is_empty()
         });
         (feed, saving)
     }

@@ -33,13 +33,3 @@ pub struct Update {
     /// The current orders about leases, if they have changed.
     pub lease_orders: Option<task_lease::Orders>,
 }
-
-/// A message is malformed. One of an unknown kind is not an error.
-#[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
-    #[error("cannot decode a message: {0}")]
-    Protobuf(#[from] prost::DecodeError),
-    /// The cause is omitted, because it can quote a credential.
-    #[error("cannot decode a message: its content is invalid")]
-    Content,
-}

@@ -2,14 +2,14 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::stream::BoxStream;
+use prost::DecodeError;
 use protocol::rpc::{Channel, MAX_AGENT_MESSAGE_BYTES};
 use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Response, Status, Streaming, client, server};
 
-use crate::compat;
-use crate::dialect::Dialect;
-use crate::message::{DecodeError, FromLeader, ToLeader, Update};
+use crate::codec;
+use crate::message::{FromLeader, ToLeader, Update};
 use crate::reports::{REPORT_BYTES_MAX, Reports};
 
 /// In a session response, holds the token with which the agent opens its feed. The agent repeats it in that request.
@@ -17,7 +17,7 @@ pub const TOKEN_HEADER: &str = "mesolith-feed-token";
 /// The maximum size of one message of reports, which has space for 16 kinds.
 const REPORTS_BYTES_MAX: usize = 16 * REPORT_BYTES_MAX;
 
-/// Messages that a [`Dialect`] has encoded.
+/// Messages that [`codec`] has encoded.
 pub type Encoded = BoxStream<'static, Vec<u8>>;
 
 /// One of the channel's two streams.
@@ -28,52 +28,45 @@ pub enum Method {
 }
 
 impl Method {
-    /// Returns the method and the dialect of a request's path.
-    pub fn parse(path: &str) -> Option<(Self, Dialect)> {
-        let dialects = |method| [(method, Dialect::Typed), (method, Dialect::Legacy)];
-        let mut all = [Self::Session, Self::Feed].into_iter().flat_map(dialects);
-        all.find(|(method, dialect)| method.path(*dialect) == path)
+    /// Returns the method of a request's path.
+    pub fn parse(path: &str) -> Option<Self> {
+        [Self::Session, Self::Feed].into_iter().find(|method| method.path() == path)
     }
 
-    fn path(self, dialect: Dialect) -> &'static str {
-        match (self, dialect) {
-            (Self::Session, Dialect::Typed) => "/mesolith.agents.channel.Channel/Session",
-            (Self::Feed, Dialect::Typed) => "/mesolith.agents.channel.Channel/Feed",
-            (Self::Session, Dialect::Legacy) => compat::session::PATH,
-            (Self::Feed, Dialect::Legacy) => compat::feed::PATH,
+    fn path(self) -> &'static str {
+        match self {
+            Self::Session => "/mesolith.agents.channel.Channel/Session",
+            Self::Feed => "/mesolith.agents.channel.Channel/Feed",
         }
     }
 }
 
 /// Creates the master's end of a session.
-pub fn session_server(dialect: Dialect) -> server::Grpc<Codec<ToLeader>> {
-    server::Grpc::new(Codec { dialect, decode: Dialect::decode_to_leader })
+pub fn session_server() -> server::Grpc<Codec<ToLeader>> {
+    server::Grpc::new(Codec { decode: codec::decode_to_leader })
         .max_decoding_message_size(MAX_AGENT_MESSAGE_BYTES)
 }
 
 /// Creates the master's end of a feed.
-pub fn feed_server(dialect: Dialect) -> server::Grpc<Codec<Reports>> {
-    server::Grpc::new(Codec { dialect, decode: Dialect::decode_reports })
+pub fn feed_server() -> server::Grpc<Codec<Reports>> {
+    server::Grpc::new(Codec { decode: codec::decode_reports })
         .max_decoding_message_size(REPORTS_BYTES_MAX)
 }
 
-/// Opens an agent's session. A master that lacks the dialect responds with `UNIMPLEMENTED`.
+/// Opens an agent's session.
 pub async fn open_session(
     channel: Channel,
-    dialect: Dialect,
     request: Request<Encoded>,
 ) -> Result<Response<Streaming<FromLeader>>, Status> {
-    open(channel, Method::Session, Codec { dialect, decode: Dialect::decode_from_leader }, request)
-        .await
+    open(channel, Method::Session, Codec { decode: codec::decode_from_leader }, request).await
 }
 
-/// Opens an agent's feed, in the dialect of its session.
+/// Opens an agent's feed.
 pub async fn open_feed(
     channel: Channel,
-    dialect: Dialect,
     request: Request<Encoded>,
 ) -> Result<Response<Streaming<Option<Update>>>, Status> {
-    open(channel, Method::Feed, Codec { dialect, decode: Dialect::decode_update }, request).await
+    open(channel, Method::Feed, Codec { decode: codec::decode_update }, request).await
 }
 
 async fn open<T: Clone + Send + Sync + 'static>(
@@ -86,14 +79,13 @@ async fn open<T: Clone + Send + Sync + 'static>(
         .max_decoding_message_size(MAX_AGENT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_AGENT_MESSAGE_BYTES);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    client.streaming(request, PathAndQuery::from_static(method.path(codec.dialect)), codec).await
+    client.streaming(request, PathAndQuery::from_static(method.path()), codec).await
 }
 
 /// Sends encoded messages, and receives values of `T`.
 #[derive(Clone, Debug)]
 pub struct Codec<T> {
-    dialect: Dialect,
-    decode: fn(Dialect, Bytes) -> Result<T, DecodeError>,
+    decode: fn(Bytes) -> Result<T, DecodeError>,
 }
 
 impl<T: Clone + Send + 'static> tonic::codec::Codec for Codec<T> {
@@ -126,7 +118,9 @@ impl<T> Decoder for Codec<T> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<T>, Status> {
-        let decoded = (self.decode)(self.dialect, buffer.copy_to_bytes(buffer.remaining()));
-        decoded.map(Some).map_err(|error| Status::internal(error.to_string()))
+        let decoded = (self.decode)(buffer.copy_to_bytes(buffer.remaining()));
+        decoded
+            .map(Some)
+            .map_err(|error| Status::internal(format!("cannot decode a message: {error}")))
     }
 }

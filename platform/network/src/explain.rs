@@ -32,7 +32,7 @@ pub struct Overview {
     pub range: Option<Ipv4Net>,
     /// Whether the tunnels use `WireGuard`: encryption is on, and no host is known to send plaintext.
     pub encryption: bool,
-    /// Whether the settings require `WireGuard`. Masters up to 0.4.0 omit it.
+    /// Whether the settings require `WireGuard`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_encryption_on: Option<bool>,
     /// While encryption is on, the number of hosts on the network that do not report an encrypted tunnel.
@@ -153,7 +153,7 @@ impl Explanation {
             return Vec::new();
         };
         self.push("name", true, format!("{name} is {path}, at {address}"));
-        let (is_open, detail) = verdict(directory, client, service);
+        let (is_open, detail) = verdict(client, service);
         self.push("policy", is_open, detail);
         if !is_open {
             return Vec::new();
@@ -289,39 +289,12 @@ fn missing(
 }
 
 /// Returns whether the hosts let a client connect to a service, and why.
-fn verdict(directory: &Directory, client: &Workload, service: &Workload) -> (bool, String) {
+fn verdict(client: &Workload, service: &Workload) -> (bool, String) {
     let (from, to) = (&client.path, &service.path);
     let Err(denial) = policy::check(client, service) else {
         return (true, format!("{from} may connect to {to}"));
     };
-    let rule = denied(client, service, denial);
-    if !matches!(denial, Denial::Group(_))
-        || directory.hosts.values().all(|host| !host.ignores_boundaries)
-    {
-        return (false, rule);
-    }
-    let older = |of: &Workload| {
-        of.instances
-            .iter()
-            .filter_map(|instance| directory.host_of(instance.address))
-            .find(|host| host.ignores_boundaries)
-    };
-    if let Some(host) = older(service).and(older(client)) {
-        let cause = format!("the agent on {} does not enforce that; upgrade it", host.name);
-        return (
-            true,
-            format!(
-                "{from} can still connect to {to}, which should be closed to it, because {cause}"
-            ),
-        );
-    }
-    (
-        false,
-        format!(
-            "{rule}. Until all agents are upgraded, a container on an older one resolves the name, and can connect \
-             while it starts, or if the target is on one too"
-        ),
-    )
+    (false, denied(client, service, denial))
 }
 
 fn denied(client: &Workload, service: &Workload, denial: Denial) -> String {
@@ -352,33 +325,6 @@ fn denied(client: &Workload, service: &Workload, denial: Denial) -> String {
 mod tests {
     use super::*;
     use crate::testing::{directory, service};
-
-    #[test]
-    fn a_boundary_that_no_host_enforces_is_not_reported_as_closed() {
-        let web = service("/preview/web", None, 1);
-        let db = Workload { boundary: Some(Boundary::Private), ..service("/prod/db", None, 2) };
-        let mut all = Directory::default();
-        for older in [[false, false], [false, true], [true, false], [true, true]] {
-            for (of, ignores_boundaries) in [&web, &db].into_iter().zip(older) {
-                let (name, address) = (of.path.clone(), of.instances[0].address);
-                let host = crate::model::Host {
-                    name,
-                    address,
-                    subnet: address.into(),
-                    public_key: None,
-                    publishes: true,
-                    ignores_boundaries,
-                };
-                all.hosts.insert(of.path.clone(), host);
-            }
-            let (is_open, detail) = verdict(&all, &web, &db);
-            assert_eq!(
-                (is_open, detail.contains("upgrade")),
-                (older == [true, true], older.contains(&true)),
-                "{detail}"
-            );
-        }
-    }
 
     #[test]
     fn the_first_failing_step_is_the_last_one() {

@@ -60,9 +60,6 @@ pub struct Host {
     pub public_key: Option<String>,
     /// Whether it serves published ports.
     pub publishes: bool,
-    /// Whether its agent is of a release up to 0.4.0, which lets its containers cross a [`Boundary`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub ignores_boundaries: bool,
 }
 
 /// Returns the address that a host has in its own subnet.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use agent_channel::{Dialect, FromLeader, ToLeader};
+use agent_channel::{FromLeader, ToLeader, codec};
 use master::leader::Release;
 use master::testing::wire;
 use protocol::agents::{self, from_agent, to_agent};
@@ -87,9 +87,8 @@ impl Frontend {
         if let ToLeader::Base(message) = message {
             return self.receive_base(session, message);
         }
-        let dialect = dialect(session);
         let Ok(ToLeader::Notice(notice)) =
-            dialect.decode_to_leader(dialect.encode_to_leader(message).into())
+            codec::decode_to_leader(codec::encode_to_leader(message).into())
         else {
             return Err("malformed notice".into());
         };
@@ -219,14 +218,8 @@ impl Frontend {
     }
 }
 
-/// Returns the encoding of a session's orders and notices. Half of the sessions have that of older releases.
-fn dialect(session: Session) -> Dialect {
-    if session.0.is_multiple_of(2) { Dialect::Typed } else { Dialect::Legacy }
-}
-
 fn order_output(session: Session, order: task_orders::Order) -> Option<Output> {
-    let dialect = dialect(session);
-    let received = dialect.decode_from_leader(dialect.encode_order(order).into());
+    let received = codec::decode_from_leader(codec::encode_order(order).into());
     let Ok(FromLeader::Order(order)) = received else { return None };
     Some(Output::ToStream(session, ToClient::Order(Box::new(order))))
 }

@@ -39,7 +39,7 @@ const LAYERS: &[(&str, &str)] = &[
         "credentials tags program pipe measure version restic listing append_only kept orders api",
     ),
     ("scheduler/compose", "limits node yaml redact syntax model load translate"),
-    ("platform/channel", "proto reports message convert dialect rpc stored_view feed"),
+    ("platform/channel", "proto reports message convert codec rpc stored view_file feed"),
     ("platform/identity", "token session api oidc contexts"),
     (
         "platform/images",

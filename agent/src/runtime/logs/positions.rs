@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_appended_to_the_form_of_release_0_4() -> io::Result<()> {
+    fn changes_are_appended() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join(FILE);
         let [first, second] = [r#"[7,{"a":1,"b":2,"c":3}]"#, r#"[7,{"a":1,"b":5,"d":4}]"#];
@@ -71,8 +71,6 @@ mod tests {
             bytes.starts_with(first.as_bytes()) && bytes.ends_with(br#"[{"b":5,"d":4},["c"]]"#)
         );
         assert_eq!(decode(&bytes), decode(second.as_bytes()));
-        drop(file);
-        assert_eq!(std::fs::read_to_string(&path)?, second);
         Ok(())
     }
 }

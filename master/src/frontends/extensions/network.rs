@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use agent_channel::Dialect;
 use http::Response;
 use network::directory::Directory;
 use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
@@ -91,11 +90,6 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
         encryption: is_encryption_on && !tunnels.contains(&Some(false)),
         is_encryption_on: Some(is_encryption_on),
         unencrypted_hosts: tunnels.iter().filter(|it| **it != Some(true)).count(),
-        has_older_hosts: network
-            .hosts
-            .keys()
-            .any(|agent| master.feed.dialect(*agent) == Some(Dialect::Legacy))
-            .then_some(true),
         ..Overview::default()
     };
     let Some(settings) = network.settings.filter(|_| !is_brief) else { return overview };
@@ -104,7 +98,7 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
     let findings = host_reports::findings(master, context.state, context.view);
     overview.hosts.extend(agents.map(|agent| {
         let status = results::status(master, agent.id);
-        let has_feed = agent.connection.is_connected() && master.feed.dialect(agent.id).is_some();
+        let has_feed = agent.connection.is_connected() && master.feed.has_subscribed(agent.id);
         let is_blocked = status
             .as_ref()
             .is_some_and(|it| it.range == Some(settings.range) && it.error.is_some());
@@ -112,7 +106,7 @@ pub(crate) fn overview(master: &Master, context: Context<'_>, is_brief: bool) ->
         let mut problems =
             findings.causes(&[Code::NETWORK_FAILING, Code::LINK_FAILING, Code::NODE_CLONED], name);
         if status.is_none() {
-            problems.insert(0, "the agent is disconnected, or of an older release".into());
+            problems.insert(0, "the agent is disconnected, or is an Apache Mesos agent".into());
         }
         HostOverview {
             name: name.to_owned(),
@@ -212,13 +206,7 @@ fn examine(
         None if context.job(&from).is_ok() => format!("job:{from}"),
         None => return Err(ApiError::Unknown(format!("No service or job is named '{from}'"))),
     };
-    let (mut directory, mut explanation) = (directory(master), Explanation::default());
-    // The release of an agent that has not connected to this master is unknown.
-    for (agent, host) in &mut directory.hosts {
-        host.ignores_boundaries =
-            agent.parse().ok().and_then(|number| master.feed.dialect(AgentId(number)))
-                != Some(Dialect::Typed);
-    }
+    let (directory, mut explanation) = (directory(master), Explanation::default());
     let probes = if let Some(client) = directory.workloads.get(&key) {
         explanation.examine(&directory, client, target, &|it| may_view(context, it))
     } else {

@@ -31,7 +31,7 @@ use crate::service::master::Master;
 use crate::service::takeover;
 use crate::sessions::budget::Lease;
 use crate::sessions::liveness::aligned_interval;
-use crate::sessions::streams::Opened;
+use crate::sessions::streams::{AgentKind, Opened};
 use crate::wire::convert;
 
 /// The start of the process id that a session's pings come from.
@@ -201,10 +201,8 @@ impl Endpoint {
         probe::add_missing_features(master, &self.pid, &mut hello).await;
         let names = ["messages_register_slave", "messages_reregister_slave"];
         master.counters.count_either(hello.agent_id.is_empty(), names);
-        let (opened, state) = (
-            master.streams.open_agent(self.term, agent_channel::Dialect::Legacy),
-            master.committed.state(),
-        );
+        let (opened, state) =
+            (master.streams.open_agent(self.term, AgentKind::Mesos), master.committed.state());
         let register = convert::agent::read(&state, &master.config, &hello, opened.session);
         let register = register.map_err(|error| error.to_string())?;
         master

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use agent_channel::Dialect;
 use controllers::Adapter;
 use controllers::network::{Activation, Addresses, Reports, Subnets, Tunnel};
 use futures::future::BoxFuture;
@@ -40,11 +39,10 @@ impl Adapter<Subnets> for SubnetAdapter {
         let routes =
             records.iter().flat_map(|(_, record)| &record.routes).map(|route| route.to).collect();
         // The first host fixes the range, so its routes must be known by then.
-        let statuses = feed.reports(|all| &all.network).into_iter().filter(|(agent, _)| {
-            !is_movable
-                || feed.dialect(*agent) == Some(Dialect::Legacy)
-                || records.iter().any(|(id, _)| id == agent)
-        });
+        let statuses = feed
+            .reports(|all| &all.network)
+            .into_iter()
+            .filter(|(agent, _)| !is_movable || records.iter().any(|(id, _)| id == agent));
         let tunnels =
             statuses.filter_map(|(agent, Status { range, address, public_key, subnet, .. })| {
                 Some(Tunnel { agent, range: range?, address: address?, public_key, subnet })

@@ -1,6 +1,5 @@
 //! Decides from the agents' reports whether the network's settings are in effect.
 
-use agent_channel::Dialect;
 use network::links::Fault;
 use network::model::Status;
 use platform_state::network::{Settings, State};
@@ -20,11 +19,6 @@ pub(crate) fn encryption(master: &Master, network: &State) -> Vec<Option<bool>> 
     let hosts = network.hosts.iter().filter(|_| is_on);
     let result = hosts.map(|(agent, host)| match status(master, *agent) {
         Some(Status { tunnel: Some(tunnel), .. }) => Some(tunnel.is_encrypted),
-        // An older agent creates its key in the step that replaces its tunnel.
-        Some(status) if is_older(master, *agent) && status.public_key.is_some() => {
-            status.error.is_none().then_some(true)
-        }
-        Some(_) if is_older(master, *agent) => Some(false),
         Some(_) => None,
         None => host.public_key.is_none().then_some(false),
     });
@@ -39,27 +33,13 @@ pub(crate) fn is_current(
     settings: Settings,
 ) -> bool {
     let Some(links) = master.feed.report(agent, |all| &all.links) else { return false };
-    let has_settings = if is_older(master, agent) {
-        status.range == Some(settings.range)
-            && status.mtu.is_some()
-            && (status.public_key.is_some() || !settings.is_encrypted)
-    } else {
-        let Settings { range, is_encrypted, mtu, .. } = settings;
-        let wanted = Some(network::model::Settings {
-            range,
-            services: settings.services(),
-            is_encrypted,
-            mtu,
-        });
-        status.tunnel == wanted && links.tunnel == wanted
-    };
+    let Settings { range, is_encrypted, mtu, .. } = settings;
+    let wanted =
+        Some(network::model::Settings { range, services: settings.services(), is_encrypted, mtu });
+    let has_settings = status.tunnel == wanted && links.tunnel == wanted;
     let mut faults = links.broken.values().flatten();
     has_settings
         && status.error.is_none()
         && links.is_complete
         && faults.all(|it| matches!(it, Fault::Port(_)))
-}
-
-fn is_older(master: &Master, agent: AgentId) -> bool {
-    master.feed.dialect(agent) == Some(Dialect::Legacy)
 }

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agent_channel::Dialect;
 use controllers::network::changed;
 use network::feed::Table;
 use network::model::{HOSTS, Host, MASTERS, SETTINGS, Settings, WORKLOADS};
@@ -106,7 +105,6 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
             address: host.address,
             subnet: host.subnet,
             public_key: host.public_key.as_deref().map(str::to_owned),
-            ignores_boundaries: master.feed.dialect(*id) == Some(Dialect::Legacy),
             publishes: agent
                 .is_some_and(|it| ingress::selects_by(&constraints, snapshot.view(), it)),
         };

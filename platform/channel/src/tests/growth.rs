@@ -5,7 +5,7 @@ use network::model::Finding;
 use task_orders::Order;
 
 use super::generate::Generator;
-use crate::{Dialect, FromLeader, ToLeader, Update};
+use crate::{FromLeader, ToLeader, Update, codec};
 
 /// A field number that no message has.
 const LATER: u32 = 999;
@@ -28,23 +28,20 @@ fn entry(path: &[u32], value: &[u8]) -> Vec<u8> {
 fn an_unknown_kind_of_message_is_no_error() {
     for path in [&[LATER][..], &[1, LATER], &[2, LATER], &[2, 4, 1, LATER]] {
         let message = || nested(path, b"x").into();
-        assert_eq!(
-            Dialect::Typed.decode_from_leader(message()).expect("valid"),
-            FromLeader::Unknown
-        );
-        assert_eq!(Dialect::Typed.decode_to_leader(message()).expect("valid"), ToLeader::Unknown);
+        assert_eq!(codec::decode_from_leader(message()).expect("valid"), FromLeader::Unknown);
+        assert_eq!(codec::decode_to_leader(message()).expect("valid"), ToLeader::Unknown);
     }
-    assert_eq!(Dialect::Typed.decode_update(nested(&[LATER], b"x").into()).expect("valid"), None);
+    assert_eq!(codec::decode_update(nested(&[LATER], b"x").into()).expect("valid"), None);
 }
 
 #[test]
 fn unknown_fields_orders_and_reports_leave_the_known_ones() {
-    let (typed, later) = (Dialect::Typed, nested(&[LATER], b"x"));
+    let later = nested(&[LATER], b"x");
     for mut any in (0..100).map(Generator::new) {
         let order = any.order();
-        let message = [typed.encode_order(order.clone()), nested(&[2], &later)].concat();
+        let message = [codec::encode_order(order.clone()), nested(&[2], &later)].concat();
         assert_eq!(
-            typed.decode_from_leader(message.into()).expect("valid"),
+            codec::decode_from_leader(message.into()).expect("valid"),
             FromLeader::Order(order)
         );
 
@@ -54,21 +51,22 @@ fn unknown_fields_orders_and_reports_leave_the_known_ones() {
             lease_orders: Some(any.map(Generator::lease_order)),
         };
         let message =
-            [typed.encode_update(update.clone()), entry(&[2, 1], &later), later.clone()].concat();
-        assert_eq!(typed.decode_update(message.into()).expect("valid"), Some(update));
+            [codec::encode_update(update.clone()), entry(&[2, 1], &later), later.clone()].concat();
+        assert_eq!(codec::decode_update(message.into()).expect("valid"), Some(update));
 
         let mut reports = any.reports();
         reports.volumes.get_or_insert_default();
         reports.leases = Some(any.lease_report());
         let message =
-            [typed.encode_reports(reports.clone()), entry(&[5, 1], &later), later.clone()].concat();
-        assert_eq!(typed.decode_reports(message.into()).expect("valid"), reports);
+            [codec::encode_reports(reports.clone()), entry(&[5, 1], &later), later.clone()]
+                .concat();
+        assert_eq!(codec::decode_reports(message.into()).expect("valid"), reports);
     }
 }
 
 #[test]
 fn an_unknown_case_in_a_list_has_a_safe_meaning() {
-    let received = Dialect::Typed.decode_from_leader(nested(&[2, 1, 2, 4, LATER], b"").into());
+    let received = codec::decode_from_leader(nested(&[2, 1, 2, 4, LATER], b"").into());
     let Ok(FromLeader::Order(Order::AssignSlots { assignments, .. })) = received else {
         panic!("{received:?}")
     };
@@ -78,7 +76,7 @@ fn an_unknown_case_in_a_list_has_a_safe_meaning() {
     let findings = [is_complete, nested(&[2, LATER], b""), nested(&[2, 1], b"")].concat();
     let faults = [nested(&[1, LATER], b""), nested(&[1, 1], b"")].concat();
     let message = [entry(&[2, 1], &findings), entry(&[3, 3], &faults)].concat();
-    let reports = Dialect::Typed.decode_reports(message.into()).expect("valid");
+    let reports = codec::decode_reports(message.into()).expect("valid");
     let findings = reports.findings.expect("a report");
     assert!(matches!(findings["later"].as_deref(), Some([Finding::Failed(_), Finding::Reachable])));
     assert_eq!(reports.links.expect("a report").broken["later"], [Fault::Tunnel(0)]);

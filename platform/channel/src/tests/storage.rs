@@ -8,8 +8,8 @@ use durable_file::ChangeLog;
 use ingress::config::{Certificate, Entry, Route, Service};
 use network::feed::{FILE, View};
 
-use super::{DIALECTS, deliver};
-use crate::stored_view::StoredView;
+use super::deliver;
+use crate::view_file::StoredView;
 use crate::{Feed, Update};
 
 const CONFIGURATION: &str = r#"{"index":3,"agent":"7","table":{"key":1}}"#;
@@ -33,20 +33,19 @@ async fn saved(
 
 #[tokio::test]
 async fn the_file_has_only_the_configuration() {
-    for dialect in DIALECTS {
-        let directory = tempfile::tempdir().expect("a directory");
-        let path = directory.path().join(FILE);
-        let (feed, saving) = Feed::open(path.clone());
-        let view: View = serde_json::from_str(CONFIGURATION).expect("a view");
-        let order = Order::Serve { volumes: Vec::new(), ticket: "secret".into() };
-        let volume_orders = Some([("a".into(), order)].into());
-        feed.receive(deliver(
-            dialect,
-            Update { change: view.change_since(None), volume_orders, lease_orders: None },
-        ));
-        assert!(feed.volume_orders().borrow().is_some());
-        assert_eq!(saved(&path, "", saving).await, CONFIGURATION);
-    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join(FILE);
+    let (feed, saving) = Feed::open(path.clone());
+    let view: View = serde_json::from_str(CONFIGURATION).expect("a view");
+    let order = Order::Serve { volumes: Vec::new(), ticket: "secret".into() };
+    let volume_orders = Some([("a".into(), order)].into());
+    feed.receive(deliver(Update {
+        change: view.change_since(None),
+        volume_orders,
+        lease_orders: None,
+    }));
+    assert!(feed.volume_orders().borrow().is_some());
+    assert_eq!(saved(&path, "", saving).await, CONFIGURATION);
 }
 
 #[tokio::test]
@@ -66,7 +65,7 @@ fn service(host: &str) -> Entry {
 }
 
 #[test]
-fn changes_are_appended_and_a_stop_leaves_the_form_of_release_0_4() -> std::io::Result<()> {
+fn changes_are_appended() -> std::io::Result<()> {
     let directory = tempfile::tempdir()?;
     let path = directory.path().join(FILE);
     std::fs::write(&path, CONFIGURATION)?;
@@ -84,14 +83,10 @@ fn changes_are_appended_and_a_stop_leaves_the_form_of_release_0_4() -> std::io::
         let after = std::fs::read(&path)?;
         assert!(after.starts_with(&before) && after.len() < before.len() + 1000);
         assert_eq!(View::load(&path)?, view);
-        // That release must not take the snapshot for the latest view.
-        assert!(serde_json::from_slice::<View>(&after).is_err());
         let torn = directory.path().join("torn");
         std::fs::write(&torn, &after[..after.len() - 1 - number])?;
         assert_eq!(View::load(&torn)?, earlier);
     }
-    drop(file);
-    assert_eq!(serde_json::from_slice::<View>(&std::fs::read(&path)?)?, view);
     Ok(())
 }
 

@@ -178,14 +178,8 @@ mod tests {
             let (mut view, mut directory) =
                 (View { agent: "1".into(), ..View::default() }, Directory::default());
             let (address, subnet) = (Ipv4Addr::LOCALHOST, "10.1.0.0/24".parse().expect("a subnet"));
-            let host = Host {
-                name: "h".into(),
-                address,
-                subnet,
-                public_key: None,
-                publishes: true,
-                ignores_boundaries: false,
-            };
+            let host =
+                Host { name: "h".into(), address, subnet, public_key: None, publishes: true };
             let published = vec![Published { port, target: 80, is_loopback: true }];
             view.table.set(&format!("{HOSTS}1"), &host);
             view.table

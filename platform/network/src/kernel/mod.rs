@@ -9,7 +9,6 @@ pub mod links;
 pub mod listeners;
 pub mod netlink;
 pub(crate) mod nft;
-mod older_hosts;
 mod reset;
 pub mod routing;
 mod rules;

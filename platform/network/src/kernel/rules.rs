@@ -31,8 +31,6 @@ pub(super) const DECLARATIONS: &str = "
     set allowed { type ipv4_addr . mark; }
     set sources { type ifname . ipv4_addr; }
     set hairpins { type ipv4_addr . ipv4_addr; }
-    set barred { type ipv4_addr . ipv4_addr; }
-    set exposed { type ipv4_addr . inet_proto . inet_service; }
     set confined { type ipv4_addr; }
     set internal { type ipv4_addr; }
     set hosts { type ipv4_addr; }
@@ -111,7 +109,6 @@ impl Desired<'_> {
             self.add_ports(&mut ruleset, workload, &endpoints);
         }
         self.add_policy(&mut ruleset);
-        super::older_hosts::add_boundaries(self, &mut ruleset);
         ruleset
     }
 
@@ -167,8 +164,6 @@ impl Desired<'_> {
         let forward = r#"ct state established,related accept
             iifname "msl*" ct state invalid drop
             iifname "mslv*" goto from_container
-            iifname "msl-*" ip daddr . meta l4proto . th dport @exposed goto approve
-            iifname "msl-*" ip saddr . ip daddr @barred goto refuse
             iifname "msl-*" oifname "mslv*" goto approve
             iifname "msl-*" drop
             oifname "msl*" ct status dnat goto approve

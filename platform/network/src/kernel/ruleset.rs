@@ -22,7 +22,6 @@ pub(super) enum Term {
     Numbered(Ipv4Addr, u32),
     /// A source and a destination.
     Pair(Ipv4Addr, Ipv4Addr),
-    Socket(Ipv4Addr, HostPort),
     /// A container's interface with its address.
     Source(Ipv4Addr),
     Port(HostPort),
@@ -53,7 +52,6 @@ impl fmt::Display for Term {
             Self::Number(number) => number.fmt(f),
             Self::Numbered(address, number) => write!(f, "{address} . {number}"),
             Self::Pair(from, to) => write!(f, "{from} . {to}"),
-            Self::Socket(address, port) => write!(f, "{address} . {}", Self::Port(port)),
             Self::Source(address) => write!(f, "\"{}\" . {address}", veth::name(address)),
             Self::Port(port) => write!(f, "{} . {}", port.protocol(), port.number),
             Self::Pick(_) | Self::Forward(_) | Self::Reject => write!(f, "goto {}", self.chain()),

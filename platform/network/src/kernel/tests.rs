@@ -114,9 +114,8 @@ fn the_policy_isolates_namespaces_segments_and_hosts() {
 }
 
 #[test]
-fn the_receiving_host_closes_a_private_network_to_an_older_host() {
+fn a_private_network_is_closed_to_other_projects_except_for_published_ports() {
     let Some(mut cluster) = Cluster::new(false) else { return };
-    cluster.directory.hosts.get_mut("1").expect("a host").ignores_boundaries = true;
     let db = cluster
         .define(Workload { boundary: Some(Boundary::Private), ..workload("/prod/db", None) });
     let [own, other] = ["/prod/web", "/preview/web"].map(|path| {

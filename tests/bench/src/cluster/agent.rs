@@ -4,15 +4,14 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
-use protocol::agents::{
-    Acknowledge, FromAgent, Hello, Launch, Pong, ToAgent, Update, from_agent, to_agent,
-};
+use agent_channel::rpc::{Encoded, open_session};
+use agent_channel::{FromLeader, ToLeader, codec};
+use protocol::agents::{Acknowledge, Hello, Launch, Pong, Update, from_agent, to_agent};
 use protocol::rpc;
 use protocol::v1::{
     AgentInfo, ContainerStatus, NetworkInfo, TaskState, TaskStatus, network_info, task_status,
 };
 use tokio::sync::mpsc;
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -26,25 +25,21 @@ const QUEUE_MAX: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Agent {
     id: String,
-    sender: mpsc::Sender<Box<FromAgent>>,
-    directives: Streaming<ToAgent>,
+    sender: mpsc::Sender<Vec<u8>>,
+    directives: Streaming<FromLeader>,
 }
 
 impl Agent {
     /// Connects and waits for the welcome.
     pub(crate) async fn join(channel: rpc::Channel, number: u32, resources: &str) -> Self {
-        let mut client = rpc::agents_client(channel);
         let (sender, messages) = mpsc::channel(QUEUE_MAX);
         let hello = from_agent::Message::Hello(hello(number, resources));
-        sender.send(Box::new(FromAgent { message: Some(hello) })).await.expect("there is room");
-        let session = client
-            .session(rpc::session_request(
-                ReceiverStream::new(messages).map(|message: Box<FromAgent>| *message),
-            ))
-            .await;
+        sender.send(codec::encode_to_leader(ToLeader::Base(hello))).await.expect("there is room");
+        let messages: Encoded = Box::pin(ReceiverStream::new(messages));
+        let session = open_session(channel, rpc::session_request(messages)).await;
         let mut directives = session.expect("a session").into_inner();
-        let first = directives.message().await.expect("an answer").and_then(|it| it.message);
-        let Some(to_agent::Message::Welcome(welcome)) = first else {
+        let first = directives.message().await.expect("an answer");
+        let Some(FromLeader::Base(to_agent::Message::Welcome(welcome))) = first else {
             panic!("{first:?} to agent {number}")
         };
         Self { id: welcome.agent_id, sender, directives }
@@ -54,19 +49,20 @@ impl Agent {
     pub(crate) async fn emulate(mut self, ending: u64) {
         let mut count = 0;
         while let Ok(Some(directive)) = self.directives.message().await {
-            let reply = match directive.message {
-                Some(to_agent::Message::Ping(_)) => from_agent::Message::Pong(Pong {}),
-                Some(to_agent::Message::Launch(launch)) => {
+            let FromLeader::Base(directive) = directive else { continue };
+            let reply = match directive {
+                to_agent::Message::Ping(_) => from_agent::Message::Pong(Pong {}),
+                to_agent::Message::Launch(launch) => {
                     count += 1;
                     from_agent::Message::Update(first_update(&launch, &self.id, count))
                 }
-                Some(to_agent::Message::Acknowledge(acknowledged)) => {
+                to_agent::Message::Acknowledge(acknowledged) => {
                     match advance(acknowledged, &self.id, ending) {
                         Some(end) => from_agent::Message::Update(end),
                         None => continue,
                     }
                 }
-                Some(to_agent::Message::Kill(kill)) => {
+                to_agent::Message::Kill(kill) => {
                     let task = (kill.framework_id, kill.task_id, self.id.as_str());
                     from_agent::Message::Update(update(
                         task,
@@ -76,7 +72,7 @@ impl Agent {
                 }
                 _ => continue,
             };
-            if self.sender.send(Box::new(FromAgent { message: Some(reply) })).await.is_err() {
+            if self.sender.send(codec::encode_to_leader(ToLeader::Base(reply))).await.is_err() {
                 return;
             }
         }

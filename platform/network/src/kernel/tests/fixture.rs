@@ -121,7 +121,6 @@ impl Cluster {
                 public_key: is_encrypted
                     .then(|| wireguard::public_key(state.path()).expect("a key")),
                 publishes: true,
-                ignores_boundaries: false,
             };
             Node { namespace, host, kernel: Kernel::new(state.path()), state }
         };
@@ -133,19 +132,10 @@ impl Cluster {
     }
 
     pub(super) fn apply(&mut self) {
-        let (directory, mut older) = (&self.directory, Directory::default());
-        older.settings = directory.settings;
-        older.hosts.clone_from(&directory.hosts);
-        let without_boundary = |(id, of): (&String, &Workload)| {
-            (id.clone(), Workload { boundary: None, ..of.clone() })
-        };
-        older.workloads.extend(directory.workloads.iter().map(without_boundary));
+        let directory = &self.directory;
         let published = directory.workloads.values().flat_map(|it| &it.published).map(|it| it.port);
         let ports = published.filter(|it| it.number != PORT).collect();
         for Node { namespace, host, kernel, .. } in &mut self.nodes {
-            let is_older =
-                directory.hosts.get(&host.name).is_some_and(|listed| listed.ignores_boundaries);
-            let directory = if is_older { &older } else { directory };
             let all = directory
                 .workloads
                 .values()
