@@ -260,7 +260,7 @@ async fn the_user_of_an_image_applies_unless_the_task_sets_one() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let images = tempfile::tempdir().expect("a temporary directory");
     save_with(&json!({ "User": "app" }), &images.path().join("tiny:1.tar"));
-    // The mode that earlier versions used.
+    // An existing store that everyone can read.
     let store = work.path().join("images");
     std::fs::DirBuilder::new().mode(0o755).create(&store).expect("created");
     let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;

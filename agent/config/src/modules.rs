@@ -5,7 +5,7 @@ use modules::{LoadError, ManifestFlags};
 use serde::Serialize;
 
 use crate::Flags;
-use crate::oversubscription::{ControllerKind, EstimatorKind, IDLE};
+use crate::oversubscription::{ControllerKind, EstimatorKind};
 
 /// Module selection. Mesos's default names select the built-in implementations.
 #[derive(Debug, Clone, PartialEq, Args, Serialize)]
@@ -50,14 +50,10 @@ impl Flags {
                 names.iter().filter(|it| it.trim() != built_in).map(|it| (flag, it.as_str())),
             );
         }
-        if let EstimatorKind::Module(name) = &self.oversubscription.resource_estimator
-            && name != IDLE
-        {
+        if let EstimatorKind::Module(name) = &self.oversubscription.resource_estimator {
             selected.push(("resource-estimator", name.as_str()));
         }
-        if let ControllerKind::Module(name) = &self.oversubscription.qos_controller
-            && name != IDLE
-        {
+        if let ControllerKind::Module(name) = &self.oversubscription.qos_controller {
             selected.push(("qos-controller", name.as_str()));
         }
         flags.manifests.check(&selected)

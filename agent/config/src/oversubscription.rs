@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
-use clap::{Args, ValueEnum};
+use clap::Args;
+use clap::builder::{StringValueParser, TypedValueParser};
 use protocol::duration_text;
 use serde::Serialize;
 
 use crate::listing::{self, listed_as};
 
-/// The name of the built-in estimator and controller that measure CPU use. The released enums hold it as a module's name.
+/// The name of the built-in estimator and controller that measure CPU use. A module with this name replaces them.
 pub const IDLE: &str = "idle";
 
 /// The estimation of revocable resources and the preemption of their users.
@@ -66,6 +66,8 @@ pub enum EstimatorKind {
     Noop,
     /// Offer `--oversubscribed-resources`.
     Fixed,
+    /// Offer the reserved CPUs that are not in use.
+    Idle,
     /// Call the module with this name.
     Module(String),
 }
@@ -75,31 +77,19 @@ impl From<&str> for EstimatorKind {
         match name {
             "noop" => Self::Noop,
             "fixed" => Self::Fixed,
+            IDLE => Self::Idle,
             _ => Self::Module(name.to_owned()),
         }
     }
 }
 
-/// Lists the built-in choices. The flag also accepts module names.
-impl ValueEnum for EstimatorKind {
-    fn value_variants<'a>() -> &'a [Self] {
-        &[Self::Noop, Self::Fixed]
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        match self {
-            Self::Noop => Some(PossibleValue::new("noop")),
-            Self::Fixed => Some(PossibleValue::new("fixed")),
-            Self::Module(_) => None,
-        }
-    }
-}
-
 impl EstimatorKind {
-    fn name(&self) -> &str {
+    /// Returns the value of its flag.
+    pub fn name(&self) -> &str {
         match self {
             Self::Noop => "noop",
             Self::Fixed => "fixed",
+            Self::Idle => IDLE,
             Self::Module(name) => name,
         }
     }
@@ -112,6 +102,8 @@ pub enum ControllerKind {
     Noop,
     /// Preempt when the load average reaches a threshold.
     Load,
+    /// Preempt when the owners use the CPUs that the `idle` estimator has offered.
+    Idle,
     /// Call the module with this name.
     Module(String),
 }
@@ -121,31 +113,19 @@ impl From<&str> for ControllerKind {
         match name {
             "noop" => Self::Noop,
             "load" => Self::Load,
+            IDLE => Self::Idle,
             _ => Self::Module(name.to_owned()),
         }
     }
 }
 
-/// Lists the built-in choices. The flag also accepts module names.
-impl ValueEnum for ControllerKind {
-    fn value_variants<'a>() -> &'a [Self] {
-        &[Self::Noop, Self::Load]
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        match self {
-            Self::Noop => Some(PossibleValue::new("noop")),
-            Self::Load => Some(PossibleValue::new("load")),
-            Self::Module(_) => None,
-        }
-    }
-}
-
 impl ControllerKind {
-    fn name(&self) -> &str {
+    /// Returns the value of its flag.
+    pub fn name(&self) -> &str {
         match self {
             Self::Noop => "noop",
             Self::Load => "load",
+            Self::Idle => IDLE,
             Self::Module(name) => name,
         }
     }
@@ -153,7 +133,7 @@ impl ControllerKind {
 
 listed_as!(EstimatorKind, ControllerKind => |kind| kind.name());
 
-/// Returns a parser that accepts module names, which the parser of a [`ValueEnum`] would reject.
+/// Returns a parser that accepts module names, which the parser of a [`clap::ValueEnum`] would reject.
 fn any_name<T>() -> impl TypedValueParser<Value = T>
 where
     T: for<'a> From<&'a str> + Clone + Send + Sync + 'static,
@@ -196,8 +176,9 @@ mod tests {
 
     #[test]
     fn built_in_names_are_enum_values_and_other_names_are_modules() {
-        assert_eq!(EstimatorKind::from_str("fixed", false), Ok(EstimatorKind::Fixed));
-        assert_eq!(ControllerKind::from_str("LOAD", true), Ok(ControllerKind::Load));
+        let flags = parse("--resource-estimator idle --qos-controller idle").expect("valid flags");
+        assert_eq!(flags.resource_estimator, EstimatorKind::Idle);
+        assert_eq!(flags.qos_controller, ControllerKind::Idle);
         let flags = parse("--resource-estimator mine --qos-controller load").expect("valid flags");
         assert_eq!(flags.resource_estimator, EstimatorKind::Module("mine".to_owned()));
         assert_eq!(flags.qos_controller, ControllerKind::Load);

@@ -1,6 +1,6 @@
 //! The file in a runtime directory through which a task slot shows its progress to this and later agents.
 //!
-//! It has one record that the shim overwrites in place, and then pairs of words that release 0.3.0 lacks: the announcement
+//! It has one record that the shim overwrites in place, and then optional pairs of words: the announcement
 //! of the latest start, and the usage at each position. It is not synced, so it is not read after a reboot.
 
 use std::fs::File;
@@ -164,7 +164,7 @@ mod tests {
         };
         let record = Record { progress: Progress::default(), earlier_cpu: Default::default() };
         file.write(&record, Duration::from_secs(1)).expect("written");
-        assert_eq!(killed(), (None, None, vec![]), "release 0.3.0 announces no start");
+        assert_eq!(killed(), (None, None, vec![]), "no start was announced");
         let usage = Usage { cpu_us: 1, memory_kb: 2 };
         file.add_usage(0, usage).expect("written");
         assert_eq!(killed(), (Some(0), Some(0), vec![]));

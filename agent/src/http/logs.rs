@@ -70,7 +70,7 @@ fn running(state: &State, request: &Request) -> Vec<(String, String)> {
     all
 }
 
-/// Returns whether a container keeps its output only in its sandbox, as one does that an earlier release has started.
+/// Returns whether a container keeps its output only in its sandbox, because its spec names no stored log.
 fn is_unstored(runtime_dir: &Path, container: &str) -> bool {
     RuntimeDirectory(runtime_dir.join(container)).read_spec().is_ok_and(|spec| {
         let is_discarded = spec.rotations.stdout.is_some_and(|it| it.size_bytes == 0);

@@ -88,7 +88,7 @@ pub(super) fn recover_containers(
     let (containers, client_containers, is_same_boot) = {
         let data = event_loop.data.read();
         let client_containers: Vec<String> = data.state.client_containers.keys().cloned().collect();
-        // Older checkpoints hold only the host's boot id.
+        // A checkpoint may hold only the first part, which is the host's boot id.
         let is_same = !data.state.boot_id.is_empty() && boot_id.starts_with(&data.state.boot_id);
         (data.state.containers(), client_containers, is_same)
     };

@@ -62,7 +62,7 @@ fn read(config: &Flags) -> Option<IpAddr> {
     fs::read_to_string(config.work_dir.join(FILE)).ok()?.parse().ok()
 }
 
-/// Infers the address of a release that recorded none: the one on the route to the first master.
+/// Infers the address if none is recorded: the one on the route to the first master.
 fn infer(config: &Flags, hostname: &str) -> Option<IpAddr> {
     if config.hostname.is_none() {
         // An agent on loopback is named after its address.

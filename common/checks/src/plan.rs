@@ -16,7 +16,7 @@ pub struct Plan {
     pub health: Vec<HealthCheck>,
     /// Each runs until it first passes.
     pub readiness: Vec<ReadinessCheck>,
-    /// Each runs until it first passes. An agent of release 0.4.0 ignores them, and reports none.
+    /// Each runs until it first passes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortCheck>,
     /// Mesos's `check`, whose results are only reported.

@@ -84,6 +84,6 @@ pub struct ObservedHost {
     /// Its agent's hostname.
     pub name: String,
     pub agent_id: String,
-    /// Missing if the agent is disconnected, or of a release that keeps none.
+    /// Missing if the agent is disconnected, or is an Apache Mesos agent.
     pub record: Option<Record>,
 }

@@ -90,7 +90,7 @@ pub struct Page {
     pub is_known: bool,
     /// The hosts whose lines are missing, each with the cause.
     pub failures: BTreeMap<String, String>,
-    /// The running tasks whose output can be read only from their sandboxes, as on an agent of an earlier release.
+    /// The running tasks whose output can be read only from their sandboxes, because their containers have no stored log.
     pub unstored_tasks: BTreeSet<String>,
     pub framework_id: String,
 }

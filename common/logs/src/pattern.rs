@@ -151,13 +151,13 @@ impl Visitor for Rewriter<'_> {
 mod tests {
     use super::*;
 
-    /// Returns the engine of release 0.4.0, with its limit.
-    fn released(pattern: &str) -> Option<regex_lite::Regex> {
+    /// Compiles a pattern with `regex-lite`, whose syntax and matches `Pattern` must keep.
+    fn reference(pattern: &str) -> Option<regex_lite::Regex> {
         regex_lite::RegexBuilder::new(pattern).size_limit(16 << 10).build().ok()
     }
 
     #[test]
-    fn a_pattern_selects_the_lines_that_it_did_in_the_previous_release() {
+    fn a_pattern_selects_the_lines_that_regex_lite_does() {
         let lines =
             b"\nERROR 42\r\nan error_1\n\xc3\xa9a\xc3\xa9\n\xd9\xa3\n\xc2\xa0\nb\xfe\n a-b\tc \n";
         let text = String::from_utf8_lossy(lines);
@@ -167,12 +167,12 @@ mod tests {
             r"\d \D+ \s \S \w{2,} \W (?x:\d) [\d\s] [^\w] [^é] [[:upper:]]?",
         ];
         let parts: Vec<&str> = groups.iter().flat_map(|group| group.split(' ')).collect();
-        assert!(parts.iter().all(|part| released(part).is_some()));
+        assert!(parts.iter().all(|part| reference(part).is_some()));
         for pattern in parts.iter().flat_map(|a| parts.iter().map(move |b| format!("{a}{b}"))) {
-            let Some(old) = released(&pattern) else { continue };
+            let Some(regex) = reference(&pattern) else { continue };
             let all = text.split_inclusive('\n');
             let expected: String =
-                all.filter(|line| old.is_match(line.trim_end_matches(['\r', '\n']))).collect();
+                all.filter(|line| regex.is_match(line.trim_end_matches(['\r', '\n']))).collect();
             assert_eq!(
                 Pattern::new(&pattern).expect(&pattern).select(lines),
                 expected,
@@ -182,9 +182,9 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_pattern_is_bounded_and_includes_the_released_ones() {
+    fn the_size_of_a_pattern_is_bounded_and_includes_those_of_regex_lite() {
         for pattern in ["a{500}", ".{300}", r"(?i)\W{200}", r"[^é]{300}", r"\b{500}"] {
-            assert!(released(pattern).is_some() && Pattern::new(pattern).is_ok(), "{pattern}");
+            assert!(reference(pattern).is_some() && Pattern::new(pattern).is_ok(), "{pattern}");
         }
         let long = "a".repeat(PATTERN_BYTES_MAX + 1);
         for pattern in ["a{513}", "(a{30}|b){30}", "a{4000000000}{9}", r"\pL{500}", "(", &long] {

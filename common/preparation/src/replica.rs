@@ -70,7 +70,7 @@ pub enum Order {
         task: String,
         number: i32,
     },
-    /// Requests a status update with the [`Contents`] of a running task. It requires an agent that reads feature level 7.
+    /// Requests a status update with the [`Contents`] of a running task.
     Inspect {
         framework: String,
         task: String,

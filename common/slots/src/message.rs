@@ -44,7 +44,7 @@ pub struct Assignment {
     pub indexes: Vec<u32>,
     /// What follows them.
     pub next: Next,
-    /// The position in the report that this answers. Release 0.3.0 does not send it.
+    /// The position in the report that this answers. Without it, no further position counts as recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recorded: Option<u32>,
 }

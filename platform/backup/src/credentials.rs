@@ -65,7 +65,7 @@ pub fn is_credential(location: &str, variable: &str) -> bool {
         .any(|name| rest == name || name.ends_with('_') && rest.starts_with(name))
 }
 
-/// Returns whether a request may have a variable. The CLI of release 0.4.0 sends all that have the prefix of any storage.
+/// Returns whether a request may have a variable. It may have all with the prefix of any storage.
 pub fn is_accepted(variable: &str) -> bool {
     BACKENDS.iter().any(|backend| variable.starts_with(backend.prefix))
 }

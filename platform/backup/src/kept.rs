@@ -32,7 +32,7 @@ pub struct Reported {
 pub struct KeptCopies {
     /// Oldest first.
     pub copies: Vec<KeptCopy>,
-    /// The hosts whose copies are not listed, because their agents are disconnected or need an upgrade.
+    /// The hosts whose copies are not listed, because their agents do not report them.
     pub unlisted_hosts: Vec<String>,
 }
 

@@ -20,7 +20,7 @@ pub struct Requirement(Version, &'static str);
 const COMPRESSION: Requirement = Requirement(Version(0, 14, 0), "a repository of format 2");
 pub(crate) const BINARY_LINKS: Requirement =
     Requirement(Version(0, 16, 0), "a symbolic link whose target is not UTF-8");
-/// The credentials that earlier releases ignore, by their names.
+/// The credentials that earlier releases of restic ignore, by their names.
 const VARIABLES: [Requirement; 6] = [
     Requirement(Version(0, 14, 0), "AZURE_ACCOUNT_SAS"),
     Requirement(Version(0, 16, 0), "AZURE_ENDPOINT_SUFFIX"),

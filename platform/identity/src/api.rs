@@ -121,8 +121,8 @@ pub struct SsoSettings {
     /// Accepts an issuer without TLS that is not on the loopback interface.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allow_http: bool,
-    /// Accepts an email address that the provider has not verified. By default, `false`. Settings of release 0.3.0 lack
-    /// it, and accept an address unless the provider marks it as unverified.
+    /// Accepts an email address that the provider has not verified. By default, `false`. Stored settings without
+    /// it accept an address unless the provider marks it as unverified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trust_unverified_email: Option<bool>,
 }

@@ -68,7 +68,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Describes a service so that a proxy of release 0.3.0, which ignores guards, serves no host that has one.
+    /// Describes a service so that a proxy that ignores guards serves no host that has one.
     pub fn new(id: String, mut routes: Vec<Route>) -> Self {
         let guarded = routes.iter().filter(|it| it.guard.is_set());
         let hosts: BTreeSet<String> = guarded.map(|it| it.host.clone()).collect();

@@ -221,7 +221,7 @@ impl Transition<'_> {
         let latest = Some(ReadinessResult { is_ready, response });
         if *own != latest {
             *own = latest;
-            // A master of the previous release reads only this field.
+            // Mesos's `check_status` shows the first readiness check.
             if index == 0 && checked.check_status.is_some_and(|it| it.r#type() == Type::Http) {
                 checked.check_status = Some(status_of(Type::Http, result));
             }

@@ -73,7 +73,7 @@ pub struct Identity {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "facts that come in any order, as older checkpoints have them"
+    reason = "facts that come in any order, and that checkpoints store as fields"
 )]
 pub struct Executor {
     pub info: Wire<v1::ExecutorInfo>,

@@ -27,7 +27,7 @@ pub(super) fn of(
     flags: &OversubscriptionFlags,
 ) -> Result<Option<Box<dyn QosController>>, OversubscriptionError> {
     match flags.qos_controller {
-        ControllerKind::Noop | ControllerKind::Module(_) => Ok(None),
+        ControllerKind::Noop | ControllerKind::Idle | ControllerKind::Module(_) => Ok(None),
         ControllerKind::Load => {
             let thresholds =
                 Thresholds { five: flags.load_threshold_5min, fifteen: flags.load_threshold_15min };

@@ -19,8 +19,10 @@ pub(super) fn of(
 ) -> Result<Box<dyn ResourceEstimator>, OversubscriptionError> {
     let text = flags.oversubscribed_resources.as_deref();
     match (&flags.resource_estimator, text) {
-        (EstimatorKind::Noop | EstimatorKind::Module(_), None) => Ok(Box::new(Noop)),
-        (EstimatorKind::Noop | EstimatorKind::Module(_), Some(_)) => {
+        (EstimatorKind::Noop | EstimatorKind::Idle | EstimatorKind::Module(_), None) => {
+            Ok(Box::new(Noop))
+        }
+        (EstimatorKind::Noop | EstimatorKind::Idle | EstimatorKind::Module(_), Some(_)) => {
             Err(OversubscriptionError::NotFixed)
         }
         (EstimatorKind::Fixed, None) => Err(OversubscriptionError::NothingFixed),

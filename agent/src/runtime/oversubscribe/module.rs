@@ -38,26 +38,26 @@ impl Oversubscription {
                 containerizer: Arc::clone(&containerizer),
             })
         };
-        let is_idle = |name: &str| name == IDLE && !modules.all.contains(name);
+        let is_idle_built_in = !modules.all.contains(IDLE);
         match &flags.resource_estimator {
-            EstimatorKind::Module(name) if is_idle(name) => {
+            EstimatorKind::Idle if is_idle_built_in => {
                 self.estimator = Box::new(Arc::clone(&idle));
             }
-            EstimatorKind::Module(name) => {
+            kind @ (EstimatorKind::Idle | EstimatorKind::Module(_)) => {
                 self.estimator = Box::new(select(
                     "resource-estimator",
-                    name,
+                    kind.name(),
                     api::ResourceEstimator::ESTIMATE.name,
                 )?);
             }
             EstimatorKind::Noop | EstimatorKind::Fixed => {}
         }
         match &flags.qos_controller {
-            ControllerKind::Module(name) if is_idle(name) => self.controller = Some(Box::new(idle)),
-            ControllerKind::Module(name) => {
+            ControllerKind::Idle if is_idle_built_in => self.controller = Some(Box::new(idle)),
+            kind @ (ControllerKind::Idle | ControllerKind::Module(_)) => {
                 self.controller = Some(Box::new(select(
                     "qos-controller",
-                    name,
+                    kind.name(),
                     api::QosController::CORRECT.name,
                 )?));
             }

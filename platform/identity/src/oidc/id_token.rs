@@ -93,7 +93,7 @@ fn verify(algorithm: &str, key: &Value, message: &[u8], tag: &[u8]) -> Option<()
         UnparsedPublicKey::new(curve, uncompressed_point).verify(message, tag).ok()
     };
     match (algorithm, key["kty"].as_str()?) {
-        // Release 0.3.0 accepts 1024-bit keys.
+        // A provider with a 1024-bit key is accepted.
         ("RS256", "RSA") => rsa(&signature::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY),
         ("RS384", "RSA") => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
         ("RS512", "RSA") => rsa(&signature::RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY),

@@ -96,7 +96,7 @@ impl Proxy {
             }
         });
         for listener in listeners.iter().flatten() {
-            // Accepted sockets inherit it. An earlier release may have opened the listener.
+            // Accepted sockets inherit it. Another process may have opened the listener.
             SockRef::from(listener).set_tcp_notsent_lowat(STREAM_BUFFER_BYTES as u32)?;
         }
         let workers = (0..threads.max(1))

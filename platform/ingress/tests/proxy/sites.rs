@@ -255,7 +255,7 @@ async fn guessing_passwords_is_limited_for_each_client() {
 
 #[tokio::test]
 async fn a_proxy_that_ignores_guards_serves_nothing_of_a_guarded_host() {
-    // The fields that release 0.3.0 reads.
+    // The fields that such a proxy reads.
     const KNOWN: [&str; 7] =
         ["host", "prefix", "is_h2c", "strips_prefix", "allows_http", "canary_percent", "endpoints"];
     let service = Service::new("/shop".into(), with_password(&instance("web").await));
