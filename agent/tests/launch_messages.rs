@@ -41,7 +41,7 @@ async fn both_forms_confine_a_task_and_the_typed_one_keeps_the_variables_of_its_
     let script =
         "echo $HOST $PORT $(busybox grep -E 'CapBnd|Seccomp:' /proc/self/status | busybox cut -f2)";
     for (kind, container) in [("docker", docker()), ("mesos", image("tiny:1"))] {
-        for (form, host) in [(Form::Typed, "0.0.0.0"), (Form::Legacy, "given")] {
+        for (form, host) in [(Form::Typed, "0.0.0.0"), (Form::Mesos, "given")] {
             let mut task = in_container(task(&format!("{kind}-{form:?}"), script), &container);
             task.command.as_mut().expect("a command").environment =
                 Some(v1::Environment { variables: variables.to_vec() });
@@ -54,7 +54,7 @@ async fn both_forms_confine_a_task_and_the_typed_one_keeps_the_variables_of_its_
     }
 }
 
-/// Without its data, the task is what an agent of release 0.3.0 reads.
+/// Without its data, the task is what an agent that ignores the message reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_does_not_start_without_its_message() {
     if !is_available(&[BUSYBOX]) {

@@ -4,8 +4,9 @@ use protocol::v1::volume::{Source, source};
 use protocol::v1::{self, ExecutorInfo, SeccompInfo, TaskInfo, TaskStatus};
 use task_checks::Plan;
 
-use crate::legacy::{self, label, value_of};
+use crate::mesos::{self, label, value_of};
 use crate::message::{LaunchMessage, Mount, Reference, SkippedEdits, TaskReport};
+use crate::stored;
 
 /// The capability of an agent that reads version 1. Neither Mesos nor an agent's policy uses this number.
 pub const CAPABILITY: i32 = task_preparation::replica::CAPABILITY;
@@ -23,13 +24,13 @@ const SHA256_DIGITS: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     Typed,
-    /// The [forms of release 0.3.0](legacy).
-    Legacy,
+    /// The form that uses [only the fields of Mesos](mesos).
+    Mesos,
 }
 
 impl Form {
     pub fn of(task: &TaskInfo) -> Self {
-        if task.data().starts_with(PREFIX) { Self::Typed } else { Self::Legacy }
+        if task.data().starts_with(PREFIX) { Self::Typed } else { Self::Mesos }
     }
 }
 
@@ -37,7 +38,7 @@ impl LaunchMessage {
     /// Reads a task's message in either form. Only the workload of a pod's task needs its `executor`.
     pub fn of(task: &TaskInfo, executor: Option<&ExecutorInfo>) -> Result<Self, &'static str> {
         let Some(rest) = task.data().strip_prefix(PREFIX) else {
-            return Ok(legacy::read(task, executor));
+            return Ok(mesos::read(task, executor));
         };
         let body = rest.strip_prefix(VERSION).ok_or(
             "The agent does not support this version of the launch message; upgrade the agent",
@@ -46,7 +47,7 @@ impl LaunchMessage {
         message
             .filter(|message| message.checks.as_ref().is_none_or(Plan::is_within_limits))
             .map(|message| Self {
-                prints_digest: message.prints_digest || legacy::prints_digest(task),
+                prints_digest: message.prints_digest || mesos::prints_digest(task),
                 ..message
             })
             .ok_or("The launch message is invalid")
@@ -55,12 +56,12 @@ impl LaunchMessage {
     /// Adds the message to a task, and to the `executor` of its pod.
     ///
     /// The typed form leaves an invalid value in the place of each secret, each volume and the confinement. An agent that
-    /// is downgraded during the launch therefore fails the task, instead of running it without them.
+    /// ignores the message therefore fails the task, instead of running it without them.
     pub fn attach(&self, form: Form, task: &mut TaskInfo, executor: Option<&mut ExecutorInfo>) {
-        let is_legacy = form == Form::Legacy;
-        legacy::set_principal(task, self.principal.as_deref());
-        if is_legacy {
-            legacy::write(self, task, executor);
+        let is_mesos = form == Form::Mesos;
+        mesos::set_principal(task, self.principal.as_deref());
+        if is_mesos {
+            mesos::write(self, task, executor);
         } else {
             let body = serde_json::to_vec(self).unwrap_or_default();
             task.data = Some([PREFIX, VERSION, &body].concat().into());
@@ -68,7 +69,7 @@ impl LaunchMessage {
         let secret = |reference: Reference<'_>| v1::Secret {
             r#type: Some(v1::secret::Type::Reference.into()),
             reference: Some(v1::secret::Reference {
-                name: if is_legacy { reference.name() } else { UNRESOLVABLE.into() },
+                name: if is_mesos { reference.name() } else { UNRESOLVABLE.into() },
                 key: None,
             }),
             value: None,
@@ -82,10 +83,10 @@ impl LaunchMessage {
         let Some(container) = &mut task.container else { return };
         if let Some(docker) = container.docker.as_mut().filter(|_| self.prints_digest) {
             // An agent that ignores the field must not start the image's own program.
-            docker.parameters.push(legacy::digest_parameter());
+            docker.parameters.push(mesos::digest_parameter());
         }
         if self.is_confined {
-            let profile = if is_legacy { legacy::CONFINED } else { SeccompInfo::default() };
+            let profile = if is_mesos { mesos::CONFINED } else { SeccompInfo::default() };
             container.linux_info.get_or_insert_default().seccomp = Some(profile);
         }
         let image =
@@ -99,8 +100,7 @@ impl LaunchMessage {
             if let Mount::Group(group) = mount {
                 source.set_type(source::Type::DockerVolume);
                 let unnamed = source::DockerVolume::default();
-                source.docker_volume =
-                    Some(if is_legacy { legacy::volume(group) } else { unnamed });
+                source.docker_volume = Some(if is_mesos { mesos::volume(group) } else { unnamed });
             } else {
                 source.set_type(source::Type::Secret);
                 source.secret = Some(secret(Reference::Mount(&volume.container_path)));
@@ -116,7 +116,7 @@ impl TaskReport {
         let labels = status.labels.as_ref();
         let mut report = match value_of(labels, REPORT_LABEL) {
             Some(text) => serde_json::from_str(text).unwrap_or_default(),
-            None => legacy::read_report(labels),
+            None => mesos::read_report(labels),
         };
         report.image_digest.take_if(|digest| {
             let digits = digest.strip_prefix("sha256:").unwrap_or_default();
@@ -129,7 +129,7 @@ impl TaskReport {
     pub fn into_skipped_edits(self) -> Option<SkippedEdits> {
         let summary = self.skipped_edits?;
         let has_stale_files =
-            self.has_stale_files.unwrap_or_else(|| legacy::has_stale_files(&summary));
+            self.has_stale_files.unwrap_or_else(|| stored::has_stale_files(&summary));
         Some(SkippedEdits { summary, has_stale_files })
     }
 
@@ -137,9 +137,9 @@ impl TaskReport {
     pub fn to_labels(&self, form: Form) -> Option<v1::Labels> {
         let labels = match form {
             _ if *self == Self::default() => return None,
-            // Only masters that read the typed form make an older task a replica.
-            Form::Legacy if self.replica.is_none() => legacy::write_report(self),
-            Form::Typed | Form::Legacy => {
+            // The Mesos form cannot name the replica that an adopted task has become.
+            Form::Mesos if self.replica.is_none() => mesos::write_report(self),
+            Form::Typed | Form::Mesos => {
                 vec![label(REPORT_LABEL, serde_json::to_string(self).ok()?)]
             }
         };

@@ -2,12 +2,13 @@
 //! [`LaunchMessage`] with the task, and a [`TaskReport`] with its status updates.
 //!
 //! Both can grow. A reader skips unknown fields, so a field that an agent must not ignore needs a new version and a new
-//! [`CAPABILITY`]. Only [`legacy`] knows the forms of earlier releases.
+//! [`CAPABILITY`]. Apache Mesos's agents receive the [`mesos`] form instead.
 #![forbid(unsafe_code)]
 
 mod codec;
-pub mod legacy;
+pub mod mesos;
 mod message;
+pub mod stored;
 #[cfg(test)]
 mod tests;
 

@@ -33,7 +33,7 @@ pub struct LaunchMessage {
     #[serde(skip_serializing_if = "is_default")]
     pub is_gated: bool,
     /// For a service's task with an image, the latest version that replaced the instances. Tasks with the same revision
-    /// must run the same image. Only restored masters read it, and the legacy form lacks it.
+    /// must run the same image. Only restored masters read it, and the Mesos form lacks it.
     #[serde(skip_serializing_if = "is_default")]
     pub revision: Option<u64>,
     /// The lease without which its container must not run.
@@ -76,7 +76,7 @@ pub struct LaunchMessage {
     /// Identifies the owner of that login. Its tasks share the images that any of its logins has pulled.
     #[serde(skip_serializing_if = "is_default")]
     pub login_owner: Option<String>,
-    /// The host paths that must not be created. The legacy form lacks them.
+    /// The host paths that must not be created. The Mesos form lacks them.
     #[serde(skip_serializing_if = "is_default")]
     pub required_paths: Vec<String>,
     /// The sources of volumes, by their index in `ContainerInfo.volumes`.
@@ -131,10 +131,10 @@ pub struct TaskReport {
     /// The digest that the tag of the task's image resolved to.
     #[serde(skip_serializing_if = "is_default")]
     pub image_digest: Option<String>,
-    /// Describes the uploaded edits that its volumes have not received. Not in the legacy form.
+    /// Describes the uploaded edits that its volumes have not received. Not in the Mesos form.
     #[serde(skip_serializing_if = "is_default")]
     pub skipped_edits: Option<String>,
-    /// See [`SkippedEdits::has_stale_files`]. Agents of release 0.4.0 omit it.
+    /// See [`SkippedEdits::has_stale_files`]. Without it, the wording of `skipped_edits` decides.
     #[serde(skip_serializing_if = "is_default")]
     pub has_stale_files: Option<bool>,
     /// The position of the index that a task slot's terminal update is about.
@@ -143,7 +143,7 @@ pub struct TaskReport {
     /// The task's replica, once the agent knows more about it than the launch did.
     #[serde(skip_serializing_if = "is_default")]
     pub replica: Option<ReplicaStatus>,
-    /// Only in the terminal update of a job's task, and not in the legacy form.
+    /// Only in the terminal update of a job's task, and not in the Mesos form.
     #[serde(skip_serializing_if = "is_default")]
     pub accounting: Option<task_slots::Accounting>,
 }

@@ -80,8 +80,8 @@ proptest! {
 
     #[test]
     fn a_message_survives_both_forms(message in messages(), is_pod: bool) {
-        let older = LaunchMessage { default_variables: BTreeSet::new(), ..message.clone() };
-        for (form, expected) in [(Form::Typed, message.clone()), (Form::Legacy, older)] {
+        let mesos = LaunchMessage { default_variables: BTreeSet::new(), ..message.clone() };
+        for (form, expected) in [(Form::Typed, message.clone()), (Form::Mesos, mesos)] {
             let (task, executor) = launched(&message, form, is_pod);
             prop_assert_eq!(Form::of(&task), form);
             prop_assert_eq!(LaunchMessage::of(&task, executor.as_ref()), Ok(expected));
@@ -89,10 +89,10 @@ proptest! {
     }
 
     #[test]
-    fn the_typed_form_keeps_only_the_documented_older_forms(message in messages(), is_pod: bool) {
+    fn the_typed_form_keeps_only_the_documented_mesos_fields(message in messages(), is_pod: bool) {
         let (task, executor) = launched(&message, Form::Typed, is_pod);
         let expected = LaunchMessage { is_job: message.is_job, principal: message.principal, ..LaunchMessage::default() };
-        prop_assert_eq!(crate::legacy::read(&task, executor.as_ref()), expected);
+        prop_assert_eq!(crate::mesos::read(&task, executor.as_ref()), expected);
     }
 
     #[test]
@@ -106,7 +106,7 @@ proptest! {
             health: all.into_iter().map(result).collect(), readiness: vec![None], ..Report::default()
         });
         let report = TaskReport { checks, image_digest, slot_position, ..TaskReport::default() };
-        for form in [Form::Typed, Form::Legacy] {
+        for form in [Form::Typed, Form::Mesos] {
             let status = TaskStatus { labels: report.to_labels(form), ..TaskStatus::default() };
             prop_assert_eq!(&TaskReport::of(&status), &report);
         }
@@ -123,7 +123,7 @@ fn the_encodings_of_a_message_are_stable() {
     );
     let message = read(text).expect("a message");
     assert_eq!(launched(&message, Form::Typed, false).0.data(), text.as_bytes());
-    let (task, _) = launched(&message, Form::Legacy, false);
+    let (task, _) = launched(&message, Form::Mesos, false);
     assert_eq!(task.data(), b"mesolith.slot.v1");
     let task: Value = serde_json::from_slice(&protocol::json::to_vec(&task)).expect("JSON");
     let options = json!([{"key": "role", "value": "r"}, {"key": "nocopy", "value": "true"}]);
@@ -164,7 +164,7 @@ fn the_encodings_of_a_plan_are_stable() {
 fn in_both_forms(plan: &str) -> [(Form, String); 2] {
     [
         (Form::Typed, format!("mesolith.launch.v1\n{{\"checks\":{plan}}}")),
-        (Form::Legacy, format!("mesolith.checks\n{plan}")),
+        (Form::Mesos, format!("mesolith.checks\n{plan}")),
     ]
 }
 
@@ -177,13 +177,13 @@ fn the_encodings_of_a_report_are_stable() {
     let text = format!(r#"{{"checks":{checks},"image_digest":"d","slot_position":7}}"#);
     let report: TaskReport = serde_json::from_str(&text).expect("a report");
     assert!(!report.checks.as_ref().expect("results").is_ready());
-    let older = [
+    let mesos = [
         ("mesolith.checks", checks),
         ("mesolith.image.digest", "d"),
         ("mesolith.slot.position", "7"),
     ];
     for (form, expected) in
-        [(Form::Typed, &[("mesolith.report", &*text)][..]), (Form::Legacy, &older)]
+        [(Form::Typed, &[("mesolith.report", &*text)][..]), (Form::Mesos, &mesos)]
     {
         let labels = report.to_labels(form).expect("labels").labels;
         let pairs: Vec<_> = labels.iter().map(|label| (&*label.key, label.value())).collect();
@@ -209,9 +209,9 @@ fn a_message_that_cannot_be_honoured_is_rejected() {
     let too_many = plan_of(vec![json!({"shell": "true"}); CHECKS_MAX + 1]);
     for plan in ["{", &plan_of([json!({"grpc": 1})]), &plan_of([json!({"command": {}})]), &too_many]
     {
-        let [typed, older] = in_both_forms(plan).map(|(_, text)| read(&text));
+        let [typed, mesos] = in_both_forms(plan).map(|(_, text)| read(&text));
         assert_eq!(typed, Err("The launch message is invalid"), "{plan}");
-        assert_eq!(older, Ok(LaunchMessage::default()), "Mesos's checks run instead of {plan}");
+        assert_eq!(mesos, Ok(LaunchMessage::default()), "Mesos's checks run instead of {plan}");
     }
     assert_eq!(read("{}"), Ok(LaunchMessage::default()), "a framework's own data");
 }
@@ -220,7 +220,7 @@ fn a_message_that_cannot_be_honoured_is_rejected() {
 fn an_incomplete_digest_is_not_read() {
     for digest in ["sha256:0f".to_owned(), "0f".repeat(32), format!("sha256:{}", "/.".repeat(32))] {
         let report = TaskReport { image_digest: Some(digest), ..TaskReport::default() };
-        for form in [Form::Typed, Form::Legacy] {
+        for form in [Form::Typed, Form::Mesos] {
             let status = TaskStatus { labels: report.to_labels(form), ..TaskStatus::default() };
             assert_eq!(TaskReport::of(&status).image_digest, None);
         }
@@ -228,12 +228,12 @@ fn an_incomplete_digest_is_not_read() {
 }
 
 #[test]
-fn agents_and_masters_of_either_release_agree_on_printing_the_digest() {
+fn the_entrypoint_requests_the_digest_in_both_forms() {
     let docker = protocol::v1::ContainerInfo {
         docker: Some(protocol::v1::container_info::DockerInfo::default()),
         ..Default::default()
     };
-    for form in [Form::Typed, Form::Legacy] {
+    for form in [Form::Typed, Form::Mesos] {
         let mut task = TaskInfo { container: Some(docker.clone()), ..TaskInfo::default() };
         let prints = |task: &TaskInfo| LaunchMessage::of(task, None).expect("valid").prints_digest;
         assert!(!prints(&task));
@@ -244,12 +244,12 @@ fn agents_and_masters_of_either_release_agree_on_printing_the_digest() {
                 && format!("{task:?}").contains(r#"key: "entrypoint", value: "mesolith:digest""#)
         );
         LaunchMessage::default().attach(form, &mut task, None);
-        assert!(prints(&task), "an older master sends only the entrypoint");
+        assert!(prints(&task), "the entrypoint suffices");
     }
 }
 
 #[test]
-fn only_an_older_agents_wording_says_whether_files_are_stale() {
+fn the_wording_says_whether_files_are_stale_unless_the_report_does() {
     let kept = "kept files that are missing locally (1)";
     for (summary, has_stale_files, expected) in [
         (kept, None, false),

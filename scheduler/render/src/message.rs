@@ -14,7 +14,7 @@ use crate::environment::Variables;
 /// Returns the form that the agent reads.
 pub(crate) fn form(shared: &Shared<'_>) -> Form {
     let is_read = shared.agent.is_some_and(|agent| agent.description.capabilities.has(CAPABILITY));
-    if is_read { Form::Typed } else { Form::Legacy }
+    if is_read { Form::Typed } else { Form::Mesos }
 }
 
 /// Builds the parts that services and jobs have in common. `generated` has the scheduler's own variables.

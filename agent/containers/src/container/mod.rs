@@ -22,7 +22,7 @@ use agent_shim::container::spec::Spec;
 use agent_shim::fork_server::ForkServer;
 use agent_sys::impersonate::Credentials;
 use protocol::v1;
-use task_launch::{LaunchMessage, legacy};
+use task_launch::{LaunchMessage, mesos};
 
 use crate::fetcher::FetchError;
 use crate::images::{Image, ImageError, ImageRequest};
@@ -141,7 +141,7 @@ impl Container {
 
     /// Returns whether it requests Docker's isolation without raw sockets, whatever its type and `--isolation` are.
     pub(crate) fn is_confined(&self) -> bool {
-        self.message.is_confined || self.info.as_ref().is_some_and(legacy::is_confined)
+        self.message.is_confined || self.info.as_ref().is_some_and(mesos::is_confined)
     }
 
     /// Returns the requested root filesystem image.

@@ -114,7 +114,7 @@ impl Transition<'_> {
         }
         report.replica = self.replica_status(&task.framework_id, &task.task_id);
         let info = self.state.tasks.get(task).and_then(|known| known.info.as_deref());
-        status.labels = report.to_labels(info.map_or(Form::Legacy, Form::of));
+        status.labels = report.to_labels(info.map_or(Form::Mesos, Form::of));
         self.store(&task.framework_id, status);
     }
 

@@ -60,7 +60,7 @@ fn check_secret(secret: &Secret) -> Result<(), String> {
 
 /// Checks a container.
 pub(crate) fn container(container: &ContainerInfo, is_builtin: bool) -> Result<(), String> {
-    if let Some(workload) = task_launch::legacy::workload(container).filter(|_| !is_builtin) {
+    if let Some(workload) = task_launch::mesos::workload(container).filter(|_| !is_builtin) {
         return Err(format!("Only the built-in scheduler can join a network as '{workload}'"));
     }
     if container.r#type() == container_info::Type::Docker {

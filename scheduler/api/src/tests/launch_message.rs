@@ -25,7 +25,7 @@ fn launched(client: &Client, id: &str) -> (TaskInfo, LaunchMessage) {
 
 #[test]
 fn the_typed_form_needs_the_capability() {
-    for (capability, form) in [(CAPABILITY, Form::Typed), (1, Form::Legacy)] {
+    for (capability, form) in [(CAPABILITY, Form::Typed), (1, Form::Mesos)] {
         let mut client = client(Api::Workloads, capability);
         client.apply("PUT /namespaces/shop", json!({}));
         let container = json!({"image": {"name": "nginx"}, "resources": {"cpus": 0.1, "mem": 32}});

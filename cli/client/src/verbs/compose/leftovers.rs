@@ -3,7 +3,7 @@
 use compose::Workload;
 use routes::types::{Volume, VolumeState, Volumes};
 use scheduler_core::template::VolumeKind;
-use task_launch::legacy;
+use task_launch::stored;
 
 use crate::client::{Leader, ServiceError};
 use crate::plain::plain;
@@ -22,7 +22,7 @@ pub(super) async fn warn_of_skipped_edits(
             found => found?,
         };
         for summary in &service.skipped_edits {
-            is_stale |= service.has_stale_files.unwrap_or_else(|| legacy::has_stale_files(summary));
+            is_stale |= service.has_stale_files.unwrap_or_else(|| stored::has_stale_files(summary));
             let (name, summary) = (&it.name, plain(summary));
             let can_prune = !it.seeds.is_empty();
             let other =

@@ -1,7 +1,6 @@
-//! The forms of release 0.3.0, which spread a launch message and a report over Mesos's fields. Older agents and masters
-//! use them, and checkpoints and journals contain them. They cannot express `default_variables`.
+//! The Mesos form, which spreads a launch message and a report over Mesos's own fields. It cannot express all of either.
 //!
-//! Release 0.4.0 adds two: a program name for `prints_digest`, and a wording for `has_stale_files`.
+//! Apache Mesos's agents receive it, the tasks of other frameworks are read as it, and checkpoints and journals contain it.
 
 use protocol::v1::volume::source::DockerVolume;
 use protocol::v1::{self, ContainerInfo, ExecutorInfo, Label, Labels, SeccompInfo, TaskInfo};
@@ -9,7 +8,7 @@ use task_checks::Plan;
 
 use crate::message::{GroupVolume, LaunchMessage, Mount, Reference, TaskReport};
 
-/// The entrypoint that requests [`LaunchMessage::prints_digest`] in release 0.4.0. No image has such a program.
+/// The entrypoint that requests [`LaunchMessage::prints_digest`]. No image has such a program.
 pub const DIGEST_PROGRAM: &str = "mesolith:digest";
 
 // The labels of a task, of its network and of its status updates.
@@ -101,11 +100,6 @@ pub(crate) fn prints_digest(task: &TaskInfo) -> bool {
     docker.is_some_and(|docker| docker.parameters.contains(&digest_parameter()))
 }
 
-/// Returns whether release 0.4.0's summary of skipped edits is about more than deletions.
-pub fn has_stale_files(summary: &str) -> bool {
-    !summary.starts_with(task_preparation::replica::KEPT_FILES)
-}
-
 fn mount(volume: &v1::Volume) -> Option<Mount> {
     let source = volume.source.as_ref()?;
     if let Some(secret) = &source.secret {
@@ -140,7 +134,7 @@ impl<'a> Reference<'a> {
             .or(name.strip_prefix(IMAGE).map(Self::Image))
     }
 
-    /// Returns the name that [`Self::parse`] reads. Agents of every release request a reference by it.
+    /// Returns the name that [`Self::parse`] reads. Agents request a reference by it.
     pub fn name(self) -> String {
         match self {
             Self::Secret(name) => format!("{SECRET}{name}"),
