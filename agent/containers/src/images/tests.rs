@@ -150,7 +150,7 @@ async fn a_stored_image_outlasts_its_login_only_for_its_owner() {
     let (work, registry) = (tempfile::tempdir().expect("a directory"), Registry::start("first"));
     let images = registry.store(work.path());
     let image = registry.get(&images, "a/app", Some("shop"), "first").await.expect("pulled");
-    // Release 0.3.0 knows no owner.
+    // A launch need not name an owner.
     registry.get(&images, "a/old", None, "first").await.expect("pulled");
     *registry.rules() = Rules { password: "nobody has it", ..Rules::default() };
     let pinned = format!("a/app@{}", image.manifest_digest.as_deref().expect("a digest"));

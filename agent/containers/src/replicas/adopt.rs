@@ -1,4 +1,4 @@
-//! Makes a running container a replica, such as one that release 0.3.0 launched. Its mounts survive the renames.
+//! Makes a running container a replica, if it was not launched as one. Its mounts survive the renames.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -117,7 +117,7 @@ impl Replicas {
             .any(|it| it.launch.volume == volume_id && it.origin.is_some())
         {
             return Err(io::Error::other(
-                "the data of an anonymous volume is still in a container from release 0.3.0; restart its service once",
+                "the data of an anonymous volume is still in an adopted container; restart its service once",
             ));
         }
         Ok(())

@@ -6,6 +6,7 @@
 
 mod disk;
 mod missing_data;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -36,33 +37,16 @@ pub const GENERATION_XATTR: &str = "trusted.mesolith.began";
 
 /// An existing volume.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(from = "StoredVolume")]
+#[serde(from = "stored::StoredVolume")]
 struct TrackedVolume {
     since: u64,
-    /// The id of its disk. Older agents did not record it.
+    /// The id of its disk, unless none has been recorded yet.
     disk: Option<String>,
 }
 
 impl TrackedVolume {
     fn new(since: u64) -> Self {
         Self { since, disk: None }
-    }
-}
-
-/// The stored form. Older agents wrote only the generation.
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum StoredVolume {
-    Old(u64),
-    New { since: u64, disk: Option<String> },
-}
-
-impl From<StoredVolume> for TrackedVolume {
-    fn from(stored: StoredVolume) -> Self {
-        match stored {
-            StoredVolume::Old(since) => Self::new(since),
-            StoredVolume::New { since, disk } => Self { since, disk },
-        }
     }
 }
 
@@ -295,10 +279,10 @@ impl VolumeDirectories {
         }
         let read = read(&self.work_dir);
         let has_file = read.is_some();
-        // Without a list, the volumes come from an older agent or a discarded checkpoint.
-        let of_older =
+        // Without a list, the desired volumes count as existing, on unknown disks.
+        let untracked =
             |(volume, since): (&Volume, &u64)| (volume.clone(), TrackedVolume::new(*since));
-        volume_list.existing = read.unwrap_or_else(|| desired.iter().map(of_older).collect());
+        volume_list.existing = read.unwrap_or_else(|| desired.iter().map(untracked).collect());
         let tracked = volume_list.existing.len();
         volume_list.existing.retain(|volume, tracked_volume| {
             let is_desired =

@@ -58,7 +58,7 @@ fn volumes_begin_empty_and_stay_until_they_are_destroyed() {
     fixture.check(&[("a", 3), ("b", 2)], &["b"]);
     fixture.check(&[("a", 3)], &["a"]);
     assert!(!fixture.file("b").exists());
-    // Older agents did not record generations.
+    // Without a list, no generation is recorded.
     fixture.check(&[("a", 0), ("b", 0)], &["a"]);
     fixture.check(&[("a", 0), ("b", 0)], &["a", "b"]);
     let work = fixture.0.path();
@@ -172,7 +172,7 @@ fn volumes_of_an_unmounted_disk_are_not_recreated() {
 }
 
 #[test]
-fn a_missing_legacy_volume_is_an_error() {
+fn a_missing_volume_on_an_unrecorded_disk_is_an_error() {
     let fixture = Fixture::new();
     fixture.check(&[("a", 1)], &[]);
     let volumes = ["a", "b"].map(|id| (Fixture::volume(id), 1));

@@ -62,7 +62,7 @@ impl PersistentVolumes {
         };
         let failed = cannot_use(&volume);
         let (record, mut mounted) = self.record(id, executor).map_err(failed)?;
-        // The symlink is created last. It also exists if an older agent, which kept no record, created it.
+        // The symlink is created last. It can also exist without a record.
         let is_linked = linked(executor, &new).is_some() || Path::new(&new.inside).is_absolute();
         if is_linked && mounted.iter().any(|(existing, _)| *existing == new) {
             return Ok(());
