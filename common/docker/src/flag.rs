@@ -8,7 +8,7 @@ macro_rules! flags {
 
         impl Flag {
             /// Looks up a key, which has no leading dashes.
-            pub fn parse(key: &str) -> Option<Self> {
+            pub(crate) fn parse(key: &str) -> Option<Self> {
                 match key { $($($name $(| $alias)* => Some(Self::$flag),)*)* _ => None }
             }
 
@@ -19,11 +19,39 @@ macro_rules! flags {
 
             /// Returns whether it is known to affect only the container, whatever its value. Changing the answer
             /// changes the confinement of existing services, which restarts them.
-            pub fn is_local(self) -> bool {
+            pub(crate) fn is_local(self) -> bool {
                 match self { $($(Self::$flag)|* => $is_local,)* }
             }
         }
     };
+}
+
+impl Flag {
+    /// Returns the name of its key in a Compose file.
+    pub fn compose_key(self) -> String {
+        compose_key(Some(self), self.key())
+    }
+}
+
+/// Compose spells most keys as the flag with underscores.
+pub(crate) fn compose_key(flag: Option<Flag>, key: &str) -> String {
+    let own = match flag {
+        Some(Flag::AddHost) => "extra_hosts",
+        Some(Flag::CpusetCpus) => "cpuset",
+        Some(Flag::Device) => "devices",
+        Some(Flag::DnsOption) => "dns_opt",
+        Some(Flag::Interactive) => "stdin_open",
+        Some(Flag::LogDriver) => "logging.driver",
+        Some(Flag::LogOpt) => "logging.options",
+        Some(Flag::MemorySwap) => "memswap_limit",
+        Some(Flag::MemorySwappiness) => "mem_swappiness",
+        Some(Flag::Sysctl) => "sysctls",
+        Some(Flag::Ulimit) => "ulimits",
+        Some(Flag::Volume) => "volumes",
+        Some(Flag::Workdir) => "working_dir",
+        _ => return key.replace(['-', '.'], "_"),
+    };
+    own.to_owned()
 }
 
 flags! {

@@ -51,6 +51,12 @@ impl LogOptions {
     pub const NAMES: [&str; 5] =
         ["max-size", "max-file", "tag", "syslog-address", "syslog-facility"];
 
+    /// Checks one option of the driver `syslog`.
+    pub fn check_syslog_option(name: &str, value: &str) -> Parsed<()> {
+        let options = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+        Self { driver: LogDriver::Syslog, options }.syslog().map(drop)
+    }
+
     /// Returns the value of an option.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)

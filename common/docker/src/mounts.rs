@@ -6,7 +6,8 @@ use std::path::{Component, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::flag::Flag;
-use crate::values::{Error, Parsed, boolean, integer, size};
+use crate::setting::Setting;
+use crate::values::{Parsed, boolean, integer, size};
 
 /// The default mount point of the sandbox in an image.
 pub const SANDBOX: &str = "/mnt/mesos/sandbox";
@@ -36,23 +37,59 @@ pub struct MountOptions {
     pub volumes: Vec<Volume>,
     pub default_driver: Option<String>,
     pub anonymous_volumes: Vec<PathBuf>,
-    /// Mount points of named volumes that do not receive the image's files.
-    pub no_copy: Vec<String>,
     /// The persistent volumes that receive the image's files and keep their owner, by their path in the sandbox, each
     /// with its directory in the image.
     pub seeded_volumes: BTreeMap<String, PathBuf>,
 }
 
-/// A named volume, or a bind mount if the name is an absolute path.
-#[derive(Debug, Clone, Default, PartialEq)]
+/// What a `volume`, `mount` or `tmpfs` parameter mounts.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Mount {
+    Volume(Volume),
+    /// A directory that belongs to the container.
+    Anonymous(PathBuf),
+    Tmpfs(PathBuf, Tmpfs),
+}
+
+/// Storage that outlasts the container.
+#[derive(Debug, Clone, PartialEq)]
 pub struct Volume {
-    pub name: String,
-    pub driver: Option<String>,
-    pub driver_options: Vec<(String, String)>,
+    pub source: VolumeSource,
     pub target: String,
     pub is_read_only: bool,
+}
+
+/// Where the files of a [`Volume`] are.
+#[derive(Debug, Clone, PartialEq)]
+pub enum VolumeSource {
+    Host(HostPath),
+    Named(NamedVolume),
+}
+
+/// The source of a bind mount.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct HostPath {
+    pub path: String,
     /// Whether mounts propagate to the host.
     pub is_shared: bool,
+}
+
+/// A volume of a Docker volume driver.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct NamedVolume {
+    pub name: String,
+    /// Defaults to [`MountOptions::default_driver`], and then to `local`.
+    pub driver: Option<String>,
+    pub driver_options: Vec<(String, String)>,
+    /// Whether a new volume stays empty, instead of receiving the image's files.
+    pub no_copy: bool,
+}
+
+impl NamedVolume {
+    /// Iterates over the driver's options.
+    pub fn options(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
+        self.driver_options.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
 }
 
 /// The options of a tmpfs mount. The shim stores them.
@@ -81,30 +118,45 @@ impl Tmpfs {
 }
 
 impl MountOptions {
-    pub(crate) fn add(&mut self, flag: Flag, value: &str) -> Parsed<()> {
-        match flag {
-            Flag::ReadOnly => self.is_read_only = boolean(value)?,
-            Flag::ShmSize => self.shm_bytes = Some(size(value)? as u64).filter(|bytes| *bytes > 0),
-            Flag::Tmpfs => {
-                let (target, flags) = value.split_once(':').unwrap_or((value, ""));
-                add_tmpfs(self, target, flags.split(','))?;
+    pub(crate) fn add(&mut self, mount: Mount) -> Parsed<()> {
+        match mount {
+            Mount::Volume(volume) => self.volumes.push(volume),
+            Mount::Anonymous(path) => self.anonymous_volumes.push(path),
+            Mount::Tmpfs(..) if self.tmpfs.len() == TMPFS_MAX => {
+                return Err(format!("exceeds the maximum of {TMPFS_MAX} tmpfs mounts").into());
             }
-            Flag::Volume => {
-                let (name, rest) = value.split_once(':').unwrap_or(("", value));
-                let (target, flags) = rest.split_once(':').unwrap_or((rest, ""));
-                let source = Volume { name: name.into(), ..Volume::default() };
-                add_volume(self, source, target, flags.split(','))?;
+            Mount::Tmpfs(path, tmpfs) => {
+                self.tmpfs.push((path, tmpfs));
+                self.tmpfs.sort_by(|(one, _), (other, _)| one.cmp(other));
             }
-            Flag::Mount => add_mount(self, value)?,
-            Flag::SeedVolume => {
-                let (name, target) = value.split_once(':').ok_or("requires VOLUME:PATH")?;
-                self.seeded_volumes.entry(name.into()).or_insert(mount_point(target)?);
-            }
-            Flag::VolumeDriver => self.default_driver = Some(value.into()),
-            _ => {}
         }
         Ok(())
     }
+}
+
+/// Parses the value of a flag, if that is about the filesystem.
+pub(crate) fn parse(flag: Flag, value: &str) -> Parsed<Option<Setting>> {
+    Ok(Some(match flag {
+        Flag::ReadOnly => Setting::ReadOnly(boolean(value)?),
+        Flag::ShmSize => Setting::ShmSize(Some(size(value)? as u64).filter(|bytes| *bytes > 0)),
+        Flag::Tmpfs => {
+            let (target, flags) = value.split_once(':').unwrap_or((value, ""));
+            parse_tmpfs(target, flags.split(','))?
+        }
+        Flag::Volume => {
+            let (name, rest) = value.split_once(':').unwrap_or(("", value));
+            let (target, flags) = rest.split_once(':').unwrap_or((rest, ""));
+            let source = NamedVolume { name: name.into(), ..NamedVolume::default() };
+            parse_volume(source, target, flags.split(','))?
+        }
+        Flag::Mount => parse_mount(value)?,
+        Flag::SeedVolume => {
+            let (name, target) = value.split_once(':').ok_or("requires VOLUME:PATH")?;
+            Setting::SeedVolume(name.into(), mount_point(target)?)
+        }
+        Flag::VolumeDriver => Setting::VolumeDriver(value.into()),
+        _ => return Ok(None),
+    }))
 }
 
 /// The filesystem that a volume of the local driver mounts.
@@ -176,45 +228,45 @@ fn mount_point(text: &str) -> Parsed<PathBuf> {
     Ok(path)
 }
 
-fn add_volume<'a>(
-    options: &mut MountOptions,
-    mut source: Volume,
+/// An absolute name is a path of the host, and an empty one requests an anonymous volume.
+fn parse_volume<'a>(
+    mut source: NamedVolume,
     target: &str,
     flags: impl Iterator<Item = &'a str>,
-) -> Parsed<()> {
+) -> Parsed<Setting> {
     let (path, is_bind) = (mount_point(target)?, source.name.starts_with('/'));
+    let (mut is_read_only, mut is_shared, mut unsupported_option) = (false, false, None);
     for flag in flags.filter(|flag| !HARMLESS_OPTIONS.contains(flag)) {
         match flag {
-            "ro" if !source.name.is_empty() => source.is_read_only = true,
-            "shared" | "rshared" if is_bind => source.is_shared = true,
-            "nocopy" if !source.name.is_empty() => options.no_copy.push(target.into()),
+            "ro" if !source.name.is_empty() => is_read_only = true,
+            "shared" | "rshared" if is_bind => is_shared = true,
+            "nocopy" if !source.name.is_empty() => source.no_copy = true,
+            // Docker judges the rest of a mount that only it can run.
+            _ if unsupported_option.is_some() => {}
             _ if flag.starts_with("bind-") || flag.starts_with("volume-") => {
-                return Err(unsupported(flag));
+                unsupported_option = Some(flag.to_owned());
             }
             _ => return Err(format!("has the invalid option '{flag}'").into()),
         }
     }
-    if source.name.is_empty() {
-        options.anonymous_volumes.push(path);
+    let volume = |source| Mount::Volume(Volume { source, target: target.into(), is_read_only });
+    let mount = if source.name.is_empty() {
+        Mount::Anonymous(path)
+    } else if is_bind {
+        volume(VolumeSource::Host(HostPath { path: source.name, is_shared }))
     } else {
-        options.volumes.push(Volume { target: target.into(), ..source });
-    }
-    Ok(())
+        volume(VolumeSource::Named(source))
+    };
+    Ok(Setting::Mount { mount: Box::new(mount), unsupported_option })
 }
 
-fn add_tmpfs<'a>(
-    options: &mut MountOptions,
-    target: &str,
-    flags: impl Iterator<Item = &'a str>,
-) -> Parsed<()> {
+fn parse_tmpfs<'a>(target: &str, flags: impl Iterator<Item = &'a str>) -> Parsed<Setting> {
     let path = mount_point(target)?;
     if path.starts_with(SANDBOX) {
         return Err("cannot mount a tmpfs in the sandbox".into());
     }
-    if options.tmpfs.len() == TMPFS_MAX {
-        return Err(format!("exceeds the maximum of {TMPFS_MAX} tmpfs mounts").into());
-    }
     let mut tmpfs = Tmpfs { has_no_programs: true, ..Tmpfs::default() };
+    let mut unsupported_option = None;
     let id = |text| integer(text, 0..=u32::MAX.into()).map(|id| Some(id as u32));
     for flag in flags {
         match flag.split_once('=').unwrap_or((flag, "")) {
@@ -227,21 +279,22 @@ fn add_tmpfs<'a>(
             ("gid", text) => tmpfs.group = id(text)?,
             ("exec" | "noexec", "") => tmpfs.has_no_programs = flag != "exec",
             ("" | "rw" | "nosuid" | "nodev" | "noatime" | "relatime", "") => {}
-            _ => return Err(unsupported(flag)),
+            _ => {
+                unsupported_option = Some(flag.to_owned());
+                break;
+            }
         }
     }
-    if tmpfs.size_bytes == Some(0) {
+    if tmpfs.size_bytes == Some(0) && unsupported_option.is_none() {
         return Err("requires a size above 0".into());
     }
-    options.tmpfs.push((path, tmpfs));
-    options.tmpfs.sort_by(|(one, _), (other, _)| one.cmp(other));
-    Ok(())
+    Ok(Setting::Mount { mount: Box::new(Mount::Tmpfs(path, tmpfs)), unsupported_option })
 }
 
 /// Parses the comma-separated `KEY=VALUE` fields of `mount`.
-fn add_mount(options: &mut MountOptions, text: &str) -> Parsed<()> {
+fn parse_mount(text: &str) -> Parsed<Setting> {
     let (mut kind, mut source, mut target, mut flags) =
-        ("volume", Volume::default(), "", Vec::new());
+        ("volume", NamedVolume::default(), "", Vec::new());
     for field in text.split(',') {
         let (key, value) = field.split_once('=').unwrap_or((field, ""));
         match key {
@@ -260,21 +313,15 @@ fn add_mount(options: &mut MountOptions, text: &str) -> Parsed<()> {
             _ => flags.push(field),
         }
     }
-    if source.name.is_empty() && source != Volume::default() {
+    if source.name.is_empty() && source != NamedVolume::default() {
         return Err("requires a source for a volume with a driver or options".into());
     }
     match (kind, source.name.starts_with('/')) {
-        ("tmpfs", false) => add_tmpfs(options, target, flags.into_iter()),
-        ("bind", true) | ("volume", false) => {
-            add_volume(options, source, target, flags.into_iter())
-        }
+        ("tmpfs", false) => parse_tmpfs(target, flags.into_iter()),
+        ("bind", true) | ("volume", false) => parse_volume(source, target, flags.into_iter()),
         _ => Err(
             "requires type bind with an absolute source, type volume with a name, or type tmpfs"
                 .into(),
         ),
     }
-}
-
-fn unsupported(option: &str) -> Error {
-    Error::Unsupported(format!("has the unsupported option '{option}'"))
 }

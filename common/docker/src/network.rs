@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 use crate::flag::Flag;
+use crate::setting::Setting;
 use crate::values::{Error, Parsed, integer, is_dotted_name};
 
 /// The kernel's maximum hostname length.
@@ -34,35 +35,33 @@ pub struct DnsOptions {
     pub hosts: Vec<(String, Option<IpAddr>)>,
 }
 
-impl NetworkOptions {
-    pub(crate) fn add(&mut self, flag: Flag, value: &str) -> Parsed<()> {
-        match flag {
-            Flag::Network if value.starts_with("container:") => {
-                let cause = "cannot join another container; use a task group";
-                return Err(Error::Unsupported(cause.into()));
-            }
-            Flag::Network if ["", "default"].contains(&value) => self.name = Some("bridge".into()),
-            Flag::Network => self.name = Some(value.into()),
-            Flag::Ip => self.address = Some(address(value)?),
-            Flag::Publish => self.published.push(Published::parse(value)?),
-            Flag::Hostname
-                if !value.is_empty() && !is_hostname(&value.replace(NODE_HOSTNAME, "node")) =>
-            {
-                return Err("requires at most 64 letters, digits, '-', '_' and '.'".into());
-            }
-            Flag::Hostname => self.hostname = Some(value.into()),
-            Flag::Dns => self.dns.nameservers.push(address(value)?),
-            Flag::DnsSearch => self.dns.search.push(word(value)?),
-            Flag::DnsOpt | Flag::DnsOption => self.dns.options.push(word(value)?),
-            Flag::AddHost => {
-                let (name, ip) = value.split_once([':', '=']).ok_or("requires NAME:ADDRESS")?;
-                let ip = (ip != "host-gateway").then(|| address(ip)).transpose()?;
-                self.dns.hosts.push((word(name)?, ip));
-            }
-            _ => {}
+/// Parses the value of a flag, if that is about the network.
+pub(crate) fn parse(flag: Flag, value: &str) -> Parsed<Option<Setting>> {
+    Ok(Some(match flag {
+        Flag::Network if value.starts_with("container:") => {
+            let cause = "cannot join another container; use a task group";
+            return Err(Error::Unsupported(cause.into()));
         }
-        Ok(())
-    }
+        Flag::Network if ["", "default"].contains(&value) => Setting::Network("bridge".into()),
+        Flag::Network => Setting::Network(value.into()),
+        Flag::Ip => Setting::Address(address(value)?),
+        Flag::Publish => Setting::Publish(Published::parse(value)?),
+        Flag::Hostname
+            if !value.is_empty() && !is_hostname(&value.replace(NODE_HOSTNAME, "node")) =>
+        {
+            return Err("requires at most 64 letters, digits, '-', '_' and '.'".into());
+        }
+        Flag::Hostname => Setting::Hostname(value.into()),
+        Flag::Dns => Setting::Nameserver(address(value)?),
+        Flag::DnsSearch => Setting::DnsSearch(word(value)?),
+        Flag::DnsOpt | Flag::DnsOption => Setting::DnsOption(word(value)?),
+        Flag::AddHost => {
+            let (name, ip) = value.split_once([':', '=']).ok_or("requires NAME:ADDRESS")?;
+            let ip = (ip != "host-gateway").then(|| address(ip)).transpose()?;
+            Setting::ExtraHost(word(name)?, ip)
+        }
+        _ => return Ok(None),
+    }))
 }
 
 /// Returns whether a container can have this hostname.

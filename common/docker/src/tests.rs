@@ -2,8 +2,68 @@
 
 use super::*;
 
+fn parameters(text: &str) -> Vec<Parameter> {
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    pairs.map(|(key, value)| Parameter::new(key, value)).collect()
+}
+
 fn errors(text: &str) -> Vec<(usize, Error)> {
-    Options::parse(false, text.split(' ').filter_map(|pair| pair.split_once('='))).1
+    Options::default().apply(&parameters(text))
+}
+
+#[test]
+fn a_parameter_keeps_its_spelling_even_if_it_is_invalid() {
+    let json = r#"[{"key":"net","value":"default"},{"key":"shm-size","value":"1GB"},{"key":"moon","value":""}]"#;
+    let parsed: Vec<Parameter> = serde_json::from_str(json).expect("it decodes");
+    assert_eq!(serde_json::to_string(&parsed).expect("it encodes"), json);
+    let settings: Vec<_> = parsed.iter().map(|parameter| parameter.setting().cloned()).collect();
+    let expected =
+        [Some(Setting::Network("bridge".into())), Some(Setting::ShmSize(Some(1 << 30))), None];
+    assert_eq!(settings, expected);
+    assert_ne!(parsed[1], Parameter::of(Flag::ShmSize, "1g"));
+}
+
+#[test]
+fn spellings_of_one_setting_parse_alike() {
+    for pair in [
+        "volume=/srv:/data:ro mount=type=bind,source=/srv,target=/data,readonly",
+        "volume=db:/data:nocopy mount=src=db,dst=/data,volume-nocopy",
+        "volume=/data mount=target=/data",
+        "tmpfs=/run:size=1m mount=type=tmpfs,target=/run,tmpfs-size=1024k",
+        "cpus=0.5 cpu-quota=50000",
+        "domainname=a sysctl=kernel.domainname=a",
+    ] {
+        let parsed = parameters(pair);
+        assert!(
+            parsed[0].setting().is_some() && parsed[0].setting() == parsed[1].setting(),
+            "{pair}"
+        );
+    }
+}
+
+#[test]
+fn the_reach_of_a_parameter_depends_on_its_value() {
+    for (reach, cases) in [
+        (
+            Reach::Container,
+            "env=A=b volume=/a tmpfs=/a:suid cap-add=chown ulimit=nofile=1 sysctl=net.a=1 cpus=1 dns=a \
+             security-opt=no-new-privileges:true log-driver=none log-opt=max-file=2 domainname=a",
+        ),
+        (
+            Reach::Conceded,
+            "ulimit=cpu=1 security-opt=label=disable ipc=private cpu-quota=-1 cpu-period=0 dns-opt=a",
+        ),
+        (
+            Reach::Host,
+            "env=A volume=/a:/b volume=a:/b mount=type=bind,src=/a,dst=/b cap-add=ALL ulimit=memlock=1 moon=1 \
+             sysctl=kernel.shmmax=1 security-opt=seccomp=unconfined security-opt=no-new-privileges=false \
+             security-opt=apparmor=own log-driver=syslog log-opt=tag=a ipc=host cpu-quota=1 restart=no",
+        ),
+    ] {
+        for parameter in parameters(cases) {
+            assert_eq!(parameter.reach(), reach, "{parameter:?}");
+        }
+    }
 }
 
 #[test]

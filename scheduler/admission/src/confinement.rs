@@ -3,7 +3,7 @@
 //! The rules list what is allowed, and name every field, so that a new one does not compile without a decision. The
 //! agent adds Docker's isolation to such a task, on either runtime.
 
-use docker_options::is_public_file;
+use docker_options::{Reach, is_public_file};
 use platform_state::images::{REGISTRY, Reference, namespace_of};
 use platform_state::namespaces::{ShareMode, prefix_of};
 use scheduler_core::template::{
@@ -13,7 +13,7 @@ use scheduler_core::template::{
 
 use crate::context::Context;
 use crate::error::{FieldError, Report};
-use crate::harmless::{is_conceded, is_harmless};
+use crate::harmless::reach;
 
 const REMOVE: &str = "remove it, or ask an administrator to deploy it";
 
@@ -22,7 +22,7 @@ pub(crate) struct Review<'a> {
     context: Context<'a>,
     namespace: &'a str,
     refusals: Report,
-    /// Whether it has something that release 0.4.0 does not confine.
+    /// Whether it has something with which a stored definition may run unconfined.
     pub(crate) has_concessions: bool,
 }
 
@@ -231,12 +231,11 @@ impl<'a> Review<'a> {
         if let Some(name) = pull_secret {
             self.secret(&format!("{field}/pullSecret"), name);
         }
-        for (index, parameter) in
-            parameters.iter().enumerate().filter(|(_, parameter)| !is_harmless(parameter))
-        {
-            self.has_concessions = true;
-            if !is_conceded(container, parameter) {
-                let (key, value) = (&parameter.key, &parameter.value);
+        for (index, parameter) in parameters.iter().enumerate() {
+            let reach = reach(container, parameter);
+            self.has_concessions |= reach != Reach::Container;
+            if reach == Reach::Host {
+                let (key, value) = parameter.spelling();
                 let cause = format!(
                     "the Docker parameter '{key:.64}={value:.64}' can reach the host or other containers; {REMOVE}"
                 );

@@ -120,11 +120,8 @@ fn is_done(service: &Service) -> bool {
 
 /// Returns what decides the program that a container runs.
 fn program(container: &Container) -> impl PartialEq {
-    let image = container
-        .image
-        .as_ref()
-        .map(|image| (&image.name, image.parameters.iter().rfind(|flag| flag.key == "entrypoint")));
-    (image, &container.command, &container.environment)
+    let image = container.image.as_ref().map(|image| &image.name);
+    (image, container.options().process.entrypoint, &container.command, &container.environment)
 }
 
 /// Rejects a new group volume with the name of a volume that a service of the group has.

@@ -3,7 +3,7 @@
 use platform_state::nodes::Role;
 use scheduler_core::model::Spec;
 use scheduler_core::placement::capable_agents;
-use scheduler_core::template::{Failover, MountSource};
+use scheduler_core::template::{Backing, Failover};
 use scheduler_core::volumes::units::LABEL;
 use scheduler_core::{State, View};
 
@@ -29,7 +29,6 @@ pub fn check(definition: &ServiceDefinition, error: &mut dyn FnMut(&str, &str)) 
 fn obstacle(
     ServiceDefinition { per_agent, template, lifecycle, .. }: &ServiceDefinition,
 ) -> Option<&'static str> {
-    let mut mounts = template.containers.iter().flat_map(|container| &container.mounts);
     let labels = template.containers.iter().map(|container| &container.labels);
     let mut labels = labels.chain(template.pod.as_ref().map(|pod| &pod.labels));
     Some(if *per_agent {
@@ -38,7 +37,10 @@ fn obstacle(
         "cannot be used by a service that runs to completion"
     } else if lifecycle.homes.is_some() || template.written_host_paths().next().is_some() {
         "cannot be used with a writable path of the host, which no other host has; use a named volume"
-    } else if mounts.any(|mount| matches!(mount.source, MountSource::External(_))) {
+    } else if template
+        .mount_points()
+        .any(|point| matches!(point.backing, Backing::DockerVolume(..)))
+    {
         "cannot be used with an external volume, which no backup has"
     } else if template.volumes.is_empty() && template.written_volumes().next().is_none() {
         "requires a named or persistent volume that the service writes to"

@@ -4,7 +4,10 @@
 use std::path::{Component, Path};
 
 use docker_options::image_reference::Reference;
-use docker_options::{Error, Flag, LogDriver, Namespace, Options, check_volume};
+use docker_options::{
+    Error, LogDriver, LogOptions, NamedVolume, Namespace, Options, Setting, Volume, VolumeSource,
+    check_volume,
+};
 use scheduler_core::template::{
     Artifact, Command, Container, Image, IpcMode, Limit, Mount, MountSource, Network, Template,
 };
@@ -48,8 +51,7 @@ fn check_image(
     if !image.name.is_empty() && Reference::parse(&image.name).is_none() {
         error("image/name", "must have the form [REGISTRY/]REPOSITORY[:TAG][@DIGEST]");
     }
-    let pairs = image.parameters.iter().map(|given| (&*given.key, &*given.value));
-    let (all, errors) = Options::parse(image.privileged, pairs.clone());
+    let (all, errors) = container.checked_options();
     let network = all.network.name.as_deref().unwrap_or(match network {
         Network::Host => "host",
         Network::Bridge { .. } => "bridge",
@@ -57,10 +59,9 @@ fn check_image(
         Network::Cluster(_) => "",
     });
     let whole = Whole { container, all: &all, network, is_service };
-    let conflicts = pairs.enumerate().filter_map(|(index, (key, value))| {
-        let flag = Flag::parse(key)?;
-        Some((index, whole.check(flag, &Options::of(flag, value).ok()?).err()?))
-    });
+    let valid = image.parameters.iter().enumerate().filter(|(_, given)| given.error().is_none());
+    let conflicts =
+        valid.filter_map(|(index, given)| Some((index, whole.check(given.setting()?).err()?)));
     for (index, found) in errors.into_iter().chain(conflicts) {
         if let Error::Invalid(cause) = found {
             error(&format!("image/parameters({index})"), &cause);
@@ -77,32 +78,30 @@ struct Whole<'a> {
 }
 
 impl Whole<'_> {
-    /// Checks that one valid parameter, parsed as `own`, agrees with the rest of the container.
-    fn check(&self, flag: Flag, own: &Options) -> Result<(), Error> {
+    /// Checks that one setting agrees with the rest of the container.
+    fn check(&self, setting: &Setting) -> Result<(), Error> {
         let Self { container, all, network, is_service } = *self;
-        if let Some(sysctl) = own.sysctls.iter().find(|sysctl| self.shares(sysctl.namespace)) {
-            return Err(format!("cannot set {} in a namespace of the host", sysctl.name).into());
-        }
-        for volume in own.mounts.volumes.iter().filter(|volume| !volume.name.starts_with('/')) {
-            let driver = volume.driver.as_deref().or(all.mounts.default_driver.as_deref());
-            check_volume(
-                &volume.name,
-                driver.unwrap_or_default(),
-                volume.driver_options.iter().map(|(key, value)| (key.as_str(), value.as_str())),
-            )?;
-        }
-        let cause = match flag {
-            _ if own.requires_gpus && container.resources.gpus == 0 => "requires the resource gpus",
-            Flag::Hostname
-                if !container.expands_hostname
-                    && own.network.hostname.as_ref().is_some_and(|it| it.contains('{')) =>
-            {
+        let cause = match setting {
+            Setting::Sysctl(sysctl) if self.shares(sysctl.namespace) => {
+                return Err(format!("cannot set {} in a namespace of the host", sysctl.name).into());
+            }
+            Setting::Mount { mount, .. } => {
+                return match &**mount {
+                    docker_options::Mount::Volume(Volume {
+                        source: VolumeSource::Named(named),
+                        ..
+                    }) => self.check_named(named),
+                    _ => Ok(()),
+                };
+            }
+            Setting::RequiresGpus if container.resources.gpus == 0 => "requires the resource gpus",
+            Setting::Hostname(name) if !container.expands_hostname && name.contains('{') => {
                 "requires expandsHostname"
             }
-            Flag::Ip if ["host", "bridge", "none"].contains(&network) => {
+            Setting::Address(_) if ["host", "bridge", "none"].contains(&network) => {
                 "requires a user-defined network"
             }
-            Flag::MemorySwap
+            Setting::MemorySwap(_)
                 if all
                     .limits
                     .memory_swap
@@ -111,29 +110,30 @@ impl Whole<'_> {
                 "requires a memory limit, and must be at least that limit"
             }
             // The run of a job can supply the command.
-            Flag::Entrypoint
+            Setting::Entrypoint(_)
                 if is_service
                     && all.process.entrypoint.as_deref() == Some("")
                     && container.command == Command::default() =>
             {
                 "requires a command if it is empty"
             }
-            Flag::LogOpt if all.logging.driver == LogDriver::Syslog => {
-                return own.logging.syslog().map(drop);
+            Setting::LogOption(name, value) if all.logging.driver == LogDriver::Syslog => {
+                return LogOptions::check_syslog_option(name, value);
             }
             _ => return Ok(()),
         };
         Err(cause.into())
     }
 
+    fn check_named(&self, volume: &NamedVolume) -> Result<(), Error> {
+        let driver = volume.driver.as_deref().or(self.all.mounts.default_driver.as_deref());
+        Ok(check_volume(&volume.name, driver.unwrap_or_default(), volume.options())?)
+    }
+
     fn shares(&self, namespace: Namespace) -> bool {
-        let ipc = self.container.linux.as_ref().and_then(|linux| linux.ipc);
         match namespace {
             Namespace::Network => self.network == "host",
-            Namespace::Ipc => {
-                self.all.security.shares_ipc
-                    || ipc.is_some_and(|ipc| ipc.mode == IpcMode::ShareParent)
-            }
+            Namespace::Ipc => self.all.security.shares_ipc,
             Namespace::Uts => self.all.security.shares_uts,
         }
     }

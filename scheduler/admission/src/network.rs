@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use docker_options::Flag;
+use docker_options::{Flag, Parameter, Setting};
 use scheduler_core::model::{Path, Spec};
 use scheduler_core::template::{
-    CLUSTER_NETWORK, ClusterNetwork, Labels, Network, PROBED_PORTS_MAX, Template,
+    CLUSTER_NETWORK, ClusterNetwork, Container, Labels, Network, PROBED_PORTS_MAX, Template,
 };
 use serde::{Serialize, Serializer};
 use statemachine::resources::{Name, Value};
@@ -109,13 +109,13 @@ pub(crate) fn check(
     is_service: bool,
     error: &mut dyn FnMut(&str, &str),
 ) {
-    let images = template.containers.iter().flat_map(|container| &container.image);
+    let parameters = template.containers.iter().flat_map(Container::parameters);
     // These would select another network or address.
-    let mut parameters = images.flat_map(|image| &image.parameters).filter(|given| {
-        matches!(Flag::parse(&given.key), Some(Flag::Network | Flag::Ip | Flag::Publish))
-    });
+    let mut parameters = parameters
+        .filter(|given| matches!(given.flag(), Some(Flag::Network | Flag::Ip | Flag::Publish)));
+    let joins = Setting::Network(CLUSTER_NETWORK.into());
     let is_named = matches!(&template.network, Network::Named(all) if all.iter().any(|it| it.name == CLUSTER_NETWORK));
-    if is_named || parameters.clone().any(|given| given.value == CLUSTER_NETWORK) {
+    if is_named || parameters.clone().any(|given| given.setting() == Some(&joins)) {
         error("template/network", "must be {\"cluster\": {}} to join the cluster network");
     }
     let Some(settings) = template.network.cluster() else { return };
@@ -128,8 +128,8 @@ pub(crate) fn check(
             "the cluster network has no host ports; publish the port instead",
         );
     }
-    if let Some(it) = parameters.next() {
-        error("template/network", &format!("excludes the Docker parameter '{}'", it.key));
+    if let Some((key, _)) = parameters.next().map(Parameter::spelling) {
+        error("template/network", &format!("excludes the Docker parameter '{key}'"));
     }
     if !(is_service || settings.aliases.is_empty() && settings.published.is_empty()) {
         error("template/network/cluster", "a job has no aliases or published ports");

@@ -118,7 +118,7 @@ fn image(container: &Value) -> Image {
         runtime: if container["type"] == "DOCKER" { Runtime::Docker } else { Runtime::Mesos },
         force_pull: container["forcePullImage"].flag(),
         parameters: pairs(&container["parameters"])
-            .map(|(key, value)| Parameter { key, value })
+            .map(|(key, value)| Parameter::new(key, value))
             .collect(),
         ..Image::default()
     }

@@ -7,7 +7,7 @@ use protocol::v1::{self, ContainerInfo, linux_info, network_info};
 use scheduler_core::model::Spec;
 use scheduler_core::template::{
     CLUSTER_NETWORK, Command, ExternalVolume, Image, Ipc, IpcMode, Labels, Linux, Mount,
-    MountSource, NamedNetwork, Network, Runtime, Seccomp, Template,
+    MountSource, NamedNetwork, Network, Parameter, Runtime, Seccomp, Template,
 };
 use statemachine::agent::Agent;
 
@@ -181,7 +181,11 @@ fn add_image(info: &mut ContainerInfo, image: &Image, shared: &Shared<'_>) {
         network: Some(network as i32),
         port_mappings,
         privileged: Some(*privileged),
-        parameters: parameters.iter().map(|it| parameter(&it.key, &it.value)).collect(),
+        parameters: parameters
+            .iter()
+            .map(Parameter::spelling)
+            .map(|(key, value)| parameter(key, value))
+            .collect(),
         force_pull_image: Some(*force_pull),
         ..DockerInfo::default()
     });

@@ -92,15 +92,14 @@ fn expand_hostname<'a>(shared: &Shared<'_>, container: &'a Container) -> Cow<'a,
         return Cow::Borrowed(container);
     };
     let mut container = container.clone();
-    let variables = container.environment.values_mut().filter_map(|variable| match variable {
-        Variable::Text(text) => Some(text),
-        Variable::Secret { .. } => None,
-    });
-    let parameters = container.image.iter_mut().flat_map(|image| &mut image.parameters);
-    for text in
-        variables.chain(parameters.filter(|it| it.key == "hostname").map(|it| &mut it.value))
-    {
-        *text = text.replace(NODE_HOSTNAME, &agent.description.hostname);
+    let hostname = &agent.description.hostname;
+    for variable in container.environment.values_mut() {
+        if let Variable::Text(text) = variable {
+            *text = text.replace(NODE_HOSTNAME, hostname);
+        }
+    }
+    for parameter in container.image.iter_mut().flat_map(|image| &mut image.parameters) {
+        parameter.expand_hostname(hostname);
     }
     Cow::Owned(container)
 }

@@ -2,6 +2,7 @@
 //! none is lost.
 
 use scheduler_admission::json::Fields;
+use scheduler_core::template::Parameter;
 use serde_json::{Value, json};
 
 /// The fields whose values stay as they are, each with its key and its unit.
@@ -33,19 +34,11 @@ const KEYS: [(&str, &str, &str); 42] = [
     ("resources.networkBandwidth", "x-mesolith.bandwidth", ""),
     ("schedule.expression", "x-mesolith.schedule", ""), ("schedule.timeZone", "x-mesolith.time_zone", ""),
 ];
-/// The flags of `docker run` whose key is not the flag with underscores.
-#[rustfmt::skip]
-const FLAGS: [(&str, &str); 13] = [
-    ("add-host", "extra_hosts"), ("cpuset-cpus", "cpuset"), ("device", "devices"), ("dns-option", "dns_opt"),
-    ("interactive", "stdin_open"), ("log-driver", "logging.driver"), ("log-opt", "logging.options"),
-    ("memory-swap", "memswap_limit"), ("memory-swappiness", "mem_swappiness"), ("sysctl", "sysctls"),
-    ("ulimit", "ulimits"), ("volume", "volumes"), ("workdir", "working_dir"),
-];
 /// The time for which the translation lets a health check fail after its `retries`.
 const REPLACEMENT_SECONDS: f64 = 300.0;
 
-/// Renames the fields of a flattened definition.
-pub(super) fn rename(mut renamed: Value) -> Value {
+/// Renames the fields of a flattened definition, whose container has these parameters.
+pub(super) fn rename(mut renamed: Value, parameters: &[Parameter]) -> Value {
     let fields = &mut renamed;
     if fields["update"].is_object() {
         health_check(fields);
@@ -88,16 +81,14 @@ pub(super) fn rename(mut renamed: Value) -> Value {
             put(fields, key, word);
         }
     }
-    let parameters = take(fields, "image.parameters");
+    take(fields, "image.parameters");
     for (field, key, unit) in KEYS {
         let value = with_unit(take(fields, field), unit);
         put(fields, key, value);
     }
-    for parameter in parameters.items() {
-        let flag = parameter["key"].text();
-        let key = FLAGS.iter().find(|(known, _)| *known == flag);
-        let key = key.map_or_else(|| flag.replace(['-', '.'], "_"), |(_, key)| (*key).to_owned());
-        put(fields, &key, parameter["value"].clone());
+    for parameter in parameters {
+        let (_, value) = parameter.spelling();
+        put(fields, &parameter.compose_key(), value);
     }
     renamed
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
 use scheduler_core::model::{JobSpec, Path, Scale, Spec};
+use scheduler_core::template::{Container, Parameter};
 use serde_json::{Value, json};
 use statemachine::Time;
 
@@ -38,7 +39,7 @@ impl<'a> Definition<'a> {
     /// Returns it with the keys of Compose if it comes from a Compose file, and otherwise as a Marathon or Chronos document.
     pub fn document(self) -> Value {
         match self {
-            _ if self.is_compose() => compose::rename(self.fields()),
+            _ if self.is_compose() => compose::rename(self.fields(), self.parameters()),
             Self::Service(id, spec, scale) => marathon::with_instances(id, spec, scale),
             Self::Job(name, spec) => chronos::document(name, spec),
         }
@@ -56,7 +57,9 @@ impl<'a> Definition<'a> {
         if both.into_iter().all(Self::has_document) {
             notation.compare("", both.map(Self::document).each_ref(), &mut found);
         } else if both.into_iter().all(Self::is_compose) {
-            let keys = both.map(|side| compose::rename(typed::without_files(side.fields())));
+            let keys = both.map(|side| {
+                compose::rename(typed::without_files(side.fields()), side.parameters())
+            });
             Notation::Dotted.compare("", keys.each_ref(), &mut found);
         }
         // This also finds a change that the format has no word for.
@@ -108,6 +111,10 @@ impl<'a> Definition<'a> {
             Self::Service(_, spec, _) => spec,
             Self::Job(_, spec) => &spec.task,
         }
+    }
+
+    fn parameters(self) -> &'a [Parameter] {
+        self.spec().template.containers.first().map_or(&[], Container::parameters)
     }
 
     fn has_document(self) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use docker_options::{Flag, Options};
+use docker_options::Flag;
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
 use scheduler_core::template::{Container, Image, Mount, MountSource, Parameter, Rule};
 
@@ -129,13 +129,13 @@ impl<'a> Context<'a> {
         flag: Flag,
         value: impl Display,
     ) {
-        let (key, value) = (flag.key().into(), format!("{value}"));
-        if let Err(cause) = Options::of(flag, &value) {
+        let parameter = Parameter::of(flag, format!("{value}"));
+        if let Some(cause) = parameter.error() {
             return self.error(node, cause.to_string());
         }
         let field = format!("image/parameters({})", draft.image.parameters.len());
         draft.origins.insert(field, node.place.clone());
-        draft.image.parameters.push(Parameter { key, value });
+        draft.image.parameters.push(parameter);
     }
 
     /// Warns that these keys of a mapping have no effect.

@@ -10,18 +10,14 @@ use crate::node::Node;
 /// Docker's time between the stop signal and SIGKILL.
 const GRACE_SECONDS: f64 = 10.0;
 
-/// The keys whose value, or each of whose items, is the value of a flag.
+/// The flags whose value is that of their key, or each of its items. Another order would restart the instances.
 #[rustfmt::skip]
-const FLAGS: [(&str, Flag); 29] = [
-    ("cap_add", Flag::CapAdd), ("cap_drop", Flag::CapDrop), ("cpu_period", Flag::CpuPeriod),
-    ("cpu_quota", Flag::CpuQuota), ("cpu_shares", Flag::CpuShares), ("cpuset", Flag::CpusetCpus),
-    ("dns", Flag::Dns), ("dns_opt", Flag::DnsOption), ("dns_search", Flag::DnsSearch),
-    ("domainname", Flag::Domainname), ("group_add", Flag::GroupAdd), ("hostname", Flag::Hostname),
-    ("init", Flag::Init), ("ipc", Flag::Ipc), ("mem_swappiness", Flag::MemorySwappiness),
-    ("memswap_limit", Flag::MemorySwap), ("oom_score_adj", Flag::OomScoreAdj), ("pid", Flag::Pid),
-    ("pids_limit", Flag::PidsLimit), ("read_only", Flag::ReadOnly), ("security_opt", Flag::SecurityOpt),
-    ("shm_size", Flag::ShmSize), ("stdin_open", Flag::Interactive), ("stop_signal", Flag::StopSignal),
-    ("tmpfs", Flag::Tmpfs), ("tty", Flag::Tty), ("user", Flag::User), ("uts", Flag::Uts), ("working_dir", Flag::Workdir),
+const FLAGS: [Flag; 29] = [
+    Flag::CapAdd, Flag::CapDrop, Flag::CpuPeriod, Flag::CpuQuota, Flag::CpuShares, Flag::CpusetCpus, Flag::Dns,
+    Flag::DnsOption, Flag::DnsSearch, Flag::Domainname, Flag::GroupAdd, Flag::Hostname, Flag::Init, Flag::Ipc,
+    Flag::MemorySwappiness, Flag::MemorySwap, Flag::OomScoreAdj, Flag::Pid, Flag::PidsLimit, Flag::ReadOnly,
+    Flag::SecurityOpt, Flag::ShmSize, Flag::Interactive, Flag::StopSignal, Flag::Tmpfs, Flag::Tty, Flag::User,
+    Flag::Uts, Flag::Workdir,
 ];
 
 pub(super) fn command<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -54,8 +50,8 @@ pub(super) fn command<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 }
 
 pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    for (key, flag) in FLAGS {
-        let Some(node) = draft.take(key) else { continue };
+    for flag in FLAGS {
+        let Some(node) = draft.take(&flag.compose_key()) else { continue };
         for it in if node.is_scalar() { std::slice::from_ref(node) } else { node.items() } {
             match (flag, it.as_str().split_once([':', '=']).unwrap_or((it.as_str(), ""))) {
                 // Compose means a local file, but the agent would look for one of its own.

@@ -74,12 +74,9 @@ fn mask_container(container: &mut Container) {
     } = container;
     mask_command(command);
     mask(labels.values_mut().chain(default_arguments));
-    mask(
-        image
-            .iter_mut()
-            .flat_map(|image| &mut image.parameters)
-            .map(|parameter| &mut parameter.value),
-    );
+    for parameter in image.iter_mut().flat_map(|image| &mut image.parameters) {
+        parameter.set_value(Spec::MASK);
+    }
     for variable in environment.values_mut() {
         if let Variable::Text(text) = variable {
             mask([text]);

@@ -1,6 +1,6 @@
 //! The permissions that a definition needs of an agent, and the flags that grant them.
 
-use docker_options::{CAPABILITIES, Options};
+use docker_options::CAPABILITIES;
 use statemachine::agent::Agent;
 use task_preparation::{Permission, Policy};
 
@@ -28,16 +28,17 @@ pub(super) fn needed(spec: &Spec) -> Vec<Permission> {
 }
 
 fn of_container(container: &Container) -> Vec<Permission> {
-    let Some(image) = &container.image else { return Vec::new() };
-    // An invalid parameter is left out, because an agent may ignore it.
-    let parameters = image.parameters.iter().map(|parameter| (&*parameter.key, &*parameter.value));
-    let (options, _) = Options::parse(image.privileged, parameters);
+    if container.image.is_none() {
+        return Vec::new();
+    }
+    let options = container.options();
     let (security, user) = (&options.security, container.user.as_deref().unwrap_or_default());
     let all = [
         (Permission::Images, true),
         (Permission::Privileged, security.is_privileged),
         (Permission::HostPid, security.shares_pids),
-        (Permission::HostIpc, security.shares_ipc),
+        // The parent of another container can be the executor of its pod.
+        (Permission::HostIpc, security.shares_ipc && container.is_docker()),
         (
             Permission::RootParameters,
             !matches!(user, "" | "root") && options.root_parameter().is_some(),

@@ -6,7 +6,7 @@ use super::survey::{Standing, Timer, is_replaced_in_place, survey};
 use crate::host::View;
 use crate::model::{Instance, Move, Scale, Service, State, StopCause, Version, Workload};
 use crate::placement::{Demand, Requirement};
-use crate::template::MountSource;
+use crate::template::{Backing, MountSource};
 
 /// The time in which a successor must be launched, and in which it must become healthy.
 const LAUNCH_TIMEOUT_MS: u64 = 30_000;
@@ -23,15 +23,14 @@ pub(crate) enum Progress {
 
 /// Returns whether no instance has a volume or a host path that a successor elsewhere would lack.
 fn is_stateless(service: &Service, version: &Version) -> bool {
-    let mut mounts =
-        version.spec.template.containers.iter().flat_map(|container| &container.mounts);
     !is_replaced_in_place(service, version)
         && service.replicas().all(|(_, replica)| !replica.has_volumes)
-        && mounts.all(|mount| match &mount.source {
-            MountSource::Host(path) => mount.read_only || !path.starts_with('/'),
+        && version.spec.template.mount_points().all(|point| match point.backing {
+            Backing::HostPath(_) => point.is_read_only,
             // The volume of a driver can be local to its agent.
-            MountSource::Group(_) | MountSource::External(_) => false,
-            _ => true,
+            Backing::DockerVolume(..) => false,
+            Backing::Cluster(mount) => !matches!(mount.source, MountSource::Group(_)),
+            Backing::Anonymous | Backing::Tmpfs => true,
         })
 }
 

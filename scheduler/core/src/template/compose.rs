@@ -1,6 +1,6 @@
 //! Finds the paths of the agent in which a template keeps data, and checks whether Compose can express it.
 
-use super::{Command, MountSource, Template, VolumeKind};
+use super::{Backing, Command, MountSource, Template, VolumeKind};
 
 /// The paths that every agent has, and that hold no data of a service.
 const SYSTEM_PATHS: [&str; 9] = [
@@ -38,11 +38,8 @@ impl Template {
 
     /// Iterates over the paths of the agent in which it can keep data.
     pub fn written_host_paths(&self) -> impl Iterator<Item = &str> {
-        let mounts = self.containers.iter().flat_map(|it| &it.mounts);
-        mounts.filter(|it| !it.read_only).filter_map(|it| match &it.source {
-            MountSource::Host(path) if path.starts_with('/') && !is_system_path(path) => {
-                Some(path.as_str())
-            }
+        self.written_storage().filter_map(|backing| match backing {
+            Backing::HostPath(path) if !is_system_path(path) => Some(path),
             _ => None,
         })
     }
@@ -56,9 +53,13 @@ impl Template {
         })
     }
 
-    /// Returns whether it has such paths, and no volume that keeps it on their agent.
+    /// Returns whether a host mount, as Compose writes it, has such a path, and no volume keeps it on that agent. The
+    /// result of applying stored events depends on this, so it does not cover other spellings.
     pub fn has_unanchored_host_paths(&self) -> bool {
-        self.written_host_paths().next().is_some()
+        let mounts = self.containers.iter().flat_map(|container| &container.mounts);
+        mounts.filter(|mount| !mount.read_only).any(|mount| {
+            matches!(&mount.source, MountSource::Host(path) if path.starts_with('/') && !is_system_path(path))
+        })
             && self.volumes.is_empty()
             && !self.has_group_volumes()
     }

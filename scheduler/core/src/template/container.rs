@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use docker_options::{Error, Options, Parameter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -121,14 +122,6 @@ pub enum Runtime {
     Mesos,
     /// Not available in a pod.
     Docker,
-}
-
-/// A flag of `docker run`, without its dashes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Parameter {
-    pub key: String,
-    pub value: String,
 }
 
 /// The resources that are allocated. Memory and disk are in MB.
@@ -253,6 +246,36 @@ impl Container {
     /// Returns whether the Docker containerizer runs it.
     pub fn is_docker(&self) -> bool {
         self.image.as_ref().is_some_and(|it| it.runtime == Runtime::Docker)
+    }
+
+    /// Returns the Docker parameters of its image.
+    pub fn parameters(&self) -> &[Parameter] {
+        self.image.as_ref().map_or(&[], |image| &image.parameters)
+    }
+
+    /// Returns its settings, whether a field or a Docker parameter requests them. Invalid parameters are left out,
+    /// because an agent may ignore them. [`Self::mount_points`] lists all of its mounts.
+    pub fn options(&self) -> Options {
+        self.checked_options().0
+    }
+
+    /// Like [`Self::options`]. Also returns the position and the error of each invalid parameter.
+    pub fn checked_options(&self) -> (Options, Vec<(usize, Error)>) {
+        let force_pull = self.image.as_ref().map(|image| image.force_pull);
+        let mut options = Options { force_pull, ..Options::default() };
+        options.process.has_tty = Some(self.tty);
+        options.security.is_privileged = self.image.as_ref().is_some_and(|image| image.privileged);
+        let Linux { seccomp, ipc } = self.linux.clone().unwrap_or_default();
+        options.security.seccomp = seccomp.and_then(|seccomp| match seccomp {
+            Seccomp { unconfined: true, .. } => Some(docker_options::Seccomp::Unconfined),
+            Seccomp { profile, .. } => profile.map(docker_options::Seccomp::Profile),
+        });
+        if let Some(Ipc { mode, shm_size }) = ipc {
+            options.security.shares_ipc = mode == IpcMode::ShareParent;
+            options.mounts.shm_bytes = shm_size.map(|megabytes| u64::from(megabytes) << 20);
+        }
+        let errors = options.apply(self.parameters());
+        (options, errors)
     }
 }
 

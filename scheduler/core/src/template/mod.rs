@@ -4,6 +4,7 @@
 //! encoding, and a new feature level once the current one is released.
 
 mod autoscale;
+mod backing;
 mod checks;
 mod cluster_network;
 mod compose;
@@ -23,14 +24,15 @@ mod volume_kind;
 use std::collections::BTreeMap;
 
 pub use autoscale::Autoscale;
+pub use backing::{Backing, Medium, MountPoint};
 pub use checks::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
 pub use cluster_network::{CLUSTER_NETWORK, ClusterNetwork, PublishedPort, Transport};
 pub use compose::{COPY_OF_LABEL, is_system_path};
 pub use container::{
-    Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
-    Runtime, Seccomp, Variable,
+    Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Resources, Runtime,
+    Seccomp, Variable,
 };
-pub use docker_options::NODE_HOSTNAME;
+pub use docker_options::{Flag, NODE_HOSTNAME, Parameter};
 pub use entrances::{Entrance, PROBED_PORTS_MAX};
 pub use failover::Failover;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};

@@ -18,6 +18,7 @@ mod jobs;
 mod lending;
 mod lifecycle;
 mod lost_transfers;
+mod mount_spellings;
 mod notices;
 mod placement;
 mod preemption;

@@ -15,7 +15,9 @@ use crate::Host;
 use crate::model::{Constraint, Field, Operator, Outcome, Reply, Scale, Spec, Uuid};
 use crate::placement::prohibition;
 use crate::services::{Change, Command, prepared_on};
-use crate::template::{Container, Image, Parameter, Runtime, Template, Variable};
+use crate::template::{
+    Container, Image, Ipc, IpcMode, Linux, Parameter, Runtime, Template, Variable,
+};
 use crate::testing::{Harness, definition, job_spec, path, spec};
 
 const ONE: Scale = Scale::Count(1);
@@ -42,7 +44,7 @@ fn stop_first(fingerprint: u64) -> Spec {
 }
 
 fn with_parameter(spec: Spec, key: &str, value: &str) -> Spec {
-    let parameters = vec![Parameter { key: key.into(), value: value.into() }];
+    let parameters = vec![Parameter::new(key, value)];
     let image =
         Image { name: "db".into(), runtime: Runtime::Docker, parameters, ..Image::default() };
     let containers = vec![Container { image: Some(Box::new(image)), ..Container::default() }];
@@ -179,7 +181,11 @@ fn services_and_jobs_wait_for_an_agent_that_allows_them() {
     let container = &mut Arc::make_mut(&mut other.template).containers[0];
     container.user = Some("app".into());
     container.environment.insert("KEY".into(), Variable::Secret { secret: "key".into() });
+    let mut sharing = with("init", "true");
+    let ipc = Some(Ipc { mode: IpcMode::ShareParent, shm_size: None });
+    Arc::make_mut(&mut sharing.template).containers[0].linux = Some(Linux { seccomp: None, ipc });
     for (spec, denied, text) in [
+        (sharing, Permission::HostIpc, "IPC namespace"),
         (with("init", "true"), Permission::Images, "--isolation"),
         (with("privileged", "true"), Permission::Privileged, "--docker-allow-privileged"),
         (with("pid", "host"), Permission::HostPid, "PID namespace"),

@@ -3,7 +3,7 @@
 use statemachine::Time;
 
 use crate::model::State;
-use crate::template::{MountSource, Template};
+use crate::template::{Backing, Medium, Template};
 
 /// Returns whether a rehearsal must not start a template that was defined at a time. A later definition is the operator's choice.
 pub(crate) fn is_withheld(state: &State, template: &Template, defined_at: Time) -> bool {
@@ -14,11 +14,6 @@ pub(crate) fn is_withheld(state: &State, template: &Template, defined_at: Time) 
 
 /// Any path of a host can be a network filesystem, and so can a volume of a driver, or a local one with a device.
 fn writes_remote_volume(template: &Template) -> bool {
-    let mounts = template.containers.iter().flat_map(|container| &container.mounts);
-    mounts.filter(|mount| !mount.read_only).any(|mount| match &mount.source {
-        MountSource::External(volume) => {
-            volume.driver != "local" || volume.options.get("device").is_some_and(|it| it != "tmpfs")
-        }
-        _ => false,
-    })
+    let mut written = template.written_storage();
+    written.any(|backing| matches!(backing, Backing::DockerVolume(_, Medium::Remote)))
 }

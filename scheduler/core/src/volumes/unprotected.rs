@@ -7,7 +7,7 @@ use platform_state::backups::is_any_under;
 use super::transfers::is_connected;
 use super::units::{Part, Purpose, Unit, has_opted_out};
 use crate::model::{Path, Service, Spec, State, Workload};
-use crate::template::{Mount, MountSource, Template, VolumeKind};
+use crate::template::{Backing, Medium, MountSource, VolumeKind};
 
 /// Why no backup has the files of a mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,55 +72,36 @@ impl Unprotected {
     }
 }
 
-fn cause(template: &Template, mount: &Mount) -> Option<Cause> {
-    let is_persistent = template.volumes.iter().any(|it| mount.shows(it));
-    match &mount.source {
-        _ if mount.read_only || is_persistent => None,
-        MountSource::Host(path) if path.starts_with('/') => {
-            let is_unsaved = template.unsaved_host_paths().any(|it| it == path);
-            is_unsaved.then(|| Cause::HostPath(path.clone()))
+fn cause(spec: &Spec, backing: Backing<'_>) -> Option<Cause> {
+    match backing {
+        Backing::HostPath(path) => {
+            let is_unsaved = spec.template.unsaved_host_paths().any(|it| it == path);
+            is_unsaved.then(|| Cause::HostPath(path.into()))
         }
-        MountSource::External(it) => Some(match it.options.get("type") {
-            _ if it.driver != "local" => Cause::External(it.name.clone()),
-            Some(kind) if kind == "tmpfs" => Cause::Memory,
-            _ if it.options.is_empty() => Cause::AgentVolume(it.name.clone()),
-            _ => Cause::External(it.name.clone()),
-        }),
-        MountSource::Host(_) | MountSource::Scratch(_) => Some(Cause::Temporary),
-        MountSource::Directory(_) => mount.has_metadata().then_some(Cause::Temporary),
-        MountSource::Volume(_)
-        | MountSource::Group(_)
-        | MountSource::Secret(_)
-        | MountSource::File(_) => None,
+        Backing::DockerVolume(name, Medium::AgentDisk) => Some(Cause::AgentVolume(name.into())),
+        Backing::DockerVolume(name, Medium::Remote) => Some(Cause::External(name.into())),
+        Backing::DockerVolume(_, Medium::Memory) | Backing::Tmpfs => Some(Cause::Memory),
+        Backing::Anonymous => (!spec.lifecycle.keeps_containers).then_some(Cause::Temporary),
+        Backing::Cluster(mount) => match &mount.source {
+            _ if spec.template.volumes.iter().any(|volume| mount.shows(volume)) => None,
+            MountSource::Host(_) | MountSource::Scratch(_) => Some(Cause::Temporary),
+            MountSource::Directory(_) => mount.has_metadata().then_some(Cause::Temporary),
+            MountSource::Volume(_)
+            | MountSource::Group(_)
+            | MountSource::Secret(_)
+            | MountSource::File(_)
+            | MountSource::External(_) => None,
+        },
     }
 }
 
 /// Lists the mounts of a definition that backups leave out, by their paths.
 fn mounts(spec: &Spec) -> Vec<(String, Cause)> {
-    let mut found: Vec<_> =
-        spec.lifecycle.scratch.iter().map(|path| (path.clone(), Cause::Scratch)).collect();
-    for container in &spec.template.containers {
-        let own = container.mounts.iter();
-        found.extend(own.filter_map(|it| Some((it.path.clone(), cause(&spec.template, it)?))));
-        for parameter in container.image.iter().flat_map(|it| &it.parameters) {
-            let (first, rest) = parameter.value.split_once(':').unwrap_or((&parameter.value, ""));
-            let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
-            found.extend(match &*parameter.key {
-                "tmpfs" => Some((first.into(), Cause::Memory)),
-                "volume" if options.split(',').any(|it| it == "ro") => None,
-                "volume" if target.is_empty() => {
-                    (!spec.lifecycle.keeps_containers).then(|| (first.into(), Cause::Temporary))
-                }
-                "volume" if crate::template::is_system_path(first) => None,
-                "volume" if first.starts_with('/') => {
-                    Some((target.into(), Cause::HostPath(first.into())))
-                }
-                "volume" => Some((target.into(), Cause::AgentVolume(first.into()))),
-                _ => None,
-            });
-        }
-    }
-    found
+    let scratch = spec.lifecycle.scratch.iter().map(|path| (path.clone(), Cause::Scratch));
+    let written = spec.template.mount_points().filter(|point| !point.is_read_only);
+    let unsaved = written
+        .filter_map(|point| Some((point.path.display().to_string(), cause(spec, point.backing)?)));
+    scratch.chain(unsaved).collect()
 }
 
 /// Lists the mounts of all services and jobs that backups leave out. Volumes that have opted out are [excluded](Unit::is_excluded).

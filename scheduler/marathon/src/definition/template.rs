@@ -127,8 +127,7 @@ fn resources(of: &Value) -> Resources {
 
 fn image(shape: &Shape<'_>, container: &Value) -> Option<Image> {
     let docker = container.get("docker").filter(|it| it.is_object())?;
-    let parameter =
-        |it: &Value| Parameter { key: it["key"].text().into(), value: it["value"].text().into() };
+    let parameter = |it: &Value| Parameter::new(it["key"].text(), it["value"].text());
     Some(Image {
         name: docker["image"].text().to_owned(),
         runtime: if container["type"] == "DOCKER" { Runtime::Docker } else { Runtime::Mesos },

@@ -1,7 +1,7 @@
 //! Docker's images and their references, volume options and `docker run` parameters, with one `key=value` per line.
 
 use docker_options::image_reference::Reference;
-use docker_options::{Options, check_volume};
+use docker_options::{Options, Parameter, check_volume};
 
 use crate::archives;
 use crate::seeds::{self, Seeds};
@@ -12,7 +12,10 @@ pub(super) fn run(input: &[u8]) -> bool {
     }
     let text = String::from_utf8_lossy(input);
     let pairs = text.lines().map(|line| line.split_once('=').unwrap_or((line, "")));
-    let (options, errors) = Options::parse(false, pairs.clone());
+    let parameters: Vec<_> = pairs.clone().map(|(key, value)| Parameter::new(key, value)).collect();
+    let mut options = Options::default();
+    let errors = options.apply(&parameters);
+    let _: Vec<_> = parameters.iter().map(Parameter::reach).collect();
     let _ = (options.root_parameter(), options.logging.rotation(), options.logging.syslog());
     let pushed = images::pack::cluster_name(&text, Some("shop"));
     let _ = platform_state::images::Reference::split(&pushed).check();

@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::ops::Deref;
 
 use agent_model::allocation::scalar;
-use docker_options::{Error, Options, Ulimit};
+use docker_options::{Error, Options, Parameter, Seccomp, Ulimit};
 use protocol::v1;
 use protocol::v1::r_limit_info::{RLimit, r_limit};
 use task_preparation::replica::hostname;
@@ -77,8 +77,11 @@ pub(crate) fn translate(container: &mut Container, ignored: &[String]) -> Result
 
 fn parse(docker: &v1::container_info::DockerInfo) -> Result<Options, String> {
     const REMEDY: &str = "; remove it, or add it to the agent's --docker-ignore-parameters";
-    let pairs = docker.parameters.iter().map(|given| (&*given.key, &*given.value));
-    let (options, errors) = Options::parse(docker.privileged(), pairs);
+    let parameters: Vec<_> =
+        docker.parameters.iter().map(|given| Parameter::new(&given.key, &given.value)).collect();
+    let mut options = Options::default();
+    options.security.is_privileged = docker.privileged();
+    let errors = options.apply(&parameters);
     let Some((index, error)) = errors.first() else { return Ok(options) };
     let remedy = if matches!(error, Error::Unsupported(_)) { REMEDY } else { "" };
     Err(parameter_error(&docker.parameters[*index].key, format!("{error}{remedy}")))
@@ -105,8 +108,11 @@ fn merge(options: &Options, info: &mut v1::ContainerInfo, command: &mut v1::Comm
     }
     if let Some(profile) = &security.seccomp {
         let seccomp = linux.get_or_insert_default().seccomp.get_or_insert_default();
-        seccomp.unconfined = Some(profile == "unconfined");
-        seccomp.profile_name = (profile != "unconfined").then(|| profile.clone());
+        seccomp.unconfined = Some(*profile == Seccomp::Unconfined);
+        seccomp.profile_name = match profile {
+            Seccomp::Unconfined => None,
+            Seccomp::Profile(name) => Some(name.clone()),
+        };
     }
     if let Some(has_tty) = process.has_tty {
         info.tty_info = has_tty.then(v1::TtyInfo::default);

@@ -1,6 +1,6 @@
 //! Expresses the volumes of parameters, and Docker's forms of `Volume`, as plain volumes.
 
-use docker_options::MountOptions;
+use docker_options::{MountOptions, VolumeSource};
 use protocol::v1::volume::source::{self, DockerVolume, HostPath};
 use protocol::v1::volume::{Mode, Source};
 use protocol::v1::{
@@ -27,12 +27,15 @@ pub(super) fn apply(options: &MountOptions, info: &mut ContainerInfo, driver: &s
 }
 
 fn volume(given: docker_options::Volume) -> Volume {
-    let options = given.driver_options.into_iter().map(|(key, value)| Parameter { key, value });
-    let driver_options = (options.len() > 0).then(|| Parameters { parameter: options.collect() });
-    let source = Some(if given.name.starts_with('/') {
-        bind(given.name, given.is_shared)
-    } else {
-        named(DockerVolume { name: given.name, driver: given.driver, driver_options })
+    let source = Some(match given.source {
+        VolumeSource::Host(host) => bind(host.path, host.is_shared),
+        VolumeSource::Named(own) => {
+            let options =
+                own.driver_options.into_iter().map(|(key, value)| Parameter { key, value });
+            let driver_options =
+                (options.len() > 0).then(|| Parameters { parameter: options.collect() });
+            named(DockerVolume { name: own.name, driver: own.driver, driver_options })
+        }
     });
     let mode = if given.is_read_only { Mode::Ro } else { Mode::Rw }.into();
     Volume { mode, container_path: given.target, source, ..Default::default() }

@@ -139,7 +139,10 @@ impl Components {
             if let Some(image) = &container.image
                 && container.is_docker()
                 && path.is_absolute()
-                && !container.docker.mounts.no_copy.contains(&mount.container_path)
+                && !container.docker.mounts.volumes.iter().any(|it| {
+                    it.target == mount.container_path
+                        && matches!(&it.source, docker_options::VolumeSource::Named(named) if named.no_copy)
+                })
             {
                 block_in_place(|| {
                     fill_in_place(&directory, |to| self.images.copy_directory(image, path, to))

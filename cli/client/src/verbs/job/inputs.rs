@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use platform_state::secrets::FILE_BYTES_MAX;
 use scheduler_admission::definition::JobDefinition;
-use scheduler_core::template::{Command, Container, Parameter};
+use scheduler_core::template::{Command, Container, Flag, Parameter};
 
 use crate::verbs::definitions::files::Files;
 
@@ -62,7 +62,7 @@ fn enter(container: &mut Container, directory: &str) -> anyhow::Result<()> {
     let is_absolute = directory.starts_with('/');
     match (&mut container.image, &mut container.command) {
         (Some(image), _) if is_absolute => {
-            image.parameters.push(Parameter { key: "workdir".into(), value: directory.into() });
+            image.parameters.push(Parameter::of(Flag::Workdir, directory));
         }
         (_, Command::Shell(text)) => {
             let base = if is_absolute { "" } else { "\"$MESOS_SANDBOX\"/" };

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use routes::types::DefineServices;
 use scheduler_admission::definition::ServiceDefinition;
-use scheduler_core::template::{Amount, Command, Container, HealthCheck, Limit, Probe};
+use scheduler_core::template::{Amount, Command, Container, Flag, HealthCheck, Limit, Probe};
 use serde_json::{Value, json};
 
 use super::autoscale::AutoscaleFlags;
@@ -99,7 +99,6 @@ struct Changes {
     command: Vec<String>,
 }
 
-const ENTRYPOINT: &str = "entrypoint";
 const NO_IMAGE: &str = "it has no image to replace; define it again with one";
 
 impl Update {
@@ -168,7 +167,7 @@ impl Changes {
             own.command = given.command;
             // That program would receive the command in place of a shell.
             if let Some(image) = &mut own.image {
-                image.parameters.retain(|it| it.key != ENTRYPOINT);
+                image.parameters.retain(|it| it.flag() != Some(Flag::Entrypoint));
             }
         }
         self.set_probe(own);
