@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use agent_model::environment::{self, set, set_sandbox};
 use agent_model::launch::IsolateError;
 use agent_shim::container::docker::DockerSpec;
-use agent_shim::container::spec::{Spec, Streams, WindowSize};
+use agent_shim::container::spec::{Spec, Streams};
 use agent_sys::kernel_files;
 use docker_options::{ProcessOptions, signal};
 use protocol::v1;
@@ -23,7 +23,7 @@ pub(crate) static DEFAULT_OOM_SCORE: LazyLock<Option<i32>> = LazyLock::new(|| {
 
 pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let runtime = container.image.as_ref().map(|image| &image.runtime);
-    let options = &container.docker.process;
+    let options = &container.settings.process;
     let overridden =
         runtime.filter(|_| container.is_docker()).map(|it| with_parameters(it, options));
     let (is_docker, runtime) = (overridden.is_some(), overridden.as_ref().or(runtime));
@@ -61,9 +61,9 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         }),
         sandbox_inside: runtime.map(|_| container.sandbox_inside().to_owned()),
         docker: is_docker.then(|| DockerSpec {
-            has_root_authority: container.docker.has_root_authority,
-            added_groups: container.docker.process.groups.clone(),
-            is_privileged: container.docker.security.is_privileged,
+            has_root_authority: container.has_root_authority,
+            added_groups: container.settings.process.groups.clone(),
+            is_privileged: container.settings.security.is_privileged,
             has_init: options.has_init,
             ..DockerSpec::default()
         }),
@@ -76,10 +76,10 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         working_directory: directory.map(PathBuf::from),
         output: container.message.prints_digest.then(digest),
         is_job: container.message.is_job,
-        streams: terminal(container.info.as_ref())
+        streams: (container.settings.terminal)
             .map(|size| Streams { terminal: Some(size), ..Streams::default() })
             .or(runtime.map(|_| pipes)),
-        awaits_owner: container.docker.awaits_client,
+        awaits_owner: container.settings.awaits_client,
         max_completion_ms: container
             .max_completion
             .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
@@ -155,19 +155,6 @@ fn docker_command_line(
 fn from_argv(words: Vec<String>) -> Result<CommandLine, IsolateError> {
     let rejected = || IsolateError::Refused("the command has no 'value'".to_owned());
     Ok((words.first().ok_or_else(rejected)?.clone(), words))
-}
-
-/// Default terminal size.
-const DEFAULT_WINDOW_SIZE: WindowSize = WindowSize { rows: 24, columns: 80 };
-
-/// Returns the size of the requested terminal, if any.
-pub(crate) fn terminal(info: Option<&v1::ContainerInfo>) -> Option<WindowSize> {
-    let size = info?.tty_info.as_ref()?.window_size;
-    let clamp = |number| u16::try_from(number).unwrap_or(u16::MAX);
-    Some(size.map_or(DEFAULT_WINDOW_SIZE, |size| WindowSize {
-        rows: clamp(size.rows),
-        columns: clamp(size.columns),
-    }))
 }
 
 /// Overrides the agent's variables with the image's, such as `PATH`, and sets the sandbox path inside the image.

@@ -1,10 +1,12 @@
 //! The description of a container during its launch, and launch errors.
 
+pub(crate) mod adapter;
 pub(crate) mod base_spec;
 pub(crate) mod docker;
 pub(crate) mod login;
 pub(crate) mod namespaces;
 pub mod secrets;
+pub(crate) mod settings;
 pub mod user;
 
 use std::collections::BTreeMap;
@@ -22,8 +24,9 @@ use agent_shim::container::spec::Spec;
 use agent_shim::fork_server::ForkServer;
 use agent_sys::impersonate::Credentials;
 use protocol::v1;
-use task_launch::{LaunchMessage, mesos};
+use task_launch::LaunchMessage;
 
+use self::settings::{ImageSource, Settings, Volume};
 use crate::fetcher::FetchError;
 use crate::images::{Image, ImageError, ImageRequest};
 use crate::launcher::LauncherError;
@@ -45,18 +48,23 @@ pub struct Container {
     /// The parent, for a nested container with its own sandbox and namespaces.
     pub running_parent: Option<RunningParent>,
     pub command: v1::CommandInfo,
+    /// As the framework sent it. Only [`Self::read_settings`] interprets it, and an operator's isolators receive it.
     pub info: Option<v1::ContainerInfo>,
-    /// The image named by `info`, once provisioned.
+    pub(crate) settings: Settings,
+    /// The settings that it inherits from its default executor.
+    pub(crate) executor_settings: Option<Settings>,
+    /// Whether a DOCKER container is authorized to act as root, whichever user the program runs as.
+    pub(crate) has_root_authority: bool,
+    /// The image of its settings, once provisioned.
     pub image: Option<Image>,
     /// The provisioned images of its image volumes.
     pub image_volumes: Vec<ImageVolume>,
     /// Its Docker volumes, with their directories on the host.
-    pub docker_volumes: Vec<(v1::Volume, PathBuf)>,
+    pub(crate) docker_volumes: Vec<(Volume, PathBuf)>,
     /// The uploads that its replica keeps, by the index of their volume.
     pub kept_uploads: BTreeMap<usize, PathBuf>,
     /// The uploaded edits that conflict with what containers have written.
     pub skipped_edits: Vec<crate::storage::merge::Skipped>,
-    pub docker: docker::DockerOptions,
     /// Overrides the default location of the sandbox in an image.
     pub sandbox_mount_point: Option<PathBuf>,
     /// Name of the user to run as.
@@ -79,24 +87,20 @@ pub struct Container {
 impl Container {
     /// Returns whether the container uses its parent's cgroups instead of its own.
     pub(crate) fn shares_cgroups(&self) -> bool {
-        self.parent_sandbox().is_some() && self.linux().is_none_or(v1::LinuxInfo::share_cgroups)
+        self.parent_sandbox().is_some() && !self.settings.has_own_cgroups
     }
 
     /// Returns the named networks, and the id of the container that owns them: this one or its parent.
-    pub fn networks(&self) -> Option<(&str, Vec<&v1::NetworkInfo>)> {
-        let own = (self.id.as_str(), self.info.as_ref());
-        let parent = container_id::parent(&self.id).zip(self.parent.as_ref());
-        let parent = parent.map(|(id, parent)| (id, parent.info.as_ref()));
-        std::iter::once(own).chain(parent).find_map(|(id, info)| {
-            let all = info?.network_infos.iter();
-            let named: Vec<_> = all.filter(|network| network.name.is_some()).collect();
-            (!named.is_empty()).then_some((id, named))
-        })
+    pub fn networks(&self) -> Option<(&str, &[v1::NetworkInfo])> {
+        let parent = container_id::parent(&self.id).zip(self.executor_settings.as_ref());
+        let mut owners = std::iter::once((self.id.as_str(), &self.settings)).chain(parent);
+        let (id, settings) = owners.find(|(_, settings)| !settings.networks.is_empty())?;
+        Some((id, &settings.networks))
     }
 
-    /// Returns the container's `ContainerInfo` and that of its default executor.
-    pub(crate) fn infos(&self) -> impl Iterator<Item = &v1::ContainerInfo> {
-        self.info.iter().chain(self.parent.iter().flat_map(|parent| &parent.info))
+    /// Iterates over the container's settings and those of its default executor.
+    pub(crate) fn inherited_settings(&self) -> impl Iterator<Item = &Settings> {
+        std::iter::once(&self.settings).chain(&self.executor_settings)
     }
 
     /// Returns the parent's sandbox and resources.
@@ -107,17 +111,15 @@ impl Container {
         parent.or(host)
     }
 
-    /// Returns the volumes in its `ContainerInfo` and its persistent volumes.
-    pub fn volumes(&self) -> impl Iterator<Item = &v1::Volume> {
-        let persistent =
-            self.share.resources.iter().filter_map(|it| it.disk.as_ref()?.volume.as_ref());
-        self.info.iter().flat_map(|info| &info.volumes).chain(persistent)
+    /// Iterates over its volumes, including the persistent ones.
+    pub(crate) fn volumes(&self) -> impl Iterator<Item = &Volume> {
+        self.settings.volumes.iter()
     }
 
     /// Returns the directory of the image that the persistent volume at this path in the sandbox starts with.
     pub(crate) fn seed_of(&self, volume: &str) -> Option<&Path> {
-        let seed = self.docker.mounts.seeded_volumes.get(volume)?;
-        self.docker.has_root_authority.then_some(seed.as_path())
+        let seed = self.settings.mounts.seeded_volumes.get(volume)?;
+        self.has_root_authority.then_some(seed.as_path())
     }
 
     /// Returns the path of the sandbox inside the container.
@@ -136,41 +138,50 @@ impl Container {
 
     /// Returns whether the container is of type DOCKER.
     pub(crate) fn is_docker(&self) -> bool {
-        self.info.as_ref().is_some_and(|info| info.r#type() == v1::container_info::Type::Docker)
+        self.settings.is_docker
     }
 
-    /// Returns whether it requests Docker's isolation without raw sockets, whatever its type and `--isolation` are.
+    /// Returns whether it is [confined](Settings::is_confined).
     pub(crate) fn is_confined(&self) -> bool {
-        self.message.is_confined || self.info.as_ref().is_some_and(mesos::is_confined)
+        self.settings.is_confined
     }
 
     /// Returns the requested root filesystem image.
     pub(crate) fn requested_image(&self) -> Option<ImageRequest<'_>> {
-        let (info, owner) = (self.info.as_ref()?, self.message.login_owner.as_deref());
-        if let Some(docker) = info.docker.as_ref().filter(|_| self.is_docker()) {
-            let may_be_cached = !docker.force_pull_image();
-            let logins =
-                info.mesos.as_ref().and_then(|it| ImageRequest::of(it.image.as_ref()?)?.logins);
-            return Some(ImageRequest {
-                name: &docker.image,
-                may_be_cached,
-                logins,
-                is_for_docker: true,
-                is_private: logins.is_some(),
-                owner,
-            });
-        }
-        let request = ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)?;
-        Some(ImageRequest { is_private: self.is_confined(), owner, ..request })
+        let request = self.settings.image.as_ref()?.request();
+        let is_private =
+            if self.is_docker() { request.logins.is_some() } else { self.is_confined() };
+        let owner = self.message.login_owner.as_deref();
+        Some(ImageRequest { is_for_docker: self.is_docker(), is_private, owner, ..request })
     }
 
     /// Returns whether an image is provisioned for its root filesystem or a volume.
     pub(crate) fn has_images(&self) -> bool {
         self.image.is_some() || !self.image_volumes.is_empty()
     }
+}
 
-    pub(crate) fn linux(&self) -> Option<&v1::LinuxInfo> {
-        self.info.as_ref()?.linux_info.as_ref()
+impl ImageSource {
+    /// Builds the request of an image volume. Its login must be resolved.
+    pub(crate) fn request(&self) -> ImageRequest<'_> {
+        ImageRequest {
+            name: &self.name,
+            may_be_cached: self.may_be_cached,
+            logins: self.login.as_ref().and_then(|login| Some(&login.value.as_ref()?.data[..])),
+            is_for_docker: false,
+            is_private: false,
+            owner: None,
+        }
+    }
+}
+
+#[cfg(test)]
+impl Container {
+    /// Gives it the settings of a `ContainerInfo`.
+    pub(crate) fn with_info(self, info: v1::ContainerInfo) -> Self {
+        let mut container = Self { info: Some(info), ..self };
+        container.read_settings(Some(&[])).expect("valid settings");
+        container
     }
 }
 

@@ -4,7 +4,8 @@ use protocol::v1;
 use task_launch::{Mount, Reference};
 use task_secrets::{Content, Store};
 
-use super::{Container, LaunchError};
+use super::settings::{Settings, Source, Volume};
+use super::{Container, LaunchError, adapter};
 use crate::storage::secret_resolver::{SecretError, SecretResolver};
 
 /// Replaces the container's secret references with their values.
@@ -14,25 +15,27 @@ pub(crate) async fn resolve(
     resolver: &dyn SecretResolver,
 ) -> Result<(), LaunchError> {
     fetch_stored(container, store).await?;
-    resolve_all(all_secrets(container).collect(), resolver).await
+    resolve_all(all_secrets(&mut container.command, &mut container.settings).collect(), resolver)
+        .await
 }
 
 /// Fetches the secrets and files that the masters store.
 async fn fetch_stored(container: &mut Container, store: &Store) -> Result<(), LaunchError> {
-    let Container { task: Some(task), message, command, info, contents, .. } = container else {
+    let Container { task: Some(task), message, command, settings, contents, .. } = container else {
         return Ok(());
     };
     let task = (task.framework_id.as_str(), task.task_id.as_str());
-    for (index, volume) in info.iter_mut().flat_map(|info| &mut info.volumes).enumerate() {
-        let secret = volume.source.as_mut().and_then(|source| source.secret.as_mut());
-        if let (Some(secret), Some(Mount::Stored)) = (secret, message.mounts.get(&index)) {
+    for (index, volume) in settings.volumes.iter_mut().enumerate() {
+        if let (Source::Secret(secret), Some(Mount::Stored)) =
+            (&mut volume.source, message.mounts.get(&index))
+        {
             secret.reference = None;
             let path = &volume.container_path;
             let fetched = store.fetch(task, Reference::Mount(path)).await;
             contents.insert(index, fetched.map_err(|error| failure(path, error.into()))?);
         }
     }
-    let login = info.as_mut().and_then(|info| login(info.mesos.as_mut()?.image.as_mut()?));
+    let login = settings.image.as_mut().and_then(|image| image.login.as_mut());
     let mut stored = Vec::from_iter(login.zip(message.pull_secret.as_ref()));
     for variable in command.environment.iter_mut().flat_map(|all| &mut all.variables) {
         stored.extend(variable.secret.as_mut().zip(message.secret_variables.get(&variable.name)));
@@ -95,9 +98,9 @@ pub fn references(
     command: Option<&v1::CommandInfo>,
     info: Option<&v1::ContainerInfo>,
 ) -> Vec<v1::secret::Reference> {
-    let (command, info) = (command.cloned().unwrap_or_default(), info.cloned());
-    let mut container = Container { command, info, ..Container::default() };
-    all_secrets(&mut container).filter_map(|secret| secret.reference.take()).collect()
+    let mut command = command.cloned().unwrap_or_default();
+    let mut settings = info.map(adapter::read).unwrap_or_default();
+    all_secrets(&mut command, &mut settings).filter_map(|secret| secret.reference.take()).collect()
 }
 
 fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Secret> {
@@ -105,19 +108,10 @@ fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Sec
     variables.filter_map(|variable| variable.secret.as_mut())
 }
 
-fn all_secrets(container: &mut Container) -> impl Iterator<Item = &mut v1::Secret> {
-    let variables = variables(&mut container.command);
-    let (volumes, image) = match &mut container.info {
-        Some(info) => (&mut info.volumes[..], info.mesos.as_mut()),
-        None => (&mut [][..], None),
-    };
-    let volumes = volumes.iter_mut().filter_map(|volume| match &mut volume.source {
-        Some(source) => source.secret.as_mut(),
-        None => login(volume.image.as_mut()?),
-    });
-    variables.chain(volumes).chain(image.and_then(|mesos| login(mesos.image.as_mut()?)))
-}
-
-fn login(image: &mut v1::Image) -> Option<&mut v1::Secret> {
-    image.docker.as_mut()?.config.as_mut()
+fn all_secrets<'a>(
+    command: &'a mut v1::CommandInfo,
+    Settings { volumes, image, .. }: &'a mut Settings,
+) -> impl Iterator<Item = &'a mut v1::Secret> {
+    let login = image.as_mut().and_then(|image| image.login.as_mut());
+    variables(command).chain(volumes.iter_mut().filter_map(Volume::secret_mut)).chain(login)
 }

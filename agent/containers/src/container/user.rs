@@ -36,7 +36,7 @@ impl SwitchUser {
     /// Returns the container's user. The image's user can only reduce privileges: it applies if the container would run
     /// as root.
     pub fn of(&self, container: &Container) -> Result<Option<Credentials>, IsolateError> {
-        if container.docker.has_root_authority && container.image_user.is_some() {
+        if container.has_root_authority && container.image_user.is_some() {
             return Ok(container.image_user.clone());
         }
         let parent = container.running_parent.as_ref().filter(|_| container.user.is_empty());

@@ -22,7 +22,8 @@ use protocol::v1;
 use protocol::v1::linux_info::IpcMode;
 use task_tools::Builtin;
 
-use crate::container::base_spec::{command_line, terminal};
+use crate::container::adapter::terminal;
+use crate::container::base_spec::command_line;
 use crate::container::secrets;
 use crate::container::user::SwitchUser;
 use crate::storage::confined_path::{check_writable, open_below};

@@ -43,7 +43,6 @@ use agent_sys::impersonate::Credentials;
 use agent_sys::keyed_queues::Queues;
 use agent_sys::passwd;
 use agent_sys::remove::remove;
-use protocol::v1;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -112,23 +111,6 @@ pub struct ImageRequest<'a> {
     pub is_private: bool,
     /// The owner of `logins`. Its requests also find what its earlier logins have pulled.
     pub owner: Option<&'a str>,
-}
-
-impl<'a> ImageRequest<'a> {
-    /// Returns `None` unless the image is a Docker image.
-    pub fn of(image: &'a v1::Image) -> Option<Self> {
-        let docker = image.docker.as_ref()?;
-        let logins = docker.config.as_ref().and_then(|config| config.value.as_ref());
-        let logins = logins.map(|value| &value.data[..]);
-        Some(Self {
-            name: &docker.name,
-            may_be_cached: image.cached(),
-            logins,
-            is_for_docker: false,
-            is_private: false,
-            owner: None,
-        })
-    }
 }
 
 /// A temporary directory that is removed when dropped.

@@ -49,7 +49,7 @@ impl Isolator for Reservations {
         }
         spec.is_metered = true;
         // A job's output is its result, and a framework's task may expect plain files.
-        if container.is_service() && container.docker.logging.option("max-size") != Some("-1") {
+        if container.is_service() && container.settings.logging.option("max-size") != Some("-1") {
             spec.rotations.stdout.get_or_insert(DEFAULT_ROTATION);
             spec.rotations.stderr.get_or_insert(DEFAULT_ROTATION);
             spec.streams.get_or_insert(Streams::OUTPUT);

@@ -48,7 +48,7 @@ impl Isolator for LogStore {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let logging = &container.docker.logging;
+        let logging = &container.settings.logging;
         // The output that a client receives may be a whole database.
         let is_wanted = self.bytes_max > 0
             && container.message.is_typed

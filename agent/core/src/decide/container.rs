@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agent_model::check::LONGEST;
 use agent_model::environment::{self, ExecutorContext};
 use agent_model::error_text::error_chain;
 use agent_model::exit::{Exit, LimitedResource};
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process};
 use agent_model::sandbox_layout;
-use agent_model::stop_timeout;
 use agent_model::tokens::{self, Claims};
+use docker_options::{Options, Parameter};
 use protocol::access::user_of;
 use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;
@@ -447,10 +448,18 @@ pub(super) fn kill_grace(task: &v1::TaskInfo, settings: &Settings) -> Duration {
     let docker =
         task.container.as_ref().filter(|it| it.r#type() == v1::container_info::Type::Docker);
     let of_docker = docker.map(|container| {
-        let parameters = container.docker.iter().flat_map(|it| &it.parameters);
-        let given = parameters.rev().find(|it| it.key == stop_timeout::KEY);
-        let given = given.filter(|_| !settings.ignores_stop_timeout);
-        given.and_then(|it| stop_timeout::parse(&it.value)).unwrap_or(settings.docker_stop_timeout)
+        let given = container.docker.iter().flat_map(|it| &it.parameters);
+        let parameters: Vec<_> = given.map(|it| Parameter::new(&it.key, &it.value)).collect();
+        let mut options = Options::default();
+        // An invalid parameter fails the launch.
+        options.apply(&parameters);
+        match options.process.stop_timeout.filter(|_| !settings.ignores_stop_timeout) {
+            // As in Docker, a negative number waits indefinitely.
+            Some(seconds) => {
+                u64::try_from(seconds).map_or(LONGEST, Duration::from_secs).min(LONGEST)
+            }
+            None => settings.docker_stop_timeout,
+        }
     });
     policy.or(of_docker).unwrap_or(DEFAULT_KILL_GRACE)
 }

@@ -15,7 +15,7 @@ const FILE_BYTES_MAX: u64 = 256 << 10;
 
 /// Adds the files' variables. They override the image's, but not the task's.
 pub(crate) fn load_files(container: &Container, spec: &mut Spec) -> Result<(), String> {
-    for file in &container.docker.process.env_files {
+    for file in &container.settings.process.env_files {
         let text = read(&container.sandbox.join(file)).map_err(|error| {
             parameter_error("env-file", format!("cannot read {}: {error}", file.display()))
         })?;

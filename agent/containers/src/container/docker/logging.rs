@@ -18,7 +18,7 @@ const ROTATION_BYTES_MIN: u64 = 4096;
 
 /// Sets the container's log rotation and log driver. It may block on name resolution.
 pub(crate) fn apply(container: &Container, spec: &mut Spec) -> Result<(), String> {
-    let options = &container.docker.logging;
+    let options = &container.settings.logging;
     if let Some((bytes, files)) = options.rotation() {
         let rotation =
             Some(Rotation { size_bytes: bytes.max(ROTATION_BYTES_MIN), kept: files - 1 });
@@ -38,11 +38,11 @@ pub(crate) fn apply(container: &Container, spec: &mut Spec) -> Result<(), String
 }
 
 fn driver(container: &Container) -> Result<LogDriver, Error> {
-    let options = &container.docker.logging;
+    let options = &container.settings.logging;
     let id: String = container.id.chars().filter(char::is_ascii_alphanumeric).collect();
     let short_id = id.get(..12).unwrap_or(&id);
     let container_name =
-        container.docker.name.clone().unwrap_or_else(|| format!("mesos-{}", container.id));
+        container.settings.name.clone().unwrap_or_else(|| format!("mesos-{}", container.id));
     let image = container.requested_image().map_or("", |it| it.name);
     let mut tag = options.option("tag").unwrap_or("{{.ID}}").to_owned();
     let values = [
@@ -70,7 +70,7 @@ fn driver(container: &Container) -> Result<LogDriver, Error> {
     let destination = match address {
         None => unix(SYSLOG_SOCKET)?,
         // The shim connects as root, from the host's network.
-        Some(_) if !container.docker.has_root_authority => {
+        Some(_) if !container.has_root_authority => {
             return Err(
                 "with a syslog-address requires the task user root, or --docker-user=image".into(),
             );

@@ -51,7 +51,7 @@ impl Components {
             };
             let path = &mount.container_path;
             let keep = || {
-                let has_root = container.docker.has_root_authority;
+                let has_root = container.has_root_authority;
                 let entries = tree::restrict(entries, has_root, self.owner(container)?.as_ref())?;
                 self.replicas.upload(
                     &container.id,
@@ -102,7 +102,7 @@ impl Components {
             let has_files =
                 || file_system.outside(path).and_then(|it| it.read_dir().ok()?.next()).is_some();
             let is_hidden = outer.is_some()
-                && !container.docker.mounts.anonymous_volumes.contains(path)
+                && !container.settings.mounts.anonymous_volumes.contains(path)
                 && (!is_replica
                     || !self.replicas.has_volume(&container.id, path) && block_in_place(has_files));
             let suits_layer = root.backend != Backend::Overlay && outer.is_none() && !is_replica;

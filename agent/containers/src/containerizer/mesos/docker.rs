@@ -14,28 +14,32 @@ use tokio::task::block_in_place;
 
 use super::Components;
 use crate::container::docker::{self, parameter_error};
+use crate::container::settings::Source;
 use crate::container::{Container, LaunchError};
 use crate::images::Image;
-use crate::isolators::docker::volume;
 use crate::storage::seed::{fill, fill_in_place};
 
 impl Components {
-    /// Applies the Docker parameters, and rejects those that the task's user may not use.
-    pub(super) fn translate_docker(&self, container: &mut Container) -> Result<(), LaunchError> {
-        let Some(support) = &self.isolation.docker else { return Ok(()) };
+    /// Reads the container's settings, and rejects the Docker parameters that the task's user may not use.
+    pub(super) fn read_settings(&self, container: &mut Container) -> Result<(), LaunchError> {
+        let support = self.isolation.docker.as_ref();
+        let ignored = support.map(|support| &support.flags.docker_ignore_parameters[..]);
+        container.read_settings(ignored).map_err(|why| LaunchError::Isolate {
+            isolator: "mesos",
+            source: IsolateError::Refused(why),
+        })?;
+        let Some(support) = support else { return Ok(()) };
         container.sandbox_mount_point = Some(support.flags.sandbox_directory.clone());
-        docker::translate(container, &support.flags.docker_ignore_parameters).map_err(rejected)?;
         if !container.is_docker() {
             return Ok(());
         }
         // A nested container never gains privileges over its parent's user.
-        container.docker.has_root_authority = support.user == DockerUser::Image
+        container.has_root_authority = support.user == DockerUser::Image
             && container.parent_sandbox().is_none()
             || block_in_place(|| self.users.of(container))
                 .map_err(failed)?
                 .is_none_or(|it| it.user == 0);
-        let options = &container.docker;
-        match options.root_parameter().filter(|_| !options.has_root_authority) {
+        match container.settings.root_parameter().filter(|_| !container.has_root_authority) {
             Some(key) => Err(rejected(parameter_error(
                 key,
                 "requires the task user root, or --docker-user=image",
@@ -51,7 +55,7 @@ impl Components {
         container: &Container,
         image: &Image,
     ) -> Result<Credentials, LaunchError> {
-        let options = &container.docker.process;
+        let options = &container.settings.process;
         let name = options.user.as_ref().unwrap_or(&image.runtime.user);
         let fallback = if name.is_empty() {
             let of_command = self.users.credentials(container.command.user()).map_err(failed)?;
@@ -98,9 +102,8 @@ impl Components {
         container: &mut Container,
     ) -> Result<(), LaunchError> {
         let (mut acquired, mut directories) = (Vec::new(), HashMap::<_, PathBuf>::new());
-        let mounts = container.info.as_ref().map_or(&[][..], |info| &info.volumes);
-        for (index, mount) in mounts.iter().enumerate() {
-            let Some(source) = volume::named_by(mount) else { continue };
+        for (index, mount) in container.settings.volumes.iter().enumerate() {
+            let Source::Named(source) = &mount.source else { continue };
             let support = self
                 .isolation
                 .docker
@@ -119,7 +122,7 @@ impl Components {
                 acquired.push((mount.clone(), source));
                 continue;
             }
-            let key = (source.driver(), &source.name);
+            let key = (source.driver.as_deref().unwrap_or_default(), &source.name);
             let directory = match directories.get(&key) {
                 Some(directory) => directory.clone(),
                 None => support
@@ -128,7 +131,7 @@ impl Components {
                         &container.id,
                         source,
                         (
-                            container.docker.has_root_authority && !container.message.is_confined,
+                            container.has_root_authority && !container.message.is_confined,
                             container.message.is_typed && !container.message.is_job,
                         ),
                     )
@@ -139,10 +142,7 @@ impl Components {
             if let Some(image) = &container.image
                 && container.is_docker()
                 && path.is_absolute()
-                && !container.docker.mounts.volumes.iter().any(|it| {
-                    it.target == mount.container_path
-                        && matches!(&it.source, docker_options::VolumeSource::Named(named) if named.no_copy)
-                })
+                && !source.no_copy
             {
                 block_in_place(|| {
                     fill_in_place(&directory, |to| self.images.copy_directory(image, path, to))
@@ -161,7 +161,7 @@ impl Components {
 
 /// Adds the variables of `env-file` parameters, after the URIs have been fetched.
 pub(super) fn load_env_files(container: &Container, spec: &mut Spec) -> Result<(), LaunchError> {
-    if container.docker.process.env_files.is_empty() {
+    if container.settings.process.env_files.is_empty() {
         return Ok(());
     }
     block_in_place(|| docker::environment::load_files(container, spec)).map_err(rejected)

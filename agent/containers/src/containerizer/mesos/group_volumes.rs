@@ -11,7 +11,6 @@ use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::Credentials;
 use agent_sys::resolve;
 use nix::fcntl::{OFlag, ResolveFlag};
-use protocol::v1;
 use task_launch::SkippedEdits;
 use task_launch::{GroupVolume, Reference};
 use task_preparation::replica::KEPT_FILES;
@@ -20,7 +19,7 @@ use task_secrets::rpc::Layout;
 use tokio::task::block_in_place;
 
 use super::Components;
-use crate::container::Container;
+use crate::container::{Container, settings};
 use crate::isolators::registry::DockerSupport;
 use crate::storage::merge::{Skipped, Upload, merge};
 use crate::storage::seed::{fill, seed};
@@ -44,7 +43,7 @@ impl Components {
     pub(super) async fn acquire_group_volume(
         &self,
         (container, support): (&Container, &DockerSupport),
-        mount: &v1::Volume,
+        mount: &settings::Volume,
         GroupVolume { role, id, no_copy }: &GroupVolume,
     ) -> io::Result<(PathBuf, Vec<Skipped>)> {
         let path = &mount.container_path;
@@ -67,7 +66,7 @@ impl Components {
         let volume = Volume { role: role.into(), id: id.into(), disk };
         block_in_place(|| {
             let (directory, opened) = support.directories.find(&volume)?;
-            let has_root = container.docker.has_root_authority;
+            let has_root = container.has_root_authority;
             let record = support.directories.merge_record(&volume);
             let mut skipped = Vec::new();
             if !entries.is_empty() {

@@ -13,12 +13,12 @@ use agent_shim::container::spec::Spec;
 use agent_sys::root::Root;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, readlinkat};
-use protocol::v1;
 use task_launch::{Mount, Reference};
 use task_secrets::Content;
 
 use super::Components;
 use crate::container::Container;
+use crate::container::settings::{Source, Volume};
 
 /// The isolators that run an operator's code, which may add mounts and variables.
 const EXTERNAL_ISOLATORS: [&str; 3] = ["program", "hooks", "module"];
@@ -42,12 +42,11 @@ enum Found {
 impl Components {
     /// Adds the uploads of group volumes to the container's contents, because they show which mounts are single files.
     pub(super) async fn describe_group_volumes(&self, container: &mut Container) {
-        let Container { task: Some(task), info: Some(info), message, contents, .. } = container
-        else {
+        let Container { task: Some(task), settings, message, contents, .. } = container else {
             return;
         };
         let task = (task.framework_id.as_str(), task.task_id.as_str());
-        for (index, volume) in info.volumes.iter().enumerate() {
+        for (index, volume) in settings.volumes.iter().enumerate() {
             if matches!(message.mounts.get(&index), Some(Mount::Group(_))) {
                 let fetched =
                     self.store.fetch(task, Reference::Mount(&volume.container_path)).await;
@@ -97,7 +96,7 @@ fn check(root: &Root, container: &Container, spec: &Spec) -> Result<(), String> 
         ));
     }
     // An environment file may set `PATH`, and a GPU's driver brings programs.
-    if !container.docker.process.env_files.is_empty()
+    if !container.settings.process.env_files.is_empty()
         || scalar(&container.share.resources, "gpus") > 0.0
     {
         return Ok(());
@@ -116,7 +115,7 @@ fn check(root: &Root, container: &Container, spec: &Spec) -> Result<(), String> 
 
 /// Returns the paths whose content may differ from the image's, as declared and without symlinks.
 fn mount_points(root: &Root, container: &Container) -> Vec<PathBuf> {
-    let (options, sandbox) = (&container.docker.mounts, container.sandbox_inside());
+    let (options, sandbox) = (&container.settings.mounts, container.sandbox_inside());
     let mut all = vec![sandbox.to_owned(), "/dev".into(), "/proc".into(), "/sys".into()];
     all.extend(container.volumes().map(|it| sandbox.join(&it.container_path)));
     all.extend(options.tmpfs.iter().map(|it| it.0.clone()));
@@ -127,7 +126,7 @@ fn mount_points(root: &Root, container: &Container) -> Vec<PathBuf> {
 }
 
 /// Returns whether the source of a volume is a file, if that is known.
-fn is_file(container: &Container, index: usize, volume: &v1::Volume) -> Option<bool> {
+fn is_file(container: &Container, index: usize, volume: &Volume) -> Option<bool> {
     if let Some(content) = container.contents.get(&index) {
         let Content::Tree(entries, layout) = content else {
             return Some(matches!(content, Content::File(_)));
@@ -138,14 +137,10 @@ fn is_file(container: &Container, index: usize, volume: &v1::Volume) -> Option<b
             .find(|it| it.path == path && it.link.is_none())
             .map(|it| !it.digest.is_empty());
     }
-    let source = volume.source.as_ref();
-    if source.is_some_and(|it| it.secret.is_some()) {
+    if matches!(volume.source, Source::Secret(_)) {
         return Some(true);
     }
-    let on_host = source
-        .and_then(|it| it.host_path.as_ref())
-        .map(|it| &it.path)
-        .or(volume.host_path.as_ref());
+    let on_host = volume.host_path();
     // A confined task must not learn about the host's files through a symlink in a shared directory.
     let opened =
         agent_sys::file::open(Path::new(on_host.filter(|it| it.starts_with('/'))?)).ok()?;

@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 use super::Components;
 use super::docker_config::is_named_like_config;
 use super::group_volumes::summarize_skipped_edits;
+use crate::container::settings::Source;
 use crate::container::{Container, ImageVolume, LaunchError, base_spec, secrets};
 use crate::images::pushed::{Requester, is_pushed};
 use crate::images::{Image, ImageError, ImageRequest};
-use crate::isolators::volume::image;
 
 impl Components {
     /// Resolves the container's secrets, and provisions its images and Docker volumes.
@@ -37,17 +37,16 @@ impl Components {
 
     /// Resolves the container's parameters, secrets and images. A running container can share all of these.
     pub(super) async fn resolve(&self, mut container: Container) -> Result<Container, LaunchError> {
-        self.translate_docker(&mut container)?;
+        self.read_settings(&mut container)?;
         secrets::resolve(&mut container, &self.store, self.secrets.as_ref()).await?;
         self.get_image_volumes(&mut container).await?;
         self.with_image(container).await
     }
 
     async fn get_image_volumes(&self, container: &mut Container) -> Result<(), LaunchError> {
-        let volumes = container.info.iter().flat_map(|info| &info.volumes).enumerate();
-        for (number, volume) in volumes {
-            let Some(request) = image::named_by(volume) else { continue };
-            let image = self.get_image(request, container).await?;
+        for (number, volume) in container.settings.volumes.iter().enumerate() {
+            let Source::Image(source) = &volume.source else { continue };
+            let image = self.get_image(source.request(), container).await?;
             container.image_volumes.push(ImageVolume { number, image });
         }
         Ok(())
@@ -81,7 +80,7 @@ impl Components {
             tracked.image_digest = image.manifest_digest.clone().filter(|_| is_tag);
         }
         let image_user = match &container.command.user {
-            _ if container.docker.has_root_authority => {
+            _ if container.has_root_authority => {
                 Some(block_in_place(|| self.docker_user(&container, &image))?)
             }
             None => block_in_place(|| self.images.user(&image)).map_err(failed)?,

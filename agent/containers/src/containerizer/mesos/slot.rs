@@ -45,7 +45,7 @@ impl Components {
             && spec.docker.as_ref().is_none_or(|docker| docker.log_driver.is_none())
             // Further capabilities could change the network namespace or the cgroups.
             && !spec.is_privileged()
-            && container.docker.security.cap_add == 0
+            && container.settings.security.cap_add == 0
             && !may_configure_network(spec)
             && spec.file_system.as_ref().is_none_or(|it| it.can_move_bind(&spec.directory))
             && self.isolation.allows_slots

@@ -66,7 +66,7 @@ impl DockerDevices {
         container: &Container,
         spec: &mut Spec,
     ) -> Result<Vec<Rule>, IsolateError> {
-        let options = &container.docker.security;
+        let options = &container.settings.security;
         let filter = self.filter().filter(|_| container.parent_sandbox().is_none());
         let (mut nodes, mut rules) = (Vec::new(), Vec::new());
         for device in &options.devices {

@@ -90,7 +90,7 @@ impl Isolator for DockerLimits {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let options = &container.docker.limits;
+        let options = &container.settings.limits;
         if spec.docker.is_none() || self.implied.is_empty() && *options == LimitOptions::default() {
             return Ok(());
         }

@@ -13,19 +13,17 @@ use agent_shim::container::filesystem::{SHARED_MEMORY, Tmpfs};
 use agent_shim::container::spec::Spec;
 use agent_sys::capabilities::{Capabilities, bits};
 use caps::{CapSet, Capability};
-use docker_options::{Namespace, Sysctl};
+use docker_options::{Namespace, SecurityOptions, Sysctl};
 use nix::unistd::{AccessFlags, access, gethostname};
-use protocol::v1::LinuxInfo;
-use protocol::v1::linux_info::IpcMode;
 use task_preparation::Permission;
 
 use super::capabilities::CapabilityPolicy;
 use super::{REQUIRES_PRIVILEGED, reject};
 use crate::container::Container;
+use crate::container::adapter::linux::capability_bits;
 use crate::container::docker::logging;
 use crate::isolators::Isolator;
 use crate::isolators::cgroups::docker_devices::DockerDevices;
-use crate::isolators::linux::capabilities;
 use crate::isolators::linux::seccomp::Seccomp;
 
 /// `CAP_NET_RAW` and `CAP_MKNOD`, with which a confined container could pose as its neighbours or reach a device.
@@ -47,17 +45,12 @@ pub(crate) struct DockerRuntime {
 
 impl DockerRuntime {
     /// Gives a MESOS container Docker's namespaces, capabilities and seccomp filter, but not its other semantics.
-    fn confine(
-        &self,
-        container: &Container,
-        linux: &LinuxInfo,
-        spec: &mut Spec,
-    ) -> Result<(), IsolateError> {
-        self.authorize(container, linux)?;
+    fn confine(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        self.authorize(container)?;
         spec.has_own_pids = true;
         spec.has_own_ipc |= !self.selected.contains(&IsolatorKind::OwnIpc);
         let allowed = spec.capabilities.map_or(u64::MAX, |it| it.bounding) & !UNCONFINED;
-        let bounding = self.capabilities.bounding_set(&container.docker.security, allowed)?;
+        let bounding = self.capabilities.bounding_set(&container.settings.security, allowed)?;
         let effective = if spec.is_root() { bounding } else { 0 };
         spec.capabilities = Some(Capabilities { effective, bounding });
         let seccomp = self.seccomp.as_ref().map_err(|why| IsolateError::Refused(why.clone()))?;
@@ -72,7 +65,7 @@ impl DockerRuntime {
         let allows_privileged = config.docker.docker_allow_privileged;
         let held = caps::read(None, CapSet::Permitted).map_or(0, |held| bits(&held));
         let bounding = config.linux.bounding_capabilities.as_ref();
-        let bounding = bounding.map(|info| capabilities::read(info).unwrap_or(0));
+        let bounding = bounding.map(|info| capability_bits(info).unwrap_or(0));
         Self {
             flags: config.linux.clone(),
             allows_privileged,
@@ -84,9 +77,8 @@ impl DockerRuntime {
     }
 
     /// Rejects options that the operator does not allow.
-    fn authorize(&self, container: &Container, linux: &LinuxInfo) -> Result<(), IsolateError> {
-        let (shares_pids, shares_ipc) =
-            (linux.share_pid_namespace(), linux.ipc_mode() == IpcMode::ShareParent);
+    fn authorize(&self, container: &Container) -> Result<(), IsolateError> {
+        let SecurityOptions { shares_pids, shares_ipc, .. } = container.settings.security;
         let is_top_level = container.parent_sandbox().is_none();
         if is_top_level && shares_pids && self.flags.disallow_sharing_agent_pid_namespace {
             return Err(reject("pid", "is forbidden by --disallow-sharing-agent-pid-namespace"));
@@ -95,7 +87,7 @@ impl DockerRuntime {
             return Err(reject("ipc", "is forbidden by --disallow-sharing-agent-ipc-namespace"));
         }
         let privileged = [
-            ("privileged", container.docker.security.is_privileged),
+            ("privileged", container.settings.security.is_privileged),
             (
                 "pid",
                 shares_pids && (is_top_level || !self.selected.contains(&IsolatorKind::OwnPids)),
@@ -107,17 +99,17 @@ impl DockerRuntime {
         }
     }
 
-    fn set_namespaces(&self, container: &Container, linux: &LinuxInfo, spec: &mut Spec) {
+    fn set_namespaces(&self, container: &Container, spec: &mut Spec) {
         if !self.selected.contains(&IsolatorKind::OwnPids) {
-            spec.has_own_pids = !linux.share_pid_namespace();
+            spec.has_own_pids = !container.settings.security.shares_pids;
         }
         if !self.selected.contains(&IsolatorKind::OwnIpc) {
-            spec.has_own_ipc = linux.ipc_mode() != IpcMode::ShareParent;
+            spec.has_own_ipc = !container.settings.security.shares_ipc;
             if let Some(file_system) = spec.file_system.as_mut().filter(|_| !spec.has_own_ipc) {
                 file_system.bind_covered(Path::new(SHARED_MEMORY), Path::new(SHARED_MEMORY), false);
             }
         }
-        let is_private = !container.docker.security.shares_uts;
+        let is_private = !container.settings.security.shares_uts;
         let own = spec.hostname.take().filter(|_| is_private);
         let name =
             own.unwrap_or_else(|| gethostname().unwrap_or_default().to_string_lossy().into());
@@ -125,13 +117,11 @@ impl DockerRuntime {
         spec.hostname = is_private.then_some(name);
     }
 
-    fn set_mounts(&self, container: &Container, linux: &LinuxInfo, spec: &mut Spec) {
-        let (options, has_private_ipc) = (&container.docker.mounts, has_private_ipc(spec));
+    fn set_mounts(&self, container: &Container, spec: &mut Spec) {
+        let (options, has_private_ipc) = (&container.settings.mounts, has_private_ipc(spec));
         let Some(file_system) = &mut spec.file_system else { return };
         file_system.has_read_only_image = options.is_read_only;
         if has_private_ipc {
-            let requested =
-                options.shm_bytes.or(linux.shm_size.map(|size_mb| u64::from(size_mb) << 20));
             // Shared memory counts towards a job's memory limit, so it needs no lower limit of its own.
             let of_job = if container.message.is_job {
                 agent_model::allocation::scalar(container.share.reserved(), "mem")
@@ -139,7 +129,8 @@ impl DockerRuntime {
                 0.0
             };
             let default = SHM_BYTES.max((of_job as u64).saturating_mul(1 << 20));
-            let size_bytes = requested.or(self.flags.default_container_shm_size).or(Some(default));
+            let size_bytes =
+                options.shm_bytes.or(self.flags.default_container_shm_size).or(Some(default));
             let tmpfs = Tmpfs { size_bytes, has_no_programs: true, ..Tmpfs::default() };
             file_system.add_tmpfs(Path::new(SHARED_MEMORY), tmpfs);
         }
@@ -158,11 +149,10 @@ impl DockerRuntime {
     fn set_privileges(
         &self,
         container: &Container,
-        linux: &LinuxInfo,
         spec: &mut Spec,
         filters_devices: bool,
     ) -> Result<(), IsolateError> {
-        let options = &container.docker.security;
+        let options = &container.settings.security;
         let mut default_mask = spec.capabilities.map_or(u64::MAX, |it| it.bounding);
         if !filters_devices {
             // Without a device filter, a new node would give access to any device.
@@ -171,7 +161,7 @@ impl DockerRuntime {
         if container.is_confined() {
             default_mask &= !UNCONFINED;
         }
-        if !capabilities::are_requested(linux) {
+        if !container.settings.capabilities.are_requested() {
             let bounding = self.capabilities.bounding_set(options, default_mask)?;
             let granted = spec.capabilities.map_or(0, |it| it.effective);
             let effective = if spec.is_root() { bounding } else { bounding & granted };
@@ -182,7 +172,11 @@ impl DockerRuntime {
         }
         spec.no_new_privileges |= options.no_new_privileges;
         spec.seccomp.clear();
-        if linux.seccomp.as_ref().map_or(options.is_privileged, |it| it.unconfined == Some(true)) {
+        let is_unconfined = match &options.seccomp {
+            Some(seccomp) => *seccomp == docker_options::Seccomp::Unconfined,
+            None => options.is_privileged && !container.is_confined(),
+        };
+        if is_unconfined {
             return Ok(());
         }
         self.seccomp
@@ -215,12 +209,11 @@ impl Isolator for DockerRuntime {
         if spec.docker.is_none() {
             return self.prepare(container, spec);
         }
-        let linux = container.linux().cloned().unwrap_or_default();
-        self.authorize(container, &linux)?;
-        self.set_namespaces(container, &linux, spec);
-        spec.has_own_ipc = linux.ipc_mode() != IpcMode::ShareParent;
+        self.authorize(container)?;
+        self.set_namespaces(container, spec);
+        spec.has_own_ipc = !container.settings.security.shares_ipc;
         self.devices.authorize(container, spec)?;
-        self.set_privileges(container, &linux, spec, true)?;
+        self.set_privileges(container, spec, true)?;
         logging::apply(container, spec).map_err(IsolateError::Refused)?;
         // The container's interfaces do not exist yet.
         let is_per_interface =
@@ -241,20 +234,19 @@ impl Isolator for DockerRuntime {
         if spec.docker.is_none() && !(container.is_confined() && container.image.is_some()) {
             return Ok(());
         }
-        let linux = container.linux().cloned().unwrap_or_default();
         if spec.docker.is_none() {
-            return self.confine(container, &linux, spec);
+            return self.confine(container, spec);
         }
-        self.authorize(container, &linux)?;
-        self.set_namespaces(container, &linux, spec);
-        self.set_mounts(container, &linux, spec);
+        self.authorize(container)?;
+        self.set_namespaces(container, spec);
+        self.set_mounts(container, spec);
         let filters_devices = self.devices.prepare(container, spec)?;
-        self.set_privileges(container, &linux, spec, filters_devices)?;
+        self.set_privileges(container, spec, filters_devices)?;
         if spec.streams.as_ref().is_some_and(|it| it.terminal.is_some()) {
             set_default_variable(spec, "TERM", "xterm");
         }
         logging::apply(container, spec).map_err(IsolateError::Refused)?;
-        spec.oom_score = container.docker.process.oom_score.or(spec.oom_score);
+        spec.oom_score = container.settings.process.oom_score.or(spec.oom_score);
         spec.docker.get_or_insert_default().sysctls = sysctls(container, spec)?;
         Ok(())
     }
@@ -283,7 +275,7 @@ fn sysctls(container: &Container, spec: &Spec) -> Result<Vec<(PathBuf, String)>,
         .map(|(name, value)| entry(name, value));
     let mut files: Vec<_> =
         defaults.filter(|(file, _)| access(file, AccessFlags::W_OK).is_ok()).collect();
-    for Sysctl { name, value, namespace } in &container.docker.sysctls {
+    for Sysctl { name, value, namespace } in &container.settings.sysctls {
         let is_private = match namespace {
             Namespace::Network => has_private_network,
             Namespace::Ipc => has_private_ipc(spec),

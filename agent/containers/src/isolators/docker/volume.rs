@@ -14,9 +14,8 @@ use agent_config::Flags;
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::{directory_id, file};
-use docker_options::LocalMount;
+use docker_options::{LocalMount, NamedVolume};
 use protocol::v1;
-use protocol::v1::volume::source::{self, DockerVolume};
 use serde_json::json;
 use tokio::task::block_in_place;
 
@@ -40,16 +39,6 @@ pub(crate) struct DockerVolumes {
     data: HostData,
 }
 
-/// Returns the Docker volume that is the source of `volume`, if any.
-pub(crate) fn named_by(volume: &v1::Volume) -> Option<&DockerVolume> {
-    volume
-        .source
-        .as_ref()
-        .filter(|it| it.r#type() == source::Type::DockerVolume)?
-        .docker_volume
-        .as_ref()
-}
-
 impl DockerVolumes {
     pub(crate) fn new(config: &Flags) -> Self {
         let (flags, work_dir) = (&config.docker, &config.work_dir);
@@ -71,16 +60,11 @@ impl DockerVolumes {
     pub(crate) async fn acquire(
         &self,
         container_id: &str,
-        volume: &DockerVolume,
+        volume: &NamedVolume,
         (may_mount, is_service): (bool, bool),
     ) -> io::Result<PathBuf> {
-        let options: BTreeMap<_, _> = volume
-            .driver_options
-            .iter()
-            .flat_map(|it| &it.parameter)
-            .map(|it| (it.key.as_str(), it.value.as_str()))
-            .collect();
-        let driver = volume.driver();
+        let options: BTreeMap<_, _> = volume.options().collect();
+        let driver = volume.driver.as_deref().unwrap_or_default();
         docker_options::check_volume(&volume.name, driver, options.clone().into_iter()).map_err(
             |cause| match driver {
                 "" => io::Error::other(cause),
@@ -211,7 +195,7 @@ impl Isolator for DockerVolumes {
         for (volume, directory) in &container.docker_volumes {
             if let Some(user) = &spec.user
                 && self.changes_owner
-                && volume.mode() == v1::volume::Mode::Rw
+                && volume.mode == v1::volume::Mode::Rw
             {
                 // Another container can replace the subpath of a volume with a symlink.
                 let opened = file::open(directory).map_err(IsolateError::Refused)?;
@@ -223,7 +207,7 @@ impl Isolator for DockerVolumes {
                 )?;
             }
             spec.no_new_privileges |= !spec.has_root_authority();
-            MountTarget::new(&container.sandbox, &volume.container_path, volume.mode())
+            MountTarget::new(&container.sandbox, &volume.container_path, volume.mode)
                 .mount(directory, spec)?;
         }
         Ok(())

@@ -5,14 +5,12 @@ use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::capabilities::{Capabilities, bits, members};
 use caps::{CapSet, Capability};
-use protocol::v1::capability_info::Capability as Named;
-use protocol::v1::{CapabilityInfo, LinuxInfo};
+use protocol::v1::CapabilityInfo;
 
 use crate::container::Container;
+use crate::container::adapter::linux::capability_bits;
+use crate::container::settings::RequestedCapabilities;
 use crate::isolators::Isolator;
-
-/// The API's number for the capability that the kernel numbers 0.
-const FIRST: i32 = Named::Chown as i32;
 
 /// The capability policy. Each set is a bit mask of the kernel's numbers.
 #[derive(Debug)]
@@ -32,7 +30,7 @@ impl LinuxCapabilities {
         if !own.contains(&Capability::CAP_SETPCAP) {
             return Err("the agent lacks the capability CAP_SETPCAP".to_owned());
         }
-        let read = |info: &Option<CapabilityInfo>| info.as_ref().map(read).transpose();
+        let read = |info: &Option<CapabilityInfo>| info.as_ref().map(capability_bits).transpose();
         let (effective, bounding) =
             (read(&flags.effective_capabilities)?, read(&flags.bounding_capabilities)?);
         if let (Some(effective), Some(bounding)) = (effective, bounding) {
@@ -48,20 +46,9 @@ impl LinuxCapabilities {
     }
 
     /// Returns the container's capabilities, or `None` to keep its user's defaults.
-    #[expect(deprecated, reason = "older frameworks send 'capability_info'")]
     fn decide(&self, container: &Container, is_root: bool) -> Result<Option<Capabilities>, String> {
-        let linux = container.linux().cloned().unwrap_or_default();
-        // `capability_info` is the old name of `effective_capabilities`.
-        let requested = match (&linux.capability_info, &linux.effective_capabilities) {
-            (Some(_), Some(_)) => {
-                return Err(
-                    "set only one of 'capability_info' and 'effective_capabilities'".to_owned()
-                );
-            }
-            (old, new) => new.as_ref().or(old.as_ref()).map(read).transpose()?,
-        };
-        let effective = requested.or(self.effective);
-        let bounding = linux.bounding_capabilities.as_ref().map(read).transpose()?;
+        let RequestedCapabilities { effective, bounding } = container.settings.capabilities;
+        let effective = effective.or(self.effective);
         if let (Some(bounding), Some(allowed)) = (bounding, self.bounding) {
             check(bounding, allowed, "not allowed by this agent")?;
         }
@@ -88,23 +75,6 @@ impl Isolator for LinuxCapabilities {
     }
 }
 
-/// Returns whether a container requests any capabilities.
-#[expect(deprecated, reason = "older frameworks send 'capability_info'")]
-pub(crate) fn are_requested(linux: &LinuxInfo) -> bool {
-    let LinuxInfo { capability_info, effective_capabilities, bounding_capabilities, .. } = linux;
-    [capability_info, effective_capabilities, bounding_capabilities].iter().any(|it| it.is_some())
-}
-
-pub(crate) fn read(info: &CapabilityInfo) -> Result<u64, String> {
-    info.capabilities.iter().try_fold(0, |bits, number| {
-        let bit = number.checked_sub(FIRST).filter(|_| Named::try_from(*number).is_ok());
-        match bit.and_then(|bit| u32::try_from(bit).ok()) {
-            Some(bit) => Ok(bits | 1 << bit),
-            None => Err("unknown capability".to_owned()),
-        }
-    })
-}
-
 /// Fails with the names of the capabilities in `some` that are not in `all`.
 pub(crate) fn check(some: u64, all: u64, why: &str) -> Result<(), String> {
     let mut names: Vec<String> = members(some & !all).iter().map(ToString::to_string).collect();
@@ -114,16 +84,18 @@ pub(crate) fn check(some: u64, all: u64, why: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::v1::ContainerInfo;
+    use protocol::v1::{ContainerInfo, LinuxInfo};
 
     use super::*;
+    use crate::container::adapter::linux::FIRST_CAPABILITY;
 
     const CHOWN: u64 = 1;
     const KILL: u64 = 1 << 5;
     const NET_RAW: u64 = 1 << 13;
 
     fn info(bits: u64) -> CapabilityInfo {
-        let numbers = (0..41).filter(|bit| bits & (1 << bit) != 0).map(|bit| FIRST + bit);
+        let numbers =
+            (0..41).filter(|bit| bits & (1 << bit) != 0).map(|bit| FIRST_CAPABILITY + bit);
         CapabilityInfo { capabilities: numbers.collect() }
     }
 
@@ -140,7 +112,7 @@ mod tests {
             ..Default::default()
         };
         let info = ContainerInfo { linux_info: Some(linux), ..Default::default() };
-        let container = Container { info: Some(info), ..Container::default() };
+        let container = Container::default().with_info(info);
         let own = CHOWN | KILL | NET_RAW;
         let isolator = LinuxCapabilities { effective: operator.0, bounding: operator.1, own };
         let decided = isolator.decide(&container, is_root);

@@ -19,8 +19,6 @@ use agent_shim::container::spec::Spec;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::CloneFlags;
-use protocol::v1;
-use protocol::v1::linux_info::IpcMode;
 
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
@@ -48,12 +46,6 @@ impl IpcNamespace {
             may_share: !flags.disallow_sharing_agent_ipc_namespace,
             creation_lock: Mutex::default(),
         })
-    }
-
-    fn size_bytes(&self, linux: Option<&v1::LinuxInfo>) -> Option<u64> {
-        let requested =
-            linux.and_then(|linux| linux.shm_size).map(|size_mb| u64::from(size_mb) << 20);
-        requested.or(self.default_size_bytes)
     }
 
     /// Creates the namespace and `/dev/shm` that an executor's tasks share, unless they exist.
@@ -108,11 +100,11 @@ impl Isolator for IpcNamespace {
                 spec.ends_with.iter_mut().for_each(|parent| parent.shares_ipc = true);
             }
             (IpcOwner::Own, Some(file_system)) => {
-                let size_bytes = self.size_bytes(container.linux());
+                let size_bytes = container.settings.mounts.shm_bytes.or(self.default_size_bytes);
                 file_system.add_tmpfs(memory, Tmpfs { size_bytes, ..Tmpfs::default() });
             }
-            (IpcOwner::Executor(id, linux), Some(file_system)) => {
-                let created = self.create_shared(id, self.size_bytes(linux));
+            (IpcOwner::Executor(id, size_bytes), Some(file_system)) => {
+                let created = self.create_shared(id, size_bytes.or(self.default_size_bytes));
                 let path = created.map_err(|source| IsolateError::Io {
                     doing: "cannot create the executor's shared IPC namespace".to_owned(),
                     source,
@@ -140,37 +132,33 @@ enum IpcOwner<'a> {
     Own,
     /// The parent container.
     Parent,
-    /// The default executor, with its container id and settings.
-    Executor(&'a str, Option<&'a v1::LinuxInfo>),
+    /// The default executor, with its container id and the size of its `/dev/shm`.
+    Executor(&'a str, Option<u64>),
 }
 
 /// Selects the owner, and rejects conflicting settings.
 fn ipc_owner(container: &Container) -> Result<IpcOwner<'_>, &'static str> {
-    let shares = |linux: Option<&v1::LinuxInfo>| {
-        linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::ShareParent)
-    };
-    let linux = container.linux();
-    let has_size = linux.is_some_and(|linux| linux.shm_size.is_some());
-    if shares(linux) && has_size {
+    let settings = &container.settings;
+    let is_shared = settings.security.shares_ipc;
+    // Docker ignores the size of a shared `/dev/shm`.
+    let has_size = settings.mounts.shm_bytes.is_some() && !(is_shared && settings.is_docker);
+    if is_shared && has_size {
         return Err("'shm_size' requires a private /dev/shm");
     }
-    let is_private = linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::Private);
     let has_shm_volumes = mounts_under_shm(container);
-    if shares(linux) && has_shm_volumes {
+    if is_shared && has_shm_volumes {
         return Err("volumes under /dev/shm require a private /dev/shm");
     }
-    if is_private || has_size || has_shm_volumes {
+    if settings.requires_own_ipc && !is_shared || has_size || has_shm_volumes {
         return Ok(IpcOwner::Own);
     }
     if let Some(host) = &container.running_parent {
         return Ok(if host.spec.has_own_ipc { IpcOwner::Parent } else { IpcOwner::Host });
     }
-    Ok(match container.parent.as_ref().zip(container_id::parent(&container.id)) {
-        Some((parent, id)) => {
-            let linux = parent.info.as_ref().and_then(|info| info.linux_info.as_ref());
-            if shares(linux) { IpcOwner::Host } else { IpcOwner::Executor(id, linux) }
-        }
-        None if shares(linux) => IpcOwner::Host,
+    Ok(match container.executor_settings.as_ref().zip(container_id::parent(&container.id)) {
+        Some((executor, _)) if executor.security.shares_ipc => IpcOwner::Host,
+        Some((executor, id)) => IpcOwner::Executor(id, executor.mounts.shm_bytes),
+        None if is_shared => IpcOwner::Host,
         None => IpcOwner::Own,
     })
 }
@@ -178,7 +166,7 @@ fn ipc_owner(container: &Container) -> Result<IpcOwner<'_>, &'static str> {
 /// Returns whether a volume is mounted under `/dev/shm`. Containers that share it could plant symlinks there, and
 /// redirect the mount onto the image's programs.
 fn mounts_under_shm(container: &Container) -> bool {
-    let tmpfs_mounts = &container.docker.mounts.tmpfs;
+    let tmpfs_mounts = &container.settings.mounts.tmpfs;
     let paths = container.volumes().map(|volume| Path::new(&volume.container_path));
     let mut paths = paths.chain(tmpfs_mounts.iter().map(|(path, _)| path.as_path()));
     paths.any(|path| is_below(path, SHARED_MEMORY))
@@ -202,13 +190,19 @@ fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use agent_model::launch::ParentExecutor;
+    use protocol::v1;
+    use protocol::v1::linux_info::IpcMode;
 
     use super::*;
 
     fn info(mode: Option<IpcMode>, shm_size: Option<u32>) -> v1::ContainerInfo {
         let ipc_mode = mode.map(Into::into);
         let linux_info = Some(v1::LinuxInfo { ipc_mode, shm_size, ..Default::default() });
-        v1::ContainerInfo { linux_info, ..Default::default() }
+        v1::ContainerInfo {
+            r#type: v1::container_info::Type::Mesos.into(),
+            linux_info,
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -217,8 +211,9 @@ mod tests {
         let check = |executor: Option<IpcMode>, task, size, expected: Option<&str>| {
             let parent =
                 ParentExecutor { info: Some(info(executor, None)), ..ParentExecutor::default() };
-            let (id, info) = ("e.t".to_owned(), Some(info(task, size)));
-            let container = Container { id, info, parent: Some(parent), ..Container::default() };
+            let container =
+                Container { id: "e.t".into(), parent: Some(parent), ..Container::default() };
+            let container = container.with_info(info(task, size));
             let found = ipc_owner(&container).ok().map(|ipc_owner| match ipc_owner {
                 IpcOwner::Host => "machine",
                 IpcOwner::Own => "own",
@@ -234,5 +229,14 @@ mod tests {
         check(None, Some(ShareParent), Some(2), None);
         check(Some(ShareParent), None, None, Some("machine"));
         check(Some(ShareParent), Some(Private), None, Some("own"));
+    }
+
+    #[test]
+    fn docker_ignores_the_size_of_a_shared_namespace() {
+        let info = serde_json::json!({ "type": "DOCKER", "docker": { "image": "a", "parameters": [
+            { "key": "ipc", "value": "host" }, { "key": "shm-size", "value": "1g" },
+        ] } });
+        let info = protocol::json::from_slice(info.to_string().as_bytes()).expect("a container");
+        assert_eq!(ipc_owner(&Container::default().with_info(info)), Ok(IpcOwner::Host));
     }
 }

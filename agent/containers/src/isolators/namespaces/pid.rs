@@ -3,7 +3,6 @@
 use agent_config::linux::LinuxFlags;
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
-use protocol::v1;
 
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
@@ -28,8 +27,8 @@ impl Isolator for PidNamespace {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let is_shared = shares(container.info.as_ref());
-        let of_executor = container.parent.as_ref().map(|parent| shares(parent.info.as_ref()));
+        let is_shared = container.settings.security.shares_pids;
+        let of_executor = container.executor_settings.as_ref().map(|own| own.security.shares_pids);
         if is_shared && of_executor == Some(false) {
             return Err(IsolateError::Refused(
                 "a task can share the default executor's PID namespace only if the executor shares the host's"
@@ -47,9 +46,4 @@ impl Isolator for PidNamespace {
         }
         Ok(())
     }
-}
-
-fn shares(info: Option<&v1::ContainerInfo>) -> bool {
-    let linux = info.and_then(|info| info.linux_info.as_ref());
-    linux.is_some_and(v1::LinuxInfo::share_pid_namespace)
 }

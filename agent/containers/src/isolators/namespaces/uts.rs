@@ -20,8 +20,9 @@ impl Isolator for Hostname {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let name =
-            container.infos().find_map(|info| info.hostname.clone().filter(|it| !it.is_empty()));
+        let name = container
+            .inherited_settings()
+            .find_map(|own| own.network.hostname.clone().filter(|it| !it.is_empty()));
         let Some(name) = name else { return Ok(()) };
         if !is_hostname(&name) {
             return Err(IsolateError::Refused(format!("invalid hostname '{name}'")));

@@ -17,7 +17,6 @@ use super::kernel::links::{self, Links};
 use super::kernel::shaping::{self, BURST_MIN, Limit};
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
-use crate::isolators::linux::capabilities;
 
 /// The scalar resource that sets both limits of a container, in Mbit/s.
 const RESOURCE: &str = "network_bandwidth";
@@ -122,10 +121,10 @@ impl Isolator for Bandwidth {
 
 /// Removes `NET_RAW` from Docker's default capabilities, because packet sockets can bypass traffic control.
 fn drop_default_raw_sockets(container: &Container, spec: &mut Spec) {
-    let (raw, options) = (Capability::CAP_NET_RAW.bitmask(), &container.docker.security);
+    let (raw, options) = (Capability::CAP_NET_RAW.bitmask(), &container.settings.security);
     let is_requested = options.is_privileged
         || options.cap_add & raw != 0
-        || container.linux().is_some_and(capabilities::are_requested);
+        || container.settings.capabilities.are_requested();
     if let Some(granted) =
         spec.capabilities.as_mut().filter(|_| container.is_docker() && !is_requested)
     {

@@ -117,7 +117,7 @@ impl Isolator for EtcFiles {
         };
         let files = match &spec.hostname {
             _ if container.is_docker() => {
-                self.write_docker(&container.id, container.docker.network.dns.clone(), spec)
+                self.write_docker(&container.id, container.settings.network.dns.clone(), spec)
             }
             Some(name) => self.write(&container.id, name, spec),
             None => Ok(Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname")))),

@@ -1,12 +1,12 @@
-//! Isolator `posix/rlimits`: applies `ContainerInfo.rlimit_info`.
+//! Isolator `posix/rlimits`: applies a container's resource limits.
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::rlimit::{Limit, number};
 use caps::{CapSet, Capability};
+use docker_options::Ulimit;
 use nix::sys::resource::{Resource, getrlimit};
-use protocol::v1;
-use protocol::v1::r_limit_info::RLimit;
+use protocol::v1::r_limit_info::r_limit::Type;
 
 use crate::container::Container;
 use crate::isolators::Isolator;
@@ -45,7 +45,6 @@ impl Isolator for ResourceLimits {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let info = container.info.as_ref().and_then(|info| info.rlimit_info.as_ref());
         // The container's own limits come later and override it.
         spec.limits = self.default_limit.into_iter().collect();
         if spec.docker.is_some()
@@ -57,7 +56,9 @@ impl Isolator for ResourceLimits {
                 hard,
             }];
         }
-        spec.limits.extend(info.map(resolve).transpose()?.into_iter().flatten());
+        for limit in &container.settings.process.ulimits {
+            spec.limits.push(resolve(limit)?);
+        }
         if container.is_confined() {
             spec.limits.iter_mut().for_each(fit_locked_memory);
         }
@@ -97,55 +98,11 @@ fn check_priority(limit: &Limit) -> Result<(), IsolateError> {
     }
 }
 
-fn resolve(info: &v1::RLimitInfo) -> Result<Vec<Limit>, IsolateError> {
-    info.rlimits.iter().map(resolve_one).collect()
-}
-
-/// Resolves one limit. It needs both values, or neither for unlimited.
-fn resolve_one(limit: &RLimit) -> Result<Limit, IsolateError> {
-    let resource = number(limit.r#type())
+fn resolve(Ulimit { name, soft, hard }: &Ulimit) -> Result<Limit, IsolateError> {
+    let kind = Type::from_str_name(&format!("RLMT_{}", name.to_ascii_uppercase()));
+    let resource = kind
+        .and_then(number)
         .ok_or_else(|| IsolateError::Refused("unknown rlimit type".to_owned()))?;
-    let name = limit.r#type().as_str_name();
-    let (soft, hard) = match (limit.soft, limit.hard) {
-        (Some(soft), Some(hard)) if soft <= hard => (soft, hard),
-        (Some(_), Some(_)) => {
-            return Err(IsolateError::Refused(format!(
-                "{name}: the soft limit exceeds the hard limit"
-            )));
-        }
-        (None, None) => (libc::RLIM_INFINITY, libc::RLIM_INFINITY),
-        _ => {
-            return Err(IsolateError::Refused(format!(
-                "{name}: set both the soft and the hard limit, or neither"
-            )));
-        }
-    };
-    Ok(Limit { resource, soft, hard })
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::v1::r_limit_info::r_limit::Type;
-
-    use super::*;
-
-    fn check(soft: Option<u64>, hard: Option<u64>, expected: Option<(u64, u64)>) {
-        let limit = RLimit { r#type: Some(Type::RlmtNofile.into()), soft, hard };
-        let resolved = resolve_one(&limit).ok().map(|limit| (limit.soft, limit.hard));
-        assert_eq!(resolved, expected);
-    }
-
-    #[test]
-    fn limits_need_both_values_or_neither() {
-        check(Some(1), Some(2), Some((1, 2)));
-        check(None, None, Some((libc::RLIM_INFINITY, libc::RLIM_INFINITY)));
-        check(Some(3), Some(2), None);
-        check(Some(1), None, None);
-        check(None, Some(1), None);
-    }
-
-    #[test]
-    fn an_unknown_limit_type_is_rejected() {
-        assert!(resolve_one(&RLimit::default()).is_err());
-    }
+    let value = |number: i64| u64::try_from(number).unwrap_or(libc::RLIM_INFINITY);
+    Ok(Limit { resource, soft: value(*soft), hard: value(*hard) })
 }

@@ -15,11 +15,9 @@ use agent_sys::mountinfo::{self, Mount};
 use agent_sys::root::Root;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use protocol::v1;
-use protocol::v1::mount_propagation::Mode;
-use protocol::v1::volume::source;
 
 use crate::container::Container;
+use crate::container::settings::{Source, Volume};
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
 use crate::storage::host_data::HostData;
@@ -86,13 +84,6 @@ impl HostPaths {
     }
 }
 
-/// Returns a volume's host path, from `source` or the legacy `host_path` field.
-pub(crate) fn named_by(volume: &v1::Volume) -> Option<&str> {
-    let source = volume.source.as_ref().filter(|it| it.r#type() == source::Type::HostPath);
-    let new = source.and_then(|source| source.host_path.as_ref()).map(|host| host.path.as_str());
-    new.or_else(|| volume.host_path.as_deref().filter(|path| path.starts_with('/')))
-}
-
 /// Returns whether a confined container keeps its image's file, because the host lacks one such as `/etc/timezone`.
 fn is_omitted(container: &Container, path: &str) -> bool {
     container.is_confined() && docker_options::is_public_file(path) && !Path::new(path).exists()
@@ -104,8 +95,8 @@ impl Isolator for HostPaths {
     }
 
     fn wait_until_ready(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
-        let volumes = container.info.iter().flat_map(|info| &info.volumes);
-        let paths: Vec<PathBuf> = volumes.filter_map(named_by).map(PathBuf::from).collect();
+        let paths = container.volumes().filter_map(Volume::host_path);
+        let paths: Vec<PathBuf> = paths.map(PathBuf::from).collect();
         let user = container.user.clone();
         let reach = async move {
             for path in paths {
@@ -116,7 +107,7 @@ impl Isolator for HostPaths {
     }
 
     fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let paths = container.volumes().filter_map(named_by);
+        let paths = container.volumes().filter_map(Volume::host_path);
         for path in paths.filter(|path| !is_omitted(container, path)) {
             self.check_data(container, path)?;
             let path = Path::new(path);
@@ -134,8 +125,8 @@ impl Isolator for HostPaths {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        for volume in container.info.iter().flat_map(|info| &info.volumes) {
-            if let Some(path) = named_by(volume).filter(|path| !is_omitted(container, path)) {
+        for volume in container.volumes() {
+            if let Some(path) = volume.host_path().filter(|path| !is_omitted(container, path)) {
                 self.check_data(container, path)?;
                 // In the place of a missing shared directory, a new one would keep the results on this host.
                 if !container.is_confined() {
@@ -160,7 +151,7 @@ impl Isolator for HostPaths {
 /// Mounts a host path. With `shows_all`, the agent's directories in it are not hidden.
 fn mount_host_path(
     container: &Container,
-    volume: &v1::Volume,
+    volume: &Volume,
     path: &str,
     shows_all: bool,
     spec: &mut Spec,
@@ -196,10 +187,8 @@ fn mount_host_path(
     }
     let (sandbox, inside) = (&container.sandbox, &volume.container_path);
     let from = Some(Path::new("/"));
-    let target = MountTarget { from, ..MountTarget::new(sandbox, inside, volume.mode()) };
-    let host = volume.source.as_ref().and_then(|source| source.host_path.as_ref());
-    let propagation = host.and_then(|host| host.mount_propagation.as_ref());
-    if propagation.is_none_or(|propagation| propagation.mode() != Mode::Bidirectional) {
+    let target = MountTarget { from, ..MountTarget::new(sandbox, inside, volume.mode) };
+    if !matches!(&volume.source, Source::Host(host) if host.is_shared) {
         // A source that the agent chose is cloned before anything is hidden.
         return MountTarget { from: from.filter(|_| !shows_all), ..target }.mount(&source, spec);
     }
@@ -248,11 +237,10 @@ fn find(mounts: &[Mount], path: &Path, kind: &str) -> MountRelation {
 
 /// Returns another volume of the container whose mount point is inside this one.
 fn volume_in<'a>(container: &'a Container, sandbox: &Path, target: &String) -> Option<&'a String> {
-    let volumes = container.info.iter().flat_map(|info| &info.volumes);
     let outer = container.parent.iter().flat_map(|parent| &parent.resources);
-    let disks = container.share.resources.iter().chain(outer).filter_map(|it| it.disk.as_ref());
-    let persistent = disks.filter_map(|disk| disk.volume.as_ref());
-    let mut others = volumes.chain(persistent).map(|volume| &volume.container_path);
+    let of_executor =
+        outer.filter_map(|it| Some(&it.disk.as_ref()?.volume.as_ref()?.container_path));
+    let mut others = container.volumes().map(|volume| &volume.container_path).chain(of_executor);
     others.find(|other| {
         !ptr::eq(*other, target) && sandbox.join(other).starts_with(sandbox.join(target))
     })
@@ -273,6 +261,7 @@ mod tests {
     use agent_model::allocation::Allocation;
     use agent_shim::container::filesystem::FileSystem;
     use agent_sys::impersonate::Credentials;
+    use protocol::v1;
 
     use super::*;
 
@@ -286,7 +275,7 @@ mod tests {
         };
         let info = v1::ContainerInfo { volumes: vec![volume], ..Default::default() };
         let sandbox = work.path().to_owned();
-        let container = Container { info: Some(info), sandbox, ..Container::default() };
+        let container = Container { sandbox, ..Container::default() }.with_info(info);
         let file_system = Some(FileSystem::without(vec![PathBuf::from("/usr")]));
         let mut spec = Spec { file_system, ..Spec::default() };
         let rejection = HostPaths::default()
@@ -304,8 +293,8 @@ mod tests {
         let resources = vec![v1::Resource { disk: Some(disk), ..Default::default() }];
         let info = v1::ContainerInfo { volumes: volumes.to_vec(), ..Default::default() };
         let share = Allocation { resources, ..Allocation::default() };
-        let container = Container { info: Some(info), share, ..Container::default() };
-        let volumes = container.info.iter().flat_map(|info| &info.volumes);
+        let container = Container { share, ..Container::default() }.with_info(info);
+        let volumes = container.volumes().take(volumes.len());
         let found = volumes.map(|it| volume_in(&container, Path::new("/s"), &it.container_path));
         let found: Vec<_> = found.map(|it| it.map(String::as_str)).collect();
         assert_eq!(found, [Some("a/d"), Some("/s/b/c"), None, None]);
@@ -352,7 +341,7 @@ mod tests {
         let host_path = Some(open.display().to_string());
         let volume = v1::Volume { host_path, ..Default::default() };
         let info = v1::ContainerInfo { volumes: vec![volume], ..Default::default() };
-        let container = Container { info: Some(info), ..Container::default() };
+        let container = Container::default().with_info(info);
         let user = Some(Credentials { user: 65534, group: 65534, groups: Vec::new() });
         let mut spec = Spec { user, ..Spec::default() };
         let error =

@@ -6,10 +6,9 @@ use agent_config::Flags;
 use agent_model::launch::IsolateError;
 use agent_shim::container::image_root::{Backend, ImageRoot};
 use agent_shim::container::spec::Spec;
-use protocol::v1;
 
 use crate::container::{Container, ImageVolume};
-use crate::images::{self, ImageRequest};
+use crate::images;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::image_changes::changes;
 use crate::isolators::filesystem::linux::MountTarget;
@@ -19,11 +18,6 @@ pub(crate) struct ImageVolumes {
     layers: PathBuf,
     backend: Backend,
     work_dir: PathBuf,
-}
-
-/// Returns the image of an image volume.
-pub(crate) fn named_by(volume: &v1::Volume) -> Option<ImageRequest<'_>> {
-    ImageRequest::of(volume.image.as_ref()?)
 }
 
 impl ImageVolumes {
@@ -39,13 +33,12 @@ impl Isolator for ImageVolumes {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let volumes = container.info.as_ref().map_or(&[][..], |info| &info.volumes);
         for ImageVolume { number, image } in &container.image_volumes {
-            let Some(volume) = volumes.get(*number) else { continue };
+            let Some(volume) = container.settings.volumes.get(*number) else { continue };
             let changes = changes(&self.work_dir, &container.id).join(number.to_string());
             let (store, layers) = (self.layers.clone(), image.layers.clone());
             let (sandbox, inside) = (&container.sandbox, &volume.container_path);
-            let target = MountTarget::new(sandbox, inside, volume.mode());
+            let target = MountTarget::new(sandbox, inside, volume.mode);
             let image = ImageRoot { store, layers, changes, backend: self.backend };
             target.mount_image(image, spec)?;
         }

@@ -8,14 +8,14 @@ pub(crate) mod secret;
 use std::path::Path;
 
 use agent_model::launch::IsolateError;
-use protocol::v1;
 
 use crate::container::Container;
+use crate::container::settings::Volume;
 
 /// Rejects URIs that would be fetched into a read-only volume, which the fetcher could write to.
 pub(crate) fn reject_fetches_into(
     container: &Container,
-    volume: &v1::Volume,
+    volume: &Volume,
 ) -> Result<(), IsolateError> {
     for uri in &container.command.uris {
         let file = Path::new(uri.output_file());

@@ -17,11 +17,10 @@ use nix::fcntl::AtFlags;
 use nix::sys::stat::{fstat, fstatat};
 use protocol::v1;
 use protocol::v1::volume::Mode;
-use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 use rustix::fs::{XattrFlags, removexattr, setxattr};
 
 use super::reject_fetches_into;
-use crate::container::Container;
+use crate::container::{Container, settings};
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::{MountTarget, host_path_of};
 use crate::storage::confined_path::{is_below, open_below};
@@ -38,17 +37,6 @@ pub(crate) struct SandboxPaths {
     work_dir: PathBuf,
 }
 
-/// Returns a volume's sandbox path, from `source` or a relative legacy `host_path`.
-pub(crate) fn named_by(volume: &v1::Volume) -> Option<SandboxPath> {
-    let source = volume.source.as_ref().filter(|it| it.r#type() == source::Type::SandboxPath);
-    let new = source.and_then(|source| source.sandbox_path.clone());
-    let own = |path: &String| SandboxPath {
-        r#type: Some(sandbox_path::Type::Self_.into()),
-        path: path.clone(),
-    };
-    new.or_else(|| volume.host_path.as_ref().filter(|path| !path.starts_with('/')).map(own))
-}
-
 impl SandboxPaths {
     pub(crate) fn new(work_dir: &Path) -> Self {
         Self { work_dir: work_dir.to_owned() }
@@ -58,18 +46,19 @@ impl SandboxPaths {
     fn source(
         &self,
         container: &Container,
-        volume: &v1::Volume,
+        volume: &settings::Volume,
     ) -> Result<Option<Source>, IsolateError> {
-        let Some(requested) = named_by(volume) else { return Ok(None) };
-        let (sandbox, resources) = match (requested.r#type(), container.parent_sandbox()) {
-            (sandbox_path::Type::Self_, _) => (&*container.sandbox, &container.share.resources[..]),
-            (sandbox_path::Type::Parent, Some(parent)) => parent,
-            (sandbox_path::Type::Parent, None) => {
+        let (requested, (sandbox, resources)) = match (&volume.source, container.parent_sandbox()) {
+            (settings::Source::Sandbox(path), _) => {
+                (path, (&*container.sandbox, &container.share.resources[..]))
+            }
+            (settings::Source::ParentSandbox(path), Some(parent)) => (path, parent),
+            (settings::Source::ParentSandbox(_), None) => {
                 return Err(reject(volume, "has type PARENT, but the container has no parent"));
             }
-            (sandbox_path::Type::Unknown, _) => return Err(reject(volume, "has no type")),
+            _ => return Ok(None),
         };
-        let parts = Path::new(&requested.path).components();
+        let parts = Path::new(requested).components();
         let path: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
         if path.iter().count() > DEPTH_MAX {
             return Err(reject(
@@ -81,7 +70,7 @@ impl SandboxPaths {
             host_path_of(sandbox, &path.to_string_lossy())?;
         } else if container.parent.is_some()
             && sandbox != container.sandbox
-            && volume.mode() == Mode::Rw
+            && volume.mode == Mode::Rw
         {
             // A root task could replace the agent's entries with symlinks.
             return Err(reject(volume, "is the executor's whole sandbox and must be read-only"));
@@ -112,7 +101,7 @@ struct Source {
 impl Source {
     /// Returns whether the source may be a fetched file instead of a directory. That requires an absolute mount point,
     /// because one in the sandbox is created before the fetch.
-    fn may_be_fetched(&self, container: &Container, volume: &v1::Volume) -> bool {
+    fn may_be_fetched(&self, container: &Container, volume: &settings::Volume) -> bool {
         let is_mounted = Path::new(&volume.container_path).is_absolute();
         is_mounted && self.root == container.sandbox && !container.command.uris.is_empty()
     }
@@ -121,12 +110,12 @@ impl Source {
     fn make(
         &self,
         container: &Container,
-        volume: &v1::Volume,
+        volume: &settings::Volume,
         spec: &Spec,
     ) -> Result<(), IsolateError> {
         let is_executor_sandbox =
             container.parent.as_ref().is_some_and(|parent| parent.sandbox == self.root);
-        let (user, is_written) = (spec.user.as_ref(), volume.mode() == Mode::Rw);
+        let (user, is_written) = (spec.user.as_ref(), volume.mode == Mode::Rw);
         let created = open(&self.root).map_err(io::Error::other).and_then(|root| {
             if is_executor_sandbox {
                 make_shared(root, &self.path, user, is_written)
@@ -179,16 +168,19 @@ fn make_shared(
 }
 
 /// Rejects other volumes below this one, which its mount would hide.
-fn check_no_nested_volumes(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
+fn check_no_nested_volumes(
+    container: &Container,
+    volume: &settings::Volume,
+) -> Result<(), IsolateError> {
     let own = Path::new(&volume.container_path);
-    let is_in_it = |other: &v1::Volume| is_below(Path::new(&other.container_path), own);
+    let is_in_it = |other: &settings::Volume| is_below(Path::new(&other.container_path), own);
     if own.is_relative() && container.volumes().any(is_in_it) {
         return Err(reject(volume, "is read-only, but another volume would be mounted inside it"));
     }
     Ok(())
 }
 
-fn reject(volume: &v1::Volume, why: &str) -> IsolateError {
+fn reject(volume: &settings::Volume, why: &str) -> IsolateError {
     IsolateError::Refused(format!("volume '{}' {why}", volume.container_path))
 }
 
@@ -199,13 +191,13 @@ impl Isolator for SandboxPaths {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let mut all = Vec::new();
-        for volume in container.info.iter().flat_map(|info| &info.volumes) {
+        for volume in container.volumes() {
             let Some(source) = self.source(container, volume)? else { continue };
             let mode = if source.is_read_only {
                 reject_fetches_into(container, volume)?;
                 Mode::Ro
             } else {
-                volume.mode()
+                volume.mode
             };
             all.push((volume, source.root.join(&source.path), source, mode));
         }
@@ -232,7 +224,7 @@ impl Isolator for SandboxPaths {
     }
 
     fn post_fetch(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
-        for volume in container.info.iter().flat_map(|info| &info.volumes) {
+        for volume in container.volumes() {
             if let Some(source) = self.source(container, volume)?
                 && source.may_be_fetched(container, volume)
                 && open(&source.root.join(&source.path)).is_err()
@@ -250,6 +242,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use agent_model::launch::ParentExecutor;
+    use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 
     use super::*;
 
@@ -279,8 +272,8 @@ mod tests {
             source: Some(source),
             ..Default::default()
         };
-        let info = Some(v1::ContainerInfo { volumes: vec![volume], ..Default::default() });
-        SandboxPaths::new(work).prepare(&Container { info, ..container }, &mut Spec::default())
+        let info = v1::ContainerInfo { volumes: vec![volume], ..Default::default() };
+        SandboxPaths::new(work).prepare(&container.with_info(info), &mut Spec::default())
     }
 
     const PARENT: sandbox_path::Type = sandbox_path::Type::Parent;
@@ -314,16 +307,6 @@ mod tests {
         assert_rejected((PARENT, "/etc"), (RW, true));
         assert_rejected((PARENT, &deep), (RW, true));
         assert_rejected((PARENT, "."), (RW, true));
-        assert_rejected((sandbox_path::Type::Unknown, "shared"), (RW, true));
-    }
-
-    #[test]
-    fn a_relative_legacy_host_path_means_self() {
-        let old = v1::Volume { host_path: Some("data".to_owned()), ..Default::default() };
-        let named = named_by(&old).expect("a path in the sandbox");
-        assert_eq!((named.r#type(), named.path.as_str()), (sandbox_path::Type::Self_, "data"));
-        let absolute = v1::Volume { host_path: Some("/data".to_owned()), ..Default::default() };
-        assert_eq!(named_by(&absolute), None);
     }
 
     #[test]

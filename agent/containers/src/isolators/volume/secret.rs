@@ -16,6 +16,7 @@ use protocol::v1::volume::Mode;
 use task_secrets::Content;
 
 use crate::container::Container;
+use crate::container::settings::Source;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
 use crate::storage::{sandbox, tree};
@@ -24,11 +25,6 @@ use crate::storage::{sandbox, tree};
 const RESOLVED_MODE: u32 = 0o400;
 /// The directory in which a container without an image can mount anything, whatever its user.
 const SECRETS_DIRECTORY: &str = "/run/secrets";
-
-/// Returns the secret of a secret volume.
-pub(crate) fn held_by(volume: &v1::Volume) -> Option<&v1::Secret> {
-    volume.source.as_ref()?.secret.as_ref()
-}
 
 #[derive(Debug)]
 pub(crate) struct SecretVolumes {
@@ -90,8 +86,8 @@ impl Isolator for SecretVolumes {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let mut written = Vec::new();
-        for (number, volume) in container.info.iter().flat_map(|info| &info.volumes).enumerate() {
-            let Some(secret) = held_by(volume) else { continue };
+        for (number, volume) in container.volumes().enumerate() {
+            let Source::Secret(secret) = &volume.source else { continue };
             let (inside, is_stored) =
                 (volume.container_path.as_str(), container.contents.contains_key(&number));
             let source = match container.kept_uploads.get(&number) {
@@ -195,7 +191,7 @@ fn keep_inner_volumes(
 ) -> io::Result<()> {
     let image = container.image.iter().filter(|_| container.message.replica.is_some());
     let declared = image.flat_map(|it| it.runtime.volumes.keys()).map(|it| Path::new("/").join(it));
-    for path in declared.chain(container.docker.mounts.anonymous_volumes.iter().cloned()) {
+    for path in declared.chain(container.settings.mounts.anonymous_volumes.iter().cloned()) {
         if let Ok(rest) = path.strip_prefix(outer.inside) {
             Root::open(&outer.source)?.make_directory(&Path::new("/").join(rest))?;
         }
@@ -205,7 +201,7 @@ fn keep_inner_volumes(
     {
         let inside = volume.container_path.as_str();
         let own = all.iter().find(|it| it.inside == inside).map(|it| it.source.as_path());
-        let on_host = volume.host_path.as_deref().map(Path::new).filter(|it| it.is_absolute());
+        let on_host = volume.host_path().map(Path::new).filter(|it| it.is_absolute());
         let named = container.docker_volumes.iter().find(|(it, _)| it.container_path == inside);
         let is_file = own
             .or(on_host)

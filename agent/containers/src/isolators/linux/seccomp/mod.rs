@@ -13,7 +13,6 @@ use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::seccomp::Filter;
 use agent_shim::container::spec::Spec;
-use protocol::v1::SeccompInfo;
 
 use self::profile::Profile;
 use crate::container::Container;
@@ -79,22 +78,11 @@ impl Isolator for Seccomp {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let requested = container.linux().and_then(|linux| linux.seccomp.as_ref());
-        spec.seccomp_profile = match requested {
-            None => None,
-            Some(SeccompInfo { profile_name: None, .. })
-                if container.is_confined() && container.image.is_some() =>
-            {
-                None
-            }
-            Some(SeccompInfo { profile_name: None, unconfined: Some(true) }) => return Ok(()),
-            Some(SeccompInfo { profile_name: Some(name), unconfined: None | Some(false) }) => {
-                Some(name.clone())
-            }
-            Some(_) => {
-                let why = "set either a seccomp profile name or 'unconfined', not both".to_owned();
-                return Err(IsolateError::Refused(why));
-            }
+        let is_confined = container.is_confined() && container.image.is_some();
+        spec.seccomp_profile = match &container.settings.security.seccomp {
+            Some(docker_options::Seccomp::Profile(name)) => Some(name.clone()),
+            Some(docker_options::Seccomp::Unconfined) if !is_confined => return Ok(()),
+            _ => None,
         };
         self.filter(spec)
     }

@@ -16,7 +16,7 @@ pub(super) const PLUGIN: &str = "mesolith-cluster";
 /// Describes the network for one container.
 pub(super) fn network(container: &crate::container::Container) -> Network {
     let workload = &container.message.workload;
-    let servers = &container.docker.network.dns.nameservers;
+    let servers = &container.settings.network.dns.nameservers;
     let plugins = vec![json!({ "type": PLUGIN, "workload": workload, "nameServers": servers })];
     Network { name: NAME.to_owned(), version: "1.0.0".to_owned(), plugins }
 }

@@ -79,7 +79,7 @@ impl Isolator for Networks {
     }
 
     fn wait_until_ready(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
-        let (id, requested) = container.networks().unwrap_or((&container.id, Vec::new()));
+        let (id, requested) = container.networks().unwrap_or((&container.id, &[]));
         let to_map = requested.iter().flat_map(|info| &info.port_mappings).map(port_of).collect();
         let mut own = ports(&container.share.resources);
         own.extend(
@@ -113,7 +113,7 @@ impl Isolator for Networks {
         } else if let Some((id, requested)) = container.networks() {
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
-            self.join(id, &requested, &name, container).map_err(IsolateError::Refused)?;
+            self.join(id, requested, &name, container).map_err(IsolateError::Refused)?;
             self.directory_of(id)
         } else {
             let host = container.running_parent.as_ref().and_then(|_| self.found(&container.id));

@@ -25,7 +25,7 @@ impl Networks {
     pub(super) fn join(
         &self,
         id: &str,
-        requested: &[&v1::NetworkInfo],
+        requested: &[v1::NetworkInfo],
         name: &str,
         container: &Container,
     ) -> Result<(), String> {
@@ -52,7 +52,7 @@ impl Networks {
     fn attach_all(
         &self,
         id: &str,
-        requested: &[&v1::NetworkInfo],
+        requested: &[v1::NetworkInfo],
         name: &str,
         container: &Container,
     ) -> Result<(), String> {
@@ -63,7 +63,7 @@ impl Networks {
             .map_err(|error| format!("cannot create a network namespace: {error}"))?;
         let lock = lock(&directory)?;
         let context = self.context(id, &namespace, &lock);
-        let addresses = &container.docker.host_addresses;
+        let addresses = &container.settings.host_addresses;
         let loopback = json!({ "type": LOOPBACK_PLUGIN });
         let (network_name, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
         let network = Network { name: network_name, version, plugins: vec![loopback] };
