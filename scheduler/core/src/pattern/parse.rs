@@ -5,6 +5,9 @@ use std::sync::Arc;
 use super::class::Class;
 
 const DEPTH_MAX: usize = 32;
+/// The ranges of `\h`.
+const HORIZONTAL_SPACES: &str = "  \t\t\u{a0}\u{a0}\u{1680}\u{1680}\u{180e}\u{180e}\u{2000}\u{200a}\
+    \u{202f}\u{202f}\u{205f}\u{205f}\u{3000}\u{3000}";
 
 pub(super) type Cause = &'static str;
 
@@ -29,10 +32,31 @@ pub(super) enum Node {
     Isolated(Isolation, Box<Node>),
 }
 
+impl Node {
+    /// Returns the maximum number of characters in a match, or `usize::MAX` if there is none.
+    fn length_max(&self) -> usize {
+        match self {
+            Self::Class(_) => 1,
+            Self::Anchor(_) | Self::Isolated(Isolation::Ahead(_) | Isolation::Behind(..), _) => 0,
+            Self::Sequence(nodes) => {
+                nodes.iter().map(Self::length_max).fold(0, usize::saturating_add)
+            }
+            Self::Alternatives(nodes) => nodes.iter().map(Self::length_max).max().unwrap_or(0),
+            Self::Capture(_, body) | Self::Isolated(Isolation::Atomic, body) => body.length_max(),
+            Self::Repeat { body, maximum: Some(count), .. } => {
+                body.length_max().saturating_mul(*count as usize)
+            }
+            Self::Repeat { maximum: None, .. } | Self::Backreference { .. } => usize::MAX,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Anchor {
     Start,
     End,
+    /// The end, or the position before a final line terminator.
+    LastLineEnd,
     WordBoundary(bool),
 }
 
@@ -41,7 +65,8 @@ pub(super) enum Anchor {
 pub(super) enum Isolation {
     Atomic,
     Ahead(bool),
-    Behind(bool),
+    /// Also has the maximum number of characters that its body matches.
+    Behind(bool, usize),
 }
 
 pub(super) fn parse(text: &str) -> Result<Node, Cause> {
@@ -136,7 +161,7 @@ impl<'a> Parser<'a> {
         let class = match self.next()? {
             '(' => return self.group(depth + 1),
             '^' => return Ok(Node::Anchor(Anchor::Start)),
-            '$' => return Ok(Node::Anchor(Anchor::End)),
+            '$' => return Ok(Node::Anchor(Anchor::LastLineEnd)),
             '*' | '+' | '?' | '{' => return Err("a repetition has nothing to repeat"),
             '.' if self.dots_all => Class::default().complement(),
             '.' => Class::ranges("\n\n\r\r\u{85}\u{85}\u{2028}\u{2029}").complement(),
@@ -155,8 +180,8 @@ impl<'a> Parser<'a> {
             ("?>", Isolation::Atomic),
             ("?=", Isolation::Ahead(true)),
             ("?!", Isolation::Ahead(false)),
-            ("?<=", Isolation::Behind(true)),
-            ("?<!", Isolation::Behind(false)),
+            ("?<=", Isolation::Behind(true, 0)),
+            ("?<!", Isolation::Behind(false, 0)),
         ];
         let isolation = isolations.into_iter().find(|(prefix, _)| self.eat(prefix));
         let (outer, groups) = ((self.is_caseless, self.dots_all), self.groups.len());
@@ -179,6 +204,9 @@ impl<'a> Parser<'a> {
         (self.is_caseless, self.dots_all) = outer;
         match isolation {
             _ if !self.eat(")") => Err("unclosed group"),
+            Some((_, Isolation::Behind(expected, _))) => {
+                Ok(Node::Isolated(Isolation::Behind(expected, body.length_max()), body.into()))
+            }
             Some((_, isolation)) => Ok(Node::Isolated(isolation, body.into())),
             None if is_capture => Ok(Node::Capture(groups, body.into())),
             None => Ok(body),
@@ -203,7 +231,8 @@ impl<'a> Parser<'a> {
         let start = self.rest;
         let group = match self.next()? {
             'A' | 'G' => return Ok(Node::Anchor(Anchor::Start)),
-            'z' | 'Z' => return Ok(Node::Anchor(Anchor::End)),
+            'z' => return Ok(Node::Anchor(Anchor::End)),
+            'Z' => return Ok(Node::Anchor(Anchor::LastLineEnd)),
             c @ ('b' | 'B') => return Ok(Node::Anchor(Anchor::WordBoundary(c == 'b'))),
             c @ '1'..='9' => Some(c as usize - '1' as usize),
             'k' if self.eat("<") => {
@@ -227,7 +256,7 @@ impl<'a> Parser<'a> {
             'd' | 'D' => Class::ranges("09"),
             'w' | 'W' => Class::ranges("azAZ09__"),
             's' | 'S' => Class::ranges("  \t\r"),
-            'h' | 'H' => Class::ranges("  \t\t\u{a0}\u{a0}"),
+            'h' | 'H' => Class::ranges(HORIZONTAL_SPACES),
             'p' | 'P' => {
                 let name = if self.eat("{") { self.until('}')? } else { "" };
                 self.cased(

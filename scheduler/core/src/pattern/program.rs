@@ -236,8 +236,9 @@ impl Matcher<'_> {
             Instruction::Isolated(Isolation::Ahead(expected), target) => {
                 (self.run(next, at, None)?.is_some() == expected).then_some((target, at))
             }
-            Instruction::Isolated(Isolation::Behind(expected), target) => {
-                let starts = [at].into_iter().chain(before.char_indices().rev().map(|it| it.0));
+            Instruction::Isolated(Isolation::Behind(expected, length_max), target) => {
+                let earlier = before.char_indices().rev().take(length_max);
+                let starts = [at].into_iter().chain(earlier.map(|it| it.0));
                 let mut ends = starts.map(|start| self.run(next, start, Some(at)));
                 let found = ends.find_map(Result::transpose).transpose()?;
                 (found.is_some() == expected).then_some((target, at))
@@ -267,6 +268,11 @@ fn holds(anchor: Anchor, before: &str, after: &str) -> bool {
     match anchor {
         Anchor::Start => before.is_empty(),
         Anchor::End => after.is_empty(),
+        Anchor::LastLineEnd => match after {
+            "" | "\r\n" | "\r" | "\u{85}" | "\u{2028}" | "\u{2029}" => true,
+            "\n" => !before.ends_with('\r'),
+            _ => false,
+        },
         Anchor::WordBoundary(expected) => {
             (before.ends_with(is_word) != after.starts_with(is_word)) == expected
         }

@@ -22,6 +22,11 @@ fn java_syntax_has_its_meaning() {
         ("(?!x)(a*)*é", "aaé", "aa"),
         ("a?+", "a", "aa"),
         ("a|c", "c", "ac"),
+        (r"a\hb", "a\u{2003}b", "a\u{200b}b"),
+        (r"(?!x)a$\s*", "a\r\n", "a\n\n"),
+        (r"(?s).\Z.", "a\n", "\r\n"),
+        (r"(?!x)a\z\s*", "a", "a\n"),
+        (r".*(?<=(a|bc)d{2}(?>é)(?!x))", "-bcddé", "-bcdé"),
     ] {
         let pattern = Pattern::new(text).expect(text);
         assert_eq!(
@@ -29,6 +34,31 @@ fn java_syntax_has_its_meaning() {
             (Some(true), Some(false)),
             "{text}"
         );
+    }
+}
+
+/// A different result would stop the instances of a stored per-agent service.
+#[test]
+fn documented_differences_from_java_are_stable() {
+    for (text, matching) in [
+        ("[[:alpha:]]+", "rack"),
+        (r"\<a\>", "a"),
+        ("rack-.*", "rack-1\r"),
+        (r"(a)()()()()()()()()(b)\10", "aba0"),
+        ("(a+){2}+", "aa"),
+        (r"()*\1", ""),
+        ("[&&a]", "&"),
+    ] {
+        assert_eq!(Pattern::new(text).expect(text).matches(matching), Some(true), "{text}");
+    }
+}
+
+#[test]
+fn lookbehind_reads_no_further_than_its_length() {
+    let pattern = Pattern::new(".*(?<!-test|-ci)").expect("valid");
+    assert_eq!(pattern.matches(&format!("{}-ci", "a".repeat(250))), Some(false));
+    for unbounded in [".*(?<=b.*)", r"(b..).*(?<=\1)"] {
+        assert_eq!(Pattern::new(unbounded).expect("valid").matches("baabaa"), Some(true));
     }
 }
 
@@ -47,6 +77,8 @@ fn invalid_and_oversized_patterns_are_rejected() {
 fn backtracking_ends_after_a_fixed_number_of_steps() {
     let pattern = Pattern::new("(?=a)(a*)*b").expect("valid");
     assert_eq!(pattern.matches(&"a".repeat(100)), None);
+    let captures = Pattern::new(&format!("(?=a)(?:{}a*)*b", "()".repeat(493))).expect("valid");
+    assert_eq!(captures.matches(&"a".repeat(253)), None);
     let long_host = "a".repeat(253);
     assert_eq!(Pattern::new("((?!db).)*").expect("valid").matches(&long_host), Some(true));
 }
