@@ -242,7 +242,8 @@ class Hosts:
         """Sends a request, by default to a master as the administrator, and follows a redirect. Returns status and body."""
         if not (token or certificate or anonymous):
             certificate = self.masters()[0].administrator
-        headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {}) | (headers or {})
+        defaults = {"Content-Type": "application/json", "User-Agent": "mesolith-tests"}
+        headers = defaults | ({"Authorization": f"Bearer {token}"} if token else {}) | (headers or {})
         body = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         address = address or self.masters()[0].address
         for _ in range(2):

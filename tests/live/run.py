@@ -115,7 +115,6 @@ from scenarios import (
     patroni,
     placement,
     preparation,
-    private_networks_mixed,
     problems,
     production,
     protection,
@@ -158,6 +157,7 @@ from scenarios import (
     uninterrupted,
     upgrade,
     upgrade_managed,
+    upgrade_proof,
     upgrade_workloads,
     usage,
     vanished_scheduler,
@@ -297,11 +297,11 @@ SCENARIOS = {
     "reverted-master": reverted_master.run,
     "stored_data": stored_data.run,
     "upgrade": upgrade.run,
+    "upgrade-older": upgrade.run_older,
     "stored-workloads": upgrade_workloads.run_stored,
     "upgrade-workloads": upgrade_workloads.run,
     "stored-host": stored_host.run,
     "upgrade-managed": upgrade_managed.run,
-    "private-networks-mixed": private_networks_mixed.run,
     "channel": channel.run,
     "channel-mixed": channel.run_mixed,
     "released-api": released_api.run,
@@ -333,7 +333,7 @@ SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "servi
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
 SHORT += ["lending"]
 SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
-SHORT += ["rollouts"]
+SHORT += ["rollouts", "stored_data"]
 # These are slow, or need root or software that CI does not install. They run only when named, as in the qualification.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
@@ -364,6 +364,7 @@ ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": ba
 ON_REQUEST |= {"backups-append-only": backups_repository.run_append_only}
 ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitions": volume_failover.run_partitions}
 ON_REQUEST |= {"lost-failover": lost_failover.run}
+ON_REQUEST |= {"upgrade-masters-first": upgrade_proof.run_masters_first, "upgrade-agents-first": upgrade_proof.run_agents_first}
 ON_REQUEST |= {"patroni": patroni.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 

@@ -26,12 +26,9 @@ cp "$CARGO_TARGET_DIR"/release/{mesolith,proptests,libmesos.so} "$BUILT"
 cp "$(tests/fuzz/run --build)" "$BUILT"
 """
 BUILD = Row("build", {"build": BUILD_SCRIPT})
-UPGRADE = """
-. tests/qualify/tools
-release MESOLITH_0_3 4a2ffc08
-release MESOLITH_0_4 e660da7a
-tests/live/run upgrade-managed channel-mixed private-networks-mixed node-upgrade logs-upgrade
-"""
+# The scenarios that run the binary of the previous release.
+UPGRADES = ["upgrade-masters-first", "upgrade-agents-first", "upgrade-managed", "upgrade", "upgrade-workloads"]
+UPGRADES += ["channel-mixed", "node-upgrade", "logs-upgrade"]
 GUESTS = {"package": "--short limits shutdown", "managed": "managed", "shared-host": "shared-host"}
 # What a live scenario needs first, with the functions of tests/qualify/tools.
 SETUP = {
@@ -44,8 +41,8 @@ SETUP = {
     "rollouts-applications": "conda_package gitea; python_packages django gunicorn; "
     'export GITEA="$TOOLS/gitea/bin/gitea" DJANGO_PATH="$TOOLS/django"',
     "volume-failover-partitions": "conda_package seaweedfs",
-    "upgrade": "release MESOLITH_PREVIOUS d80d0e8",
-    "upgrade-workloads": "release MESOLITH_0_2 637a5f4d",
+    "upgrade-older": "release MESOLITH_OLDER 1b0bbde3",
+    **dict.fromkeys(UPGRADES, "release MESOLITH_PREVIOUS 522260f4"),
 }
 
 
@@ -110,8 +107,7 @@ def rows(seed: int) -> list[Row]:
         live("provided", "takeover", "takeover-switch", "takeover-v0", "takeover-marathon", "native-v0", "compose-traefik", "h2spec"),
         framework("flink"),
         framework("singularity"),
-        Row("upgrade", {"upgrade": UPGRADE}),
-        Row("early-releases", {"from-0.1": script("upgrade"), "from-0.2": script("upgrade-workloads")}),
+        live("upgrade", *UPGRADES, "upgrade-older"),
         Row("systemd", {name: f"tests/host/run {it}" for name, it in GUESTS.items()}),
         fuzzing(),
     ]

@@ -30,8 +30,12 @@ def get(hosts: Hosts, path: str) -> dict:
     return json.loads(text)
 
 
-def record(hosts: Hosts) -> dict:
-    key = hosts.cli("backup", "enable", REPOSITORY, "--keep=3650days").strip()
+def enable_backups(hosts: Hosts) -> str:
+    """Returns the recovery key."""
+    return hosts.cli("backup", "enable", REPOSITORY, "--keep=3650days").strip()
+
+
+def record(hosts: Hosts, key: str) -> dict:
     hosts.cli("backup", "now", timeout=300)
     # The journal in the repository must know of the volumes' backups.
     hosts.cli("backup", "now", timeout=300)
@@ -49,12 +53,15 @@ def prepare(host: Host) -> None:
     mount_repository(host)
     for file in host.work_dir.glob("agent/workload_logs/**/*"):
         file.touch()
-    bind(host, host.work_dir / "agent/usage", host.work_dir / "agent/usage", "ro")
+    if (usage := host.work_dir / "agent/usage").exists():
+        bind(host, usage, usage, "ro")
 
 
 def check(hosts: Hosts, recorded: dict) -> None:
     assert [line for line in hosts.cli(*LOGS).splitlines() if line in recorded["logs"]] == recorded["logs"]
-    lost = list(differences(get(hosts, recorded["query"])["series"], recorded["usage"]))
+    # Only a running instance has a reservation.
+    stored = [{key: series[key] for key in series if key != "reserved"} for series in recorded["usage"]]
+    lost = list(differences(get(hosts, recorded["query"])["series"], stored))
     assert not lost, lost
 
 

@@ -1,4 +1,4 @@
-"""The backups, public certificate and commands of release 0.4.0, during an upgrade from it."""
+"""The backups, public certificate and commands of the previous release, during an upgrade from it."""
 
 import contextlib
 import json
@@ -105,7 +105,7 @@ class Operations:
             subjects = [it for it in self.call("GET", "/api/backups")["subjects"] if it["name"] != "(verification)"]
             return [it for it in subjects if not it["isExcluded"] and (it["lastMs"] or 0) < requested]
 
-        # A leader of 0.4.0 fails a queued upload as soon as its agent disconnects, and retries it only after ten minutes.
+        # A leader fails a queued upload as soon as its agent disconnects, and retries it only after ten minutes.
         def is_deferred(subject: dict) -> bool:
             return restarts_agents and subject["failure"] == "its agent is not connected"
 

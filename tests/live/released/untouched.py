@@ -45,19 +45,8 @@ class Untouched:
 
         wait(f"{count} lines in each anonymous volume", lambda: starts() == {"start\n" * count})
 
-    def check_guards(self) -> None:
-        """While the agents are not upgraded, nothing claims to have copied the volumes."""
-        self.application.client = self.hosts.mesolith
-        # Without backups, the leader would refuse the snapshot for that reason.
-        self.hosts.cli("backup", "enable", self.hosts.directory / "repository")
-        refusal = self.compose("up", "-d", "--snapshot", status=1).stderr
-        assert "would lack" in refusal, refusal
-        assert "would delete any anonymous volumes" in self.hosts.cli("node", "drain", self.hosts.all[-1].name, check=False).stderr
-        assert "backups lack" in self.hosts.cli("backup", "status", check=False).stderr
-
     def check_kept(self, released: str) -> None:
         """The data survives the end of every task, and an update by the released CLI."""
-        wait("the adoption", lambda: "backups lack" not in self.hosts.cli("backup", "status", check=False).stderr)
         self.wait_for_starts(1)
         for name in SERVICES:
             for instance in json.loads(self.hosts.cli("service", "show", f"team/untouched/{name}", "--json"))["instances"]:

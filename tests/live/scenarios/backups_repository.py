@@ -14,7 +14,7 @@ from managed import GATEWAY, Host, Hosts
 from released import history
 
 from .backups import RESOURCES, Shop, start_cluster
-from .stored_host import FIXTURES
+from .stored_host import fixture_of
 
 TIMEOUT = 300
 # Records how each run is authenticated. With the file `version`, it claims to be that release.
@@ -137,7 +137,7 @@ def check_deletion(shop: Shop, repository: Path) -> None:
 def check_released_copy(mesolith: str) -> None:
     """The snapshots of release 0.4.0 have no tags."""
     with Hosts(mesolith, 1) as hosts:
-        cli("tar", "-xf", FIXTURES[0], "-C", hosts.directory, "repository", "expected.json")
+        cli("tar", "-xf", fixture_of("0.4.0"), "-C", hosts.directory, "repository", "expected.json")
         key = json.loads((hosts.directory / "expected.json").read_text())["history"]["key"]
         copy(hosts.directory / "repository", hosts.directory / "copy", key)
         shutil.rmtree(hosts.directory / "repository")

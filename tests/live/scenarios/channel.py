@@ -1,15 +1,14 @@
-"""Orders and reports pass between the leader and its agents, also if either side is the release that MESOLITH_0_4 names."""
+"""Orders and reports pass between the leader and its agents, also if either side is the release that MESOLITH_PREVIOUS names."""
 
 import json
-import os
 import shutil
 from random import Random
-from unittest import SkipTest
 
 from daemons import require, wait
 from managed import GATEWAY, Hosts
 from released.application import save_image
 from released.operations import wrap_restic
+from released.versions import require_previous
 
 STORE = {
     "image": "app:1",
@@ -84,7 +83,7 @@ class Site:
     def stored_feeds(self) -> list[str]:
         return [(host.work_dir / "agent/feed.json").read_text(errors="replace") for host in self.agents]
 
-    def check_volumes(self, stores_orders: bool) -> None:
+    def check_volumes(self) -> None:
         hosts, held = self.hosts, self.hosts.directory / "held/volumes"
         hosts.cli("backup", "enable", hosts.directory / "repository")
         hosts.cli("backup", "now")
@@ -94,7 +93,7 @@ class Site:
         # This change has the agents write their files during the backup.
         hosts.cli("log-shipping", "--off")
         wait("the files", lambda: not any("syslog" in text for text in self.stored_feeds()))
-        assert any(str(hosts.directory / "repository") in text for text in self.stored_feeds()) == stores_orders
+        assert not any(str(hosts.directory / "repository") in text for text in self.stored_feeds())
         shutil.rmtree(held.rename(held.with_name("released")))
         [owner] = [host for host in self.agents if any(host.work_dir.glob("agent/volumes/**/rows"))]
         hosts.cli("node", "drain", owner.name)
@@ -102,14 +101,14 @@ class Site:
         wait("the data", lambda: self.rows() == ["seed", "signal"])
 
 
-def exchange(master: str, agent: str, stores_orders: bool = False) -> None:
+def exchange(master: str, agent: str) -> None:
     require(busybox="busybox-static", nft="nftables", restic="restic", rsync="rsync")
     with Hosts(master, 3) as hosts:
         site = Site(hosts, master, agent)
         site.check_slots()
         site.check_replicas()
         site.check_reports()
-        site.check_volumes(stores_orders)
+        site.check_volumes()
 
 
 def run(mesolith: str, _: Random) -> None:
@@ -117,8 +116,6 @@ def run(mesolith: str, _: Random) -> None:
 
 
 def run_mixed(mesolith: str, _: Random) -> None:
-    released = os.environ.get("MESOLITH_0_4")
-    if not released:
-        raise SkipTest("needs MESOLITH_0_4, the path of the binary of that release")
-    exchange(master=mesolith, agent=released, stores_orders=True)
+    released = require_previous()
+    exchange(master=mesolith, agent=released)
     exchange(master=released, agent=mesolith)

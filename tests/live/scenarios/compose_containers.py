@@ -147,7 +147,7 @@ def check_in_use(project: Project) -> None:
 
 
 def check_adoption(project: Project) -> None:
-    """Deploys the definition that release 0.3.0 derives from the file, which does not request that its container is kept."""
+    """A running container is kept, without a restart, once its definition requests that."""
     project.run("compose", "up", "-d", "--scale", "cache=0", "cache")
     definition = json.loads(project.hosts.request("GET", "/api/workloads/services/shop/cache")[1])["spec"]
     project.run("compose", "down")
@@ -155,9 +155,9 @@ def check_adoption(project: Project) -> None:
     assert project.hosts.request("PUT", "/api/workloads/groups/shop", body)[0] == 200
     wait_for_restart(project, "cache", set())
     name = shell(project, "cache", "echo 1 >/data/old; hostname")
-    wait("the volume", lambda: owners(project) == ["cache-1"])
     before = project.instances("cache")
     project.run("compose", "up", "-d", "cache")
+    wait("the volume", lambda: owners(project) == ["cache-1"])
     assert project.instances("cache") == before
     check_in_use(project)
     assert "backups lack" not in project.hosts.cli("backup", "status", check=False).stderr

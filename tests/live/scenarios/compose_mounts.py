@@ -236,26 +236,6 @@ def check_host_paths(hosts: Hosts) -> None:
     project.compose("down")
 
 
-def check_older_host_paths(hosts: Hosts) -> None:
-    """Deploys the definition of release 0.3.0, in which nothing records the host."""
-    project = Checkout(hosts, "older")
-    mount = {"type": "bind", "source": f"{hosts.directory}/srv", "target": "/data", "x-mesolith": {"shared": True}}
-    project.up(mount, deploy={"placement": {"max_replicas_per_node": 1}, "replicas": 0})
-    definition = json.loads(hosts.request("GET", "/api/workloads/services/older/app")[1])["spec"]
-    project.compose("down")
-    assert hosts.request("PUT", "/api/workloads/groups/older", {"services": [definition | {"instances": 1, "lifecycle": {}}]})[0] == 200
-    [home] = wait("the start", project.tasks).values()
-    records = hosts.directory / home / "agent/replicas"
-    wait("the adoption", lambda: any("older" in it.read_text() for it in records.glob("*/record")))
-    agent = next(it["agent_id"] for it in json.loads(hosts.cli("agent", "list", "--json")) if it["hostname"] == home)
-    hosts.cli("agent", "deactivate", agent)
-    hosts.cli("compose", "-p", project.name, "exec", "app", "killall", "sleep", check=False, input="")
-    wait("the hold", lambda: "it has files on" in hosts.cli("service", "show", "older/app"))
-    hosts.cli("agent", "reactivate", agent)
-    assert list(wait("the restart", project.tasks).values()) == [home]
-    project.compose("down")
-
-
 def check_driver_options(hosts: Hosts) -> None:
     project, device = Checkout(hosts, "drivers"), hosts.directory / "device"
     device.mkdir()
@@ -286,5 +266,5 @@ def run(mesolith: str, _: random.Random) -> None:
         for it in others:
             it.join(token)
         for check in (check_names, check_checkouts, check_edits, check_deletions, check_writable_uploads, check_uploads_of_jobs,
-                      check_metadata, check_host_paths, check_older_host_paths, check_driver_options):
+                      check_metadata, check_host_paths, check_driver_options):
             check(hosts)

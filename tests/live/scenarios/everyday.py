@@ -20,7 +20,7 @@ def show(cluster: Cluster, *words: str) -> Any:
 
 def check_update(cluster: Cluster) -> None:
     cluster.cli("service", "run", "shop/web", "-e", "A=a", "-e", "C=c", "--label=team=x", "--health-command=true", "--", COMMAND)
-    expected = show(cluster, "service", "inspect", "shop/web")["spec"]
+    expected = show(cluster, "service", "show", "shop/web")["spec"]
     changes = ["--mem=0.25G", "-e", "B=b", "--env-rm=C"]
     cluster.cli("service", "update", "shop/web", *changes)
     [container] = expected["template"]["containers"]

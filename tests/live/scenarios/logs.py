@@ -10,13 +10,13 @@ import socket
 import subprocess
 import threading
 from pathlib import Path
-from unittest import SkipTest, mock
+from unittest import mock
 
 from cluster import Cluster, free_ports
 from daemons import cli, require, wait
+from released.versions import require_previous
 from tenants.site import site_of, template
 
-RELEASED = os.environ.get("MESOLITH_0_3")
 INCOMPLETE = 125
 IDLE = "exec sleep 1000"
 # Closes the connection for the path /broken.
@@ -256,18 +256,20 @@ def run_teams(mesolith: str, rng: random.Random) -> None:
 
 
 def run_upgrade(mesolith: str, rng: random.Random) -> None:
-    """The sandbox is read for an agent of the last release, and afterwards for the tasks that it has started."""
-    if not RELEASED:
-        raise SkipTest("MESOLITH_0_3 is not set")
-    with Cluster(RELEASED, masters=1, agents=1) as cluster:
-        operator = Operator(cluster)
-        operator.serve("web", f"echo old; {IDLE}")
+    """The stored lines of the previous release remain, and its tasks' later lines are stored too."""
+    with Cluster(require_previous(), masters=1, agents=1) as cluster:
+        operator, expected = Operator(cluster), ["old"]
+        daemons, gate = ("master-1", "agent-1"), operator.directory / "gate"
+        later = "".join(f"until [ -e {gate}-{daemon} ]; do sleep 0.2; done; echo {daemon}; " for daemon in daemons)
+        operator.serve("web", f"echo old; {later}{IDLE}")
         cluster.mesolith = mesolith
-        wait("the line", lambda: operator.run("service", "logs", "web").stdout == "old\n")
-        for daemon in "master-1", "agent-1":
+        wait("the line", lambda: operator.texts("web", "--since=1h") == expected)
+        for daemon in daemons:
             cluster.switch(daemon, mesolith)
             wait("the daemon", lambda: not cluster.cli("logs", "web", check=False).returncode)
-            assert operator.run("logs", "web").stdout == operator.run("service", "logs", "web").stdout == "old\n"
-            assert "no stored lines" in operator.run("logs", "web", "--since=1h", status=INCOMPLETE).stderr
+            Path(f"{gate}-{daemon}").touch()
+            expected.append(daemon)
+            wait("the next line", lambda: operator.texts("web", "--since=1h") == expected)
+            assert operator.run("service", "logs", "web").stdout.split() == expected
         operator.serve("web", f"echo new; {IDLE}")
-        wait("the stored line", lambda: operator.texts("web", "--since=1h") == ["new"])
+        wait("the successor's line", lambda: operator.texts("web", "--since=1h") == [*expected, "new"])

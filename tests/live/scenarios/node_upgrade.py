@@ -1,10 +1,9 @@
 """`mesolith node upgrade` rolls an executable through hosts with OpenSSH and a stand-in for systemd, under load.
 
-The hosts start with the binary that MESOLITH_0_4 or MESOLITH_0_3 names, if any. The upgrade is first rolled back from one master.
+The hosts start with the binary that MESOLITH_PREVIOUS names, if any. The upgrade is first rolled back from one master.
 """
 
 import filecmp
-import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -12,6 +11,7 @@ from random import Random
 
 from daemons import require
 from managed import Host, Hosts
+from released.versions import PREVIOUS, PREVIOUS_LEVEL
 from web.clients import Load
 
 from scenarios.node_changes import RESOURCES, deploy, tasks
@@ -86,11 +86,26 @@ def check_rollback(hosts: Hosts, upgrade: list[str], older: Path | str) -> None:
         assert [filecmp.cmp(f"/proc/{pid}/exe", package, shallow=False) for pid in daemons(host).split()] == [True, True]
 
 
+def check_older_cluster(mesolith: str) -> None:
+    """A cluster below the previous release's feature level is refused before anything changes."""
+    with Hosts(mesolith, 1) as hosts:
+        [host] = hosts
+        executable = boot(host, PREVIOUS)
+        held = f"--master-flag=--max-feature-level={PREVIOUS_LEVEL - 1}"
+        host.run("/usr/local/bin/mesolith", *host.command("init", RESOURCES, held)[1:])
+        before = daemons(host)
+        result = hosts.cli("node", "upgrade", f"--ssh-flag=-F{ssh_config(hosts)}", check=False, timeout=600)
+        assert result.returncode == 1 and "0.5.0" in result.stderr, result
+        assert daemons(host) == before and filecmp.cmp(executable, PREVIOUS, shallow=False)
+
+
 def run(mesolith: str, _: Random) -> None:
     require(nft="nftables", sshd="openssh-server", ssh="openssh-client")
+    if PREVIOUS:
+        check_older_cluster(mesolith)
     with Hosts(mesolith, 4) as hosts:
         first, *others = hosts
-        older = released = os.environ.get("MESOLITH_0_4") or os.environ.get("MESOLITH_0_3")
+        older = PREVIOUS
         if not older:
             older = shutil.copy(mesolith, hosts.directory / "older")
             with open(older, "ab") as file:
@@ -113,7 +128,7 @@ def run(mesolith: str, _: Random) -> None:
             assert [old != new for old, new in zip(before, upgraded, strict=True)] == [True, True, True, False]
             hosts.cli(*upgrade, timeout=600)
             assert [daemons(host) for host in hosts][:3] == upgraded[:3] and daemons(others[-1]) != before[-1]
-            check_rejected(hosts, upgrade, released or outdated, "does not support the cluster's feature level")
+            check_rejected(hosts, upgrade, PREVIOUS or outdated, "does not support the cluster's feature level")
             load.check("the upgrade")
         assert all(filecmp.cmp(it, mesolith, shallow=False) for it in executables)
         assert tasks(hosts) == running

@@ -1,12 +1,13 @@
-"""The master responds as releases 0.3.0 (4a2ffc08) and 0.4.0 (e660da7a) did: the same statuses, content types, keys, types and errors.
+"""The master responds as release 0.5.0 (522260f4) did: the same statuses, content types, keys, types and errors.
 
-Each line of a fixture has a request, its callers and their response. To record another release, run
+Each line of the fixture has a request, its callers and their response. To record another release, run
 `python -m scenarios.released_api BINARY FILE` in tests/live at that release's commit.
 """
 
 import contextlib
 import itertools
 import json
+import re
 import string
 import sys
 import time
@@ -22,13 +23,14 @@ from web import clients
 
 from .routes import populate
 
-FIXTURES = [Path(__file__).parent.parent / f"fixtures/api-{release}.jsonl" for release in ("0.4.0", "0.3.0")]
+FIXTURE = Path(__file__).parent.parent / "fixtures/api-0.5.0.jsonl"
 HEADERS = ("Content-Type", "WWW-Authenticate")
 # For all reads together. Some show what the agent reports periodically.
 READ_RETRIES = 30
-# Release 0.3.0 denied these requests. Members can now read the history of their own namespaces.
-OPENED = {("GET /ui/api/resolve?$ids", "member"): 200, ("GET /ui/api/resolve?$ids", "outsider"): 200}
-OPENED |= {("GET /ui/api/why?$ids", "member"): 200, ("GET /ui/api/why?$ids", "outsider"): 404}
+# The changelog lists these changes since the recording.
+MALFORMED_BODY = re.compile(r"^(cannot parse the request|invalid body|Invalid settings):")
+WRONG_METHOD = ("PATCH /api/auth/", "PATCH /api/tasks/", "PATCH /api/volumes/")
+UNKNOWN_ROUTE = "GET /api/auth/unknown"
 
 
 def describe(caller: Caller, request: str) -> dict:
@@ -52,23 +54,29 @@ def populated(mesolith: str) -> Iterator[Callable[[str, str], dict]]:
         yield lambda caller, request: describe(callers[caller], string.Template(request).substitute(values))
 
 
+def with_changes(request: str, recorded: dict) -> dict:
+    """Returns the response that this version must give instead of the recorded one."""
+    if request.startswith(WRONG_METHOD):
+        return recorded | {"status": 405, "error": "any"}
+    if request == UNKNOWN_ROUTE:
+        return recorded | {"error": "404 Not Found."}
+    if isinstance(recorded.get("error"), str):
+        return recorded | {"error": MALFORMED_BODY.sub("invalid request body:", recorded["error"])}
+    return recorded
+
+
 def run(mesolith: str, _: Random) -> None:
-    for fixture in FIXTURES:
-        check(mesolith, fixture)
-
-
-def check(mesolith: str, fixture: Path) -> None:
-    breaks, retries, opened = [], READ_RETRIES, OPENED if fixture.stem == "api-0.3.0" else {}
+    breaks, retries = [], READ_RETRIES
     with populated(mesolith) as send:
-        for line in map(json.loads, fixture.read_text().splitlines()):
+        for line in map(json.loads, FIXTURE.read_text().splitlines()):
             request = line["request"]
+            expected = with_changes(request, line["response"])
             for caller in line["callers"]:
-                expected = {"status": opened[request, caller]} if (request, caller) in opened else line["response"]
                 while (found := list(differences(send(caller, request), expected))) and request.startswith("GET") and retries:
                     retries -= 1
                     time.sleep(1)
                 breaks += [f"{request} as {caller}: {difference}" for difference in found]
-    assert not breaks, "\n".join([fixture.name, *breaks])
+    assert not breaks, "\n".join(breaks)
 
 
 def record(mesolith: str, file: str) -> None:

@@ -8,7 +8,6 @@ from pathlib import Path
 from random import Random
 
 from cluster import Cluster, is_running, wait
-from conditions import ConditionedCluster
 from stateful import Workload, wait_for_log
 
 
@@ -44,26 +43,6 @@ def run(mesolith: str, rng: Random) -> None:
         cluster.kill("master-1")
         wait_for_log(cluster, "agent-1", "Connection refused")
         check_replay(cluster, late_agent)
-    restore_at_level_1(mesolith, rng)
-
-
-def restore_at_level_1(mesolith: str, rng: Random) -> None:
-    """The first leader cannot adopt the agent, and its successor sees directive numbers that have been issued again."""
-    flag = "--max-feature-level=1"
-    with ConditionedCluster(mesolith, masters=1, agents=1, master_flags=[flag]) as cluster, Workload(cluster, rng) as work:
-        client = work.framework()
-        work.agent_id("agent-1")
-        backup = cluster.backup()
-        work.start("newer", client, "agent-1")
-        lost_events = len(cluster.journal("master-1"))
-        cluster.restore(backup)
-        wait_for_log(cluster, "agent-1", "requires feature level 2")
-        for weight in range(2, 2 + lost_events):
-            assert cluster.request("master-1", "/weights", "PUT", [{"role": "web", "weight": weight}])[0] == 200
-        cluster.kill("master-1")
-        cluster.masters["master-1"]["command"].remove(flag)
-        cluster.start("master-1")
-        work.check()
 
 
 def check_replay(cluster: Cluster, late_agent: str) -> None:

@@ -1,5 +1,10 @@
-"""Starts a managed host on the work directories that releases 0.3.0 (4a2ffc08) and 0.4.0 (e660da7a) left in a power failure.
-The later one also has logs, usage samples and a backup repository, from which the cluster is then restored.
+"""Starts managed hosts on the work directories that releases left in a power failure.
+
+| release | content |
+|---|---|
+| 0.3.0 (4a2ffc08) | one host with a Compose application |
+| 0.4.0 (e660da7a) | also logs, usage samples and a backup repository, from which the cluster is then restored |
+| 0.5.0 (522260f4) | three masters, two of them with agents, and also what `released/contents.py` describes |
 
 Each fixture was recorded with a clock in the past, so its certificates have always expired, apart from the CAs. Its keys protect
 nothing else. To record another release, run this in tests/live, where the time gives the usage samples a summary:
@@ -9,7 +14,6 @@ nothing else. To record another release, run this in tests/live, where the time 
 import json
 import select
 import shutil
-import signal
 import sys
 import time
 from datetime import UTC, datetime
@@ -18,19 +22,25 @@ from random import Random
 
 from daemons import cli, require, wait
 from managed import Host, Hosts
-from released import history
+from released import contents, history
 from released.application import STATES, Application
 from released.shapes import differences
+from released.versions import LATEST_LEVEL, PREVIOUS_LEVEL
 
-FIXTURES = [Path(__file__).parent.parent / f"fixtures/host-{release}.tar.gz" for release in ("0.4.0", "0.3.0")]
+# The number of hosts in the fixture of each release.
+RELEASES = {"0.5.0": 3, "0.4.0": 1, "0.3.0": 1}
 # The fixture holds no program. The containers get this machine's busybox through a volume.
 BUSYBOX = "agent/volumes/docker/team_tools/_data/busybox"
 OVERRIDE = {
     "services": {name: {"volumes": ["tools:/tools:ro"]} for name in STATES},
     "volumes": {"tools": {"external": True, "name": "team_tools", "x-mesolith": {"host": "host1"}}},
 }
-FLAGS = ["--agent-flag=--resources=cpus:2;mem:2048;disk:2048", "--master-flag=--journal-snapshot-entries=20"]
+AGENT_FLAG, MASTER_FLAG = "--agent-flag=--resources=cpus:2;mem:2048;disk:2048", "--master-flag=--journal-snapshot-entries=50"
 TRANSIENT = ("expires_ms", "endpoints", "problems")
+
+
+def fixture_of(release: str) -> Path:
+    return Path(__file__).parent.parent / f"fixtures/host-{release}.tar.gz"
 
 
 def install_busybox(host: Host) -> None:
@@ -40,7 +50,7 @@ def install_busybox(host: Host) -> None:
 
 def relocate(host: Host, old: str, new: str) -> None:
     """Replaces the work directory's path in the only files that have it."""
-    for file in host.work_dir.glob("agent/cluster-network/containers/*"):
+    for file in [*host.work_dir.glob("agent/cluster-network/containers/*"), *contents.shims(host).glob("*/spec")]:
         file.write_text(file.read_text().replace(old, new))
 
 
@@ -60,72 +70,131 @@ def summary(hosts: Hosts) -> dict:
 
 def run(mesolith: str, _: Random) -> None:
     require(busybox="busybox-static", nft="nftables", restic="restic", rsync="rsync")
-    for fixture in FIXTURES:
-        check(mesolith, fixture)
+    for release, count in RELEASES.items():
+        with Hosts(mesolith, count) as hosts:
+            expected = unpack(hosts, fixture_of(release))
+            check(hosts, expected)
+        if "history" in expected:
+            history.check_repository(mesolith, fixture_of(release), expected["history"])
+        if "contents" in expected:
+            contents.check_backup(mesolith, fixture_of(release))
 
 
-def check(mesolith: str, fixture: Path) -> None:
-    with Hosts(mesolith, 1) as hosts:
-        [host], application = hosts, Application(hosts)
-        cli("tar", "-xpf", fixture, "--numeric-owner", "-C", hosts.directory)
-        expected = json.loads((hosts.directory / "expected.json").read_text())
+def unpack(hosts: Hosts, fixture: Path) -> dict:
+    """Prepares the hosts, and returns what the release has reported."""
+    cli("tar", "-xpf", fixture, "--numeric-owner", "-C", hosts.directory)
+    expected = json.loads((hosts.directory / "expected.json").read_text())
+    hosts.all[0].verb = "init"
+    install_busybox(hosts.all[0])
+    if "contents" in expected:
+        contents.mount_shared(hosts)
+    for host in hosts:
         relocate(host, "WORK_DIR", str(host.work_dir))
-        install_busybox(host)
-        verify = [mesolith, "replay", "verify", "--json", host.work_dir / "master"]
-        assert json.loads(host.run(*verify).stdout)["snapshots_compared"] > 1
-        key = host.certificate[1].read_text()
-        host.verb, application.release = "init", expected["release"]
-        if recorded := expected.get("history"):
+        contents.restore_shims(host)
+        if "history" in expected:
             history.prepare(host)
+    return expected
+
+
+def verify(host: Host) -> None:
+    report = host.run(host.hosts.mesolith, "replay", "verify", "--json", host.work_dir / "master").stdout
+    assert json.loads(report)["snapshots_compared"] > 1
+
+
+def level(hosts: Hosts) -> int | None:
+    shown = hosts.cli("quorum", "show", "--json", check=False)
+    return None if shown.returncode else json.loads(shown.stdout)["feature_level"]
+
+
+def boot(hosts: Hosts) -> None:
+    """Starts a majority of the masters first. The level rises once the others have returned."""
+    count = hosts.count // 2 + 1
+    majority, others = hosts.all[:count], hosts.all[count:]
+    for host in majority:
+        host.start(detach=True)
+    for host in majority:
+        host.wait_ready()
+    for host in others:
+        assert wait("a leader", lambda: level(hosts)) == PREVIOUS_LEVEL
         host.start()
-        application.log_in()
-        application.check_instances()
-        application.check_reachable(host)
-        wait("the image's copy", lambda: json.loads(hosts.cli("image", "list", "--json"))[0]["hosts"])
-        # A node reports the release that it runs now.
-        for node in expected["summary"]["/nodes"]["nodes"]:
-            if "release" in node:
-                node["release"] = host.run(mesolith, "--version").stdout.split()[1]
-        lost = list(differences(summary(hosts), expected["summary"]))
-        assert not lost and host.certificate[1].read_text() == key, lost
-        if recorded:
-            history.check(hosts, recorded)
-        # No token lasts for more than five years.
-        is_valid = datetime.now(UTC) < datetime.fromisoformat(expected["token"]["expires"])
-        assert hosts.request("GET", "/api/auth/whoami", token=expected["token"]["token"])[0] == (200 if is_valid else 401)
-        application.check_unchanged_up()
-        # The recorded file leaves the worker's first check to Docker's default interval.
-        file = application.directory / "compose.yaml"
-        file.write_text(file.read_text().replace('8000"]}', '8000"], interval: 1s}'))
-        application.update()
+    wait("the latest feature level", lambda: level(hosts) == LATEST_LEVEL)
+
+
+def check(hosts: Hosts, expected: dict) -> None:
+    first, application = hosts.all[0], Application(hosts)
+    application.release = expected["release"]
+    for host in hosts:
+        verify(host)
+    key = first.certificate[1].read_text()
+    boot(hosts)
+    application.log_in()
+    application.check_instances()
+    application.check_reachable(first)
+    wait("the image's copy", lambda: json.loads(hosts.cli("image", "list", "--json"))[0]["hosts"])
+    # Any master may lead, and a node reports the release that it runs now.
+    for node in expected["summary"]["/nodes"]["nodes"]:
+        node["quorum"] = "any"
+        if "release" in node:
+            node["release"] = first.run(hosts.mesolith, "--version").stdout.split()[1]
+    lost = list(differences(summary(hosts), expected["summary"]))
+    assert not lost and first.certificate[1].read_text() == key, lost
+    if "history" in expected:
+        history.check(hosts, expected["history"])
+    if "contents" in expected:
+        contents.check(hosts, expected["contents"])
+        contents.check_migrated(hosts, expected["contents"])
+    # No token lasts for more than five years.
+    is_valid = datetime.now(UTC) < datetime.fromisoformat(expected["token"]["expires"])
+    assert hosts.request("GET", "/api/auth/whoami", token=expected["token"]["token"])[0] == (200 if is_valid else 401)
+    check_project(application)
+    for host in hosts:
         host.stop()
-        host.run(*verify)
-    if recorded:
-        history.check_repository(mesolith, fixture, recorded)
+    for host in hosts:
+        verify(host)
+
+
+def check_project(application: Application) -> None:
+    """The project could be rolled back before its first `up`, which restarts nothing. It can then be updated."""
+    planned = application.run("compose", "rollback", "--dry-run")
+    assert "worker" in planned.stdout + planned.stderr, planned
+    application.check_unchanged_up()
+    # The oldest file leaves the worker's first check to Docker's default interval.
+    file = application.directory / "compose.yaml"
+    file.write_text(file.read_text().replace('8000"]}', '8000"], interval: 1s}'))
+    application.update()
 
 
 def record(mesolith: str, archive: str) -> None:
-    with Hosts(mesolith, 1) as hosts:
-        [host], application = hosts, Application(hosts)
-        # With a boot id of its own, the host has rebooted on this machine too.
-        host.assign_boot_id()
-        history.mount_repository(host)
-        host.init(*FLAGS)
-        install_busybox(host)
+    with Hosts(mesolith, 3) as hosts:
+        [first, second, third], application = hosts, Application(hosts)
+        contents.mount_shared(hosts)
+        for host in hosts:
+            # With a boot id of its own, the host has rebooted on this machine too.
+            host.assign_boot_id()
+            history.mount_repository(host)
+        _, for_masters = first.init(AGENT_FLAG, MASTER_FLAG)
+        second.join(for_masters, AGENT_FLAG, MASTER_FLAG)
+        third.join(for_masters, "--no-agent", MASTER_FLAG)
+        install_busybox(first)
         application.directory.mkdir()
         (application.directory / "compose.override.yaml").write_text(json.dumps(OVERRIDE))
         application.deploy(has_busybox=False)
         application.update()
-        application.check_reachable(host)
-        token = json.loads(hosts.cli("token", "create", "ann", "--ttl=1825days", "--json"))
-        expected = {"release": application.release, "token": token, "history": history.record(hosts), "summary": summary(hosts)}
+        application.check_reachable(first)
+        token, key = json.loads(hosts.cli("token", "create", "ann", "--ttl=1825days", "--json")), history.enable_backups(hosts)
+        contents.deploy_leased(hosts)
+        expected = {"release": application.release, "token": token, "history": history.record(hosts, key)}
+        expected |= {"contents": contents.record(hosts), "summary": summary(hosts)}
         (hosts.directory / "expected.json").write_text(json.dumps(expected))
-        host.stop(signal.SIGKILL)
+        contents.record_backup(hosts)
+        contents.record_shims(hosts)
         hosts.kill_all()
-        (host.work_dir / BUSYBOX).unlink()
-        relocate(host, str(host.work_dir), "WORK_DIR")
-        options = ["--numeric-owner", "--mtime=now", f"--exclude={host.name}/run"]
-        cli("tar", "-czSf", archive, *options, "-C", hosts.directory, host.name, "shop", "repository", "expected.json")
+        (first.work_dir / BUSYBOX).unlink()
+        for host in hosts:
+            relocate(host, str(host.work_dir), "WORK_DIR")
+        names = [path.name for host in hosts for path in (host.work_dir, contents.shims(host)) if path.exists()]
+        names += ["shop", "shared", "repository", "backup", "backup.keys", "expected.json"]
+        cli("tar", "-czSf", archive, "--numeric-owner", "--mtime=now", "-C", hosts.directory, *names)
 
 
 if __name__ == "__main__":

@@ -2,10 +2,8 @@
 
 import io
 import json
-import os
 import random
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -16,8 +14,8 @@ from builtin import http
 from client import Client
 from daemons import wait
 from docker_run.images import build_layer, save
-from jvm import CACHE, JVM_OPTIONS, library, python_package
-from managed import GATEWAY
+from jvm import CACHE, python_package
+from jvm.managed_spark import driver_environment
 from tenants.site import Site, site_of
 
 PROFILE = Path(__file__).parents[3] / "docs/examples/snakemake"
@@ -163,26 +161,8 @@ def run_spark(mesolith: str, rng: random.Random) -> None:
     packages = python_package("pyspark==3.5.9")
     with site_of(mesolith, 1) as site:
         application(site)
-        credential = json.loads(site.admin.run("framework", "create", "spark", "--user", "root").stdout)
-        settings = {f"mesos.{key}": value for key, value in credential.items()}
-        settings |= {"mesos.role": "spark", "mesos.executor.home": packages / "pyspark", "cores.max": 1, "ui.enabled": "false"}
-        settings |= {"driver.host": GATEWAY, "executorEnv.SPARK_LOCAL_IP": site.host.ip}
-        names = site.directory / "hosts"
-        names.write_text(f"{site.host.ip} {site.host.name}\n127.0.0.1 localhost {os.uname().nodename}\n")
-        java = " ".join([*JVM_OPTIONS, f"-Djdk.net.hosts.file={names}"])
-        settings |= {f"{side}.extraJavaOptions": java for side in ("driver", "executor")}
-        options = [word for name, value in settings.items() for word in ("--conf", f"spark.{name}={value}")]
-        variables = {
-            "MESOS_NATIVE_JAVA_LIBRARY": library(mesolith),
-            "LIBPROCESS_SSL_ENABLED": "1",
-            "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "1",
-            "LIBPROCESS_SSL_CA_FILE": str(site.ca),
-            "PYTHONPATH": str(packages),
-            "PYSPARK_PYTHON": sys.executable,
-            "PYSPARK_SUBMIT_ARGS": shlex.join([*options, "pyspark-shell"]),
-            "SPARK_LOCAL_IP": GATEWAY,
-        }
+        environment = driver_environment(site.hosts, mesolith, packages)
         program = f"import pyspark; print(pyspark.SparkContext('mesos://{site.host.address}', 'sum').range(101).sum())"
-        output = subprocess.check_output([sys.executable, "-c", program], env=os.environ | variables, cwd=site.directory, timeout=240)
+        output = subprocess.check_output([sys.executable, "-c", program], env=environment, cwd=site.directory, timeout=240)
         assert output.split()[-1] == b"5050", output
         site.healthy("zebra/web")

@@ -1,7 +1,7 @@
-"""Services and jobs of release 0.2.0 (commit 637a5f4d) under this one.
+"""Services and jobs of earlier releases under this one.
 
-`run` upgrades a cluster of the binary that MESOLITH_0_2 names. `run_stored` opens a journal that it wrote; to record
-that again, run `python -m scenarios.upgrade_workloads BINARY ARCHIVE` in tests/live.
+`run` upgrades a cluster of the binary that MESOLITH_PREVIOUS names. `run_stored` opens a journal of release 0.2.0 (637a5f4d).
+To record another release, run `python -m scenarios.upgrade_workloads BINARY ARCHIVE` in tests/live.
 """
 
 import json
@@ -10,15 +10,14 @@ import subprocess
 import sys
 from pathlib import Path
 from random import Random
-from unittest import SkipTest
 
 from builtin import User, http
 from cluster import Cluster, descendants
 from daemons import cli, wait
+from released.versions import LATEST_LEVEL, require_previous
 
-from .stored_data import Pair
+from .stored_data import Pair, wait_for_level
 
-RELEASED = os.environ.get("MESOLITH_0_2")
 FIXTURE = Path(__file__).parent.parent / "fixtures/level-4.tar.gz"
 SMALL = {"cpus": 0.1, "mem": 32}
 APPS = [
@@ -94,9 +93,7 @@ def sleepers() -> dict[int, bytes]:
 
 
 def run(mesolith: str, _: Random) -> None:
-    if not RELEASED:
-        raise SkipTest("needs MESOLITH_0_2, the path of the binary of release 0.2.0")
-    with Cluster(RELEASED, masters=3, agents=2) as cluster:
+    with Cluster(require_previous(), masters=3, agents=2) as cluster:
         user = User(cluster)
         define(user)
         canary(user, 7006)
@@ -122,7 +119,7 @@ def run(mesolith: str, _: Random) -> None:
 
         for name in ("master-2", "master-3", "agent-1", "agent-2"):
             cluster.switch(name, mesolith)
-        wait("the feature level to rise", lambda: cluster.quorum("show")["feature_level"] == 7)
+        wait_for_level(cluster, LATEST_LEVEL)
         for name in cluster.agents:
             wait(f"{name} to register", lambda name=name: Path(cluster.agents[name]["log"]).read_bytes().count(b"registered with the") > 1)
         check_contains(responses(cluster.lead("master-3")), before)
@@ -150,7 +147,7 @@ def run_stored(mesolith: str, _: Random) -> None:
         subprocess.run(["tar", "-xf", FIXTURE, "--no-same-owner", "-C", root], check=True)
         assert cluster.verify("master")["snapshots_compared"] > 0
         cluster.start("master")
-        wait("a leader", cluster.leader)
+        wait_for_level(cluster, LATEST_LEVEL)
         check_contains(responses(cluster.addresses()[0]), json.loads((root / "responses.json").read_text()), ignored=STATUS)
         user = User(cluster)
         templates = {it: user.show("service", it)["template"] for it in ("prod/db", "prod/api", "image", "pod")}
@@ -167,7 +164,8 @@ def run_stored(mesolith: str, _: Random) -> None:
 
 def record(binary: str, archive: str) -> None:
     with Pair(binary, 1, 1) as cluster:
-        cluster.start_both()
+        cluster.start("master")
+        cluster.start("agent")
         user = User(cluster)
         define(user)
         canary(user, 7006)

@@ -73,7 +73,7 @@ def check_definitions(mesolith: str, directory: Path) -> None:
         status, anonymous = http(f"{address}{path}")
         assert status == 200 and "/idle" in anonymous and "private" not in anonymous, anonymous
         assert "private" in call("ann", "GET", path)[1], path
-    assert {it["kind"] for it in json.loads(http(f"{address}/ui/api/state")[1])["items"]}.isdisjoint({"service", "job"}), "as in 0.2.0"
+    assert {it["kind"] for it in json.loads(http(f"{address}/ui/api/state")[1])["items"]}.isdisjoint({"service", "job"})
 
     master.kill()
     master.wait()
