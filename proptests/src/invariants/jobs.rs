@@ -32,9 +32,7 @@ pub(super) fn event(
             });
             require(is_free, "an index has one attempt at a time", || format!("{attempt:?}"))
         }
-        (Event::AttemptEnded { run, end, .. }, Some(job))
-            if end.cause == Some(EndCause::Reclaimed) =>
-        {
+        (Event::AttemptEnded { run, end, .. }, Some(job)) if end.cause() == EndCause::Reclaimed => {
             let is_stopping = job.active.get(run).is_some_and(|own| own.stopping.is_some());
             require(
                 end.verdict == Verdict::Displaced || is_stopping,

@@ -19,8 +19,8 @@ mod views;
 
 pub use change::{Call, Decided, Prepared, Transaction, conflicted, prepare};
 pub use dispatch::{Api, read};
-pub use handlers::groups::data_rollback_time;
 pub use handlers::secrets::Upload;
+pub use handlers::undo::data_rollback_period;
 pub use routes::types;
 pub use scheduler_admission::{Attachment, NetworkMode};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};

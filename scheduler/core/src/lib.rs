@@ -9,6 +9,7 @@
 //! - [`template`]: what a task runs.
 //! - [`pattern`]: the regular expressions of constraints.
 //! - [`model`]: the replicated state.
+//! - [`stored`]: what the data of earlier releases means.
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
 //! - `reconciliation`: how long the state may lag behind the agents.
@@ -39,6 +40,7 @@ pub mod queue;
 mod reconciliation;
 pub mod releases;
 pub mod services;
+pub mod stored;
 pub mod template;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -18,9 +18,6 @@ use crate::frontends::http::body::ApiError;
 use crate::frontends::http::call::Call;
 use crate::service::backups::overview::earliest;
 
-/// How much older than a release its snapshot may be. Storing a large one takes time.
-const SNAPSHOT_AGE_MAX_MS: u64 = 3_600_000;
-
 /// The transfers, and the volumes that stay as they are.
 type Plan = (Vec<Transfer>, Vec<String>);
 
@@ -115,13 +112,12 @@ fn period(
         }
     }
     if selection.before_release {
-        let undone = path
+        let period = path
             .parse()
-            .map_or(Ok(None), |group| scheduler_api::data_rollback_time(context, &group));
-        last = undone
+            .map_or(Ok(None), |group| scheduler_api::data_rollback_period(context, &group))
             .map_err(|cause| ApiError::Conflict(cause.into()))?
             .ok_or_else(|| ApiError::Unknown(format!("{path} has no deployment on record")))?;
-        first = first.max(Time(last.0.saturating_sub(SNAPSHOT_AGE_MAX_MS)));
+        (first, last) = (first.max(*period.start()), *period.end());
     }
     Ok((first, last))
 }

@@ -74,6 +74,7 @@ impl Reader<'_> {
         let service = ServiceDefinition { template, placement, ..ServiceDefinition::default() };
         let mut task = self.spec(service, Source { document: Vec::new(), locate });
         task.origin = self.origin_of(&task, earlier.map(|job| &*job.task));
+        scheduler_core::stored::imply_origin(&mut task);
         let kept = earlier.map(|it| &it.task).filter(|it| restates(&task, it)).cloned();
         let missed = missed.unwrap_or(Missed::Latest);
         let queues = missed == Missed::All || policy.concurrent_runs.is_some();

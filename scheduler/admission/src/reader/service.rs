@@ -7,6 +7,7 @@ use scheduler_core::model::{
 };
 use scheduler_core::services::autoscale::kept_scale;
 use scheduler_core::services::{DEPENDENCIES_MAX, Definition, secrets};
+use scheduler_core::stored::imply_origin;
 use scheduler_core::template::{Container, Network, Seconds, Template};
 
 use super::{Reader, Source};
@@ -319,6 +320,7 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
     {
         spec.origin = current.origin;
     }
+    imply_origin(&mut spec);
     match current {
         Some(current) if restates(&spec, current) => current.clone(),
         _ => Arc::new(spec),

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use routes::types::ReleasePlan;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Command, Context, Request};
-use scheduler_core::model::releases::Kind;
 use scheduler_core::services::{self, Proposal};
 use scheduler_core::{Event, jobs};
 
@@ -49,7 +48,7 @@ pub(super) fn plan(context: Context<'_>, proposal: &Proposal, events: Vec<Event>
     ReleasePlan {
         plan: plans::of_services(context, &of_services, Vec::new()),
         jobs: plans::of_jobs(context, &proposal.request.jobs, &of_jobs, true),
-        restores: if let Kind::Rollback { to, .. } = proposal.kind { Some(to) } else { None },
+        restores: proposal.kind.restores(),
         snapshot_at: proposal.request.data.as_ref().map(|snapshot| timestamp(snapshot.at)),
     }
 }

@@ -5,7 +5,7 @@ mod containers;
 mod deployments;
 mod drains;
 mod grants;
-pub(crate) mod groups;
+mod groups;
 mod jobs;
 mod namespaces;
 mod preemption;
@@ -15,6 +15,7 @@ mod route;
 mod runs;
 pub(crate) mod secrets;
 mod services;
+pub(crate) mod undo;
 mod volumes;
 mod webhooks;
 

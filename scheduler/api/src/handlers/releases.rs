@@ -8,7 +8,7 @@ use scheduler_core::model::{Path, PathError, project_of_job};
 use scheduler_core::releases::Choice;
 use scheduler_core::services::{Command, Proposal};
 
-use super::{Route, groups, jobs};
+use super::{Route, groups, jobs, undo};
 use crate::views::releases::release;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -136,7 +136,10 @@ fn roll_back(
         .map_err(Error::Conflict)?
     {
         Some(proposal) => Ok(intent(proposal)),
-        None => Ok(Intent { body: Body::Release, ..groups::roll_back(reader, request, id)? }),
+        None if with_data => {
+            undo::roll_back_with_data(context, &project, body.interrupt).map(intent)
+        }
+        None => Ok(Intent { body: Body::Release, ..undo::roll_back(context, request, &project)? }),
     }
 }
 

@@ -26,6 +26,7 @@ mod scaling;
 mod secrets;
 mod stored;
 mod typed;
+mod undo;
 mod volumes;
 
 use protocol::access::Rights;

@@ -27,11 +27,9 @@ fn without_origin(body: Value) -> Client {
     translator.apply(UP, body);
     let version = &stored(&translator).current;
     let mut client = Client::new(Api::Workloads);
-    client.harness.deploy(
-        "shop/web",
-        Spec { origin: None, ..Spec::clone(&version.spec) },
-        version.scale,
-    );
+    let mut spec = Spec { origin: None, ..Spec::clone(&version.spec) };
+    scheduler_core::stored::imply_origin(&mut spec);
+    client.harness.deploy("shop/web", spec, version.scale);
     client.harness.run(8, |_| ());
     client
 }

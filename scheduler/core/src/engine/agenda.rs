@@ -30,6 +30,8 @@ const RELEASE_SEARCHES_MAX: usize = 16;
 pub(super) struct Agenda {
     /// Whether the framework may have to subscribe.
     pub(super) subscription: bool,
+    /// The jobs that a new leader replaces with the records of projects, from last to first.
+    pub(super) record_jobs: Vec<JobName>,
     /// The tasks that may have an unprocessed update.
     pub(super) tasks: BTreeSet<TaskId>,
     pub(super) projects: BTreeSet<Path>,
@@ -86,6 +88,7 @@ impl Agenda {
             subscription: state.framework.is_some()
                 || !state.services.is_empty()
                 || !state.jobs.is_empty(),
+            record_jobs: crate::stored::record_jobs(state),
             tasks: state.owners.keys().cloned().collect(),
             projects: state.projects.keys().cloned().collect(),
             deployments: state.deployments.keys().copied().collect(),
@@ -108,6 +111,7 @@ impl Agenda {
     pub(super) fn is_due(&self, now: Time) -> bool {
         self.subscription
             || self.survey.is_due(now)
+            || !self.record_jobs.is_empty()
             || !self.tasks.is_empty()
             || !self.projects.is_empty()
             || !self.deployments.is_empty()

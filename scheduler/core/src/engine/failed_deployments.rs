@@ -158,7 +158,7 @@ impl Step<'_> {
             reason: None,
             message: "Not healthy and ready before the deployment's deadline".into(),
             at: view.now,
-            cause: Some(EndCause::Other),
+            cause: EndCause::Other.into(),
         });
         Some(Event::FailureRecorded { service: service.id.clone(), failure })
     }

@@ -224,7 +224,6 @@ impl Step<'_> {
         let mut end = end_of(spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
         (end.exit_code, end.usage, end.is_in_doubt) =
             (reported.exit_code, reported.usage, is_in_doubt);
-        end.cause = end.cause.filter(|_| status.state != TaskState::Finished);
         if (status.state, status.reason) == (TaskState::Dropped, Some(DISK_LIMIT))
             && run.stopping.is_none()
         {

@@ -23,6 +23,7 @@ mod lifecycle;
 mod loans;
 mod matcher;
 mod mean_shares;
+mod migration;
 mod moves;
 mod notices;
 mod offers;
@@ -327,7 +328,9 @@ impl Step<'_> {
         self.subscribe();
         while !self.host.is_full() {
             let agenda = &mut self.scheduler.agenda;
-            if let Some(task) = agenda.tasks.pop_first() {
+            if let Some(job) = agenda.record_jobs.pop() {
+                self.migrate_job(&job);
+            } else if let Some(task) = agenda.tasks.pop_first() {
                 self.process_update(&task);
             } else if let Some(project) = agenda.projects.pop_first() {
                 self.supervise_project(&project);

@@ -226,7 +226,7 @@ impl Step<'_> {
             reason,
             message,
             at: now,
-            cause: Some(cause),
+            cause: cause.into(),
         });
         self.record(&Event::FailureRecorded { service: service.id.clone(), failure });
 

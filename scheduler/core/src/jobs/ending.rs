@@ -85,5 +85,6 @@ pub(crate) fn end_of(
         }
         _ => failure(),
     };
-    AttemptEnd { cause: Some(cause), ..AttemptEnd::new(at, state, message, verdict) }
+    let end = AttemptEnd::new(at, state, message, verdict);
+    if state == TaskState::Finished { end } else { AttemptEnd { cause: cause.into(), ..end } }
 }

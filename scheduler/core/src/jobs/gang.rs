@@ -104,7 +104,7 @@ pub(super) fn needs(view: View<'_>, spec: &JobSpec) -> Arc<Needs> {
 fn cause(run: &Run) -> Option<&(u32, AttemptEnd)> {
     // An agent may report the preemption of one rank after the failure that it caused in another.
     let failed = || run.gang_ends.iter().filter(|(_, end)| end.verdict != Verdict::Succeeded);
-    failed().find(|(_, end)| end.cause == Some(EndCause::Reclaimed)).or_else(|| failed().next())
+    failed().find(|(_, end)| end.cause() == EndCause::Reclaimed).or_else(|| failed().next())
 }
 
 /// Ends all attempts of a gang whose tasks have terminated, with the verdict of the first that did not succeed.

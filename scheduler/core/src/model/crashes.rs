@@ -28,11 +28,12 @@ pub struct Crashes {
 }
 
 impl Service {
-    /// Records a failure, while its instance still has the task. One without a cause is not counted.
+    /// Records a failure, while its instance still has the task. One without a recorded cause is not counted.
     pub(crate) fn record_failure(&mut self, failure: &Arc<Failure>) {
         self.last_failure = Some(failure.clone());
         let is_crash = matches!(failure.state, TaskState::Failed | TaskState::Killed)
-            && failure.cause.is_some_and(|it| !matches!(it, EndCause::Lost | EndCause::Reclaimed));
+            && !failure.cause.is_implied()
+            && !matches!(failure.cause(), EndCause::Lost | EndCause::Reclaimed);
         let mut instances = self.instances.values().take_while(|_| is_crash);
         let instance = instances.find(|it| it.tasks.iter().any(|task| task.id == failure.task));
         let Some(launched_at) = instance.map(|it| it.launched_at) else { return };

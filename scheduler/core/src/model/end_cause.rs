@@ -42,7 +42,45 @@ impl EndCause {
     }
 }
 
-pub(super) fn is_loss(state: TaskState) -> bool {
+/// The cause of an end in the journal, and whether the stored form has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EndCause", into = "EndCause")]
+pub enum KnownCause {
+    Recorded(EndCause),
+    /// The stored form omits it, and [`crate::stored`] derives it from the other fields.
+    Implied(EndCause),
+}
+
+impl KnownCause {
+    /// The cause of a job's success, which is too frequent to store.
+    pub(crate) const SUCCESS: Self = Self::Implied(EndCause::Exited);
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it")]
+    pub(crate) fn is_implied(&self) -> bool {
+        matches!(self, Self::Implied(_))
+    }
+}
+
+impl Default for KnownCause {
+    fn default() -> Self {
+        Self::Implied(EndCause::Other)
+    }
+}
+
+impl From<EndCause> for KnownCause {
+    fn from(cause: EndCause) -> Self {
+        Self::Recorded(cause)
+    }
+}
+
+impl From<KnownCause> for EndCause {
+    fn from(known: KnownCause) -> Self {
+        let (KnownCause::Recorded(cause) | KnownCause::Implied(cause)) = known;
+        cause
+    }
+}
+
+pub(crate) fn is_loss(state: TaskState) -> bool {
     matches!(
         state,
         TaskState::Lost | TaskState::Gone | TaskState::GoneByOperator | TaskState::Unreachable

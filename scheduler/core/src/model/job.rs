@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, TaskId, TaskState, Time};
 
-use super::end_cause::EndCause;
+use super::end_cause::{EndCause, KnownCause};
 use super::images::Images;
 use super::messages;
 use super::round::Rounds;
@@ -287,6 +287,8 @@ pub struct Attempt {
 
 /// How an attempt ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// `stored` implements the traits of serde.
+#[serde(remote = "Self")]
 pub struct AttemptEnd {
     pub at: Time,
     pub state: TaskState,
@@ -300,9 +302,8 @@ pub struct AttemptEnd {
     /// Whether it was only queued in a task slot that was lost.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_in_doubt: bool,
-    /// Omitted after a success. Read it with [`Self::cause`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cause: Option<EndCause>,
+    #[serde(default, skip_serializing_if = "KnownCause::is_implied")]
+    pub cause: KnownCause,
     /// Whether its agent has not started it, because of a shortage of disk space.
     #[serde(default, skip_serializing_if = "is_default")]
     pub awaits_disk: bool,
@@ -319,7 +320,11 @@ impl AttemptEnd {
             exit_code: None,
             usage: None,
             is_in_doubt: false,
-            cause: None,
+            cause: if state == TaskState::Finished {
+                KnownCause::SUCCESS
+            } else {
+                KnownCause::default()
+            },
             awaits_disk: false,
         }
     }
@@ -338,7 +343,7 @@ impl AttemptEnd {
 
     /// Returns why the task has ended.
     pub fn cause(&self) -> EndCause {
-        self.cause.unwrap_or_else(|| messages::cause_in(self.state, &self.message))
+        self.cause.into()
     }
 }
 

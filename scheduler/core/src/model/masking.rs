@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{JobSpec, Spec};
+use super::{JobSpec, Origin, Spec};
 use crate::template::{Command, Container, MountSource, Probe, Variable};
 
 fn mask<'a>(texts: impl IntoIterator<Item = &'a mut String>) {
@@ -23,7 +23,8 @@ impl Spec {
         if !self.is_compose() && !self.template.fits_compose() {
             return None;
         }
-        let mut masked = Self { definition: Bytes::new(), ..self.clone() };
+        let origin = self.origin.or(Some(Origin::Compose));
+        let mut masked = Self { definition: Bytes::new(), origin, ..self.clone() };
         Arc::make_mut(&mut masked.template).containers.iter_mut().for_each(mask_container);
         Some(masked)
     }

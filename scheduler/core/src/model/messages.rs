@@ -1,30 +1,6 @@
-//! The only code of the scheduler and its history that knows the wording of status messages.
-//!
-//! It reads facts from a message only where no code exists: in older records, and in the updates of older agents and
-//! those of Mesos.
+//! Reads from a status message what no code states, as in the updates of the agents of Mesos.
 
-use statemachine::TaskState;
-
-use super::end_cause::{EndCause, is_loss};
-
-/// Guesses the cause of an end that was recorded below feature level 7.
-pub(super) fn cause_in(state: TaskState, message: &str) -> EndCause {
-    let starts = |prefix: &str| message.starts_with(prefix);
-    if starts("Killed after its time limit") {
-        EndCause::TimeLimit
-    } else if starts("Killed after") && message.contains("health check") {
-        EndCause::Unhealthy
-    } else if message.contains("Memory limit exceeded") {
-        EndCause::OutOfMemory
-    } else if is_loss(state) || starts("The host rebooted") {
-        EndCause::Lost
-    } else if starts("Command exited") || starts("Command terminated") || starts("Container exited")
-    {
-        EndCause::Exited
-    } else {
-        EndCause::Other
-    }
-}
+use super::end_cause::EndCause;
 
 /// Reads the exit code of a task whose agent reports none.
 pub(crate) fn exit_code_in(message: &str) -> Option<u8> {

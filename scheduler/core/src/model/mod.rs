@@ -7,7 +7,6 @@ mod amounts;
 mod crashes;
 mod deployment;
 mod end_cause;
-mod equivalence;
 mod eviction;
 mod exits;
 mod fault;
@@ -41,7 +40,8 @@ mod volume_record;
 
 pub use crashes::Crashes;
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
-pub use end_cause::{DISK_LIMIT, EndCause};
+pub(crate) use end_cause::is_loss;
+pub use end_cause::{DISK_LIMIT, EndCause, KnownCause};
 pub use eviction::{EVICTIONS_MAX, Eviction, Ground, PREEMPTED, Victim, Workload};
 pub use exits::{Archived, Exits};
 pub use fault::Fault;
@@ -71,7 +71,7 @@ pub use service::{
     Stopping, VERSIONS_MAX, Version,
 };
 pub use spec::{
-    BackoffPolicy, Kind, Origin, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy,
+    BackoffPolicy, Implied, Kind, Origin, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy,
 };
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
 pub use takeover::{Feature, ImportedAgents, Mark, Takeover};

@@ -37,7 +37,7 @@ impl State {
             .filter(move |service| service.id.segments().count() == depth)
     }
 
-    /// Iterates over the scheduled jobs of a project's Compose file. Older CLIs state no origin for them, so their shape decides.
+    /// Iterates over the scheduled jobs of a project's Compose file. `PUT jobs` need not state an origin, so their shape decides.
     pub fn project_jobs<'a>(
         &'a self,
         project: &Path,

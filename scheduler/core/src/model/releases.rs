@@ -60,8 +60,21 @@ pub enum Kind {
         to: u64,
         data_of: Option<u64>,
     },
-    /// It records what was deployed by other means, such as `mesolith service apply`, so that a rollback can return to that.
+    /// It records what was deployed by other means, so that a rollback can return to that.
     Found,
+}
+
+impl Kind {
+    /// A rollback with data of a project without releases. It undoes a deployment, and no release has the number 0.
+    pub const UNDO: Self = Self::Rollback { to: 0, data_of: Some(0) };
+
+    /// Returns the release that it restores.
+    pub fn restores(self) -> Option<u64> {
+        match self {
+            Self::Rollback { to, .. } if self != Self::UNDO => Some(to),
+            _ => None,
+        }
+    }
 }
 
 /// All definitions of a project. A version has the image digests, files, secret versions, ports and names of its service.

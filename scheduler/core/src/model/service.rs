@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, Reason, TaskId, TaskState, Time};
 
 use super::deployment::{Phase, Rollout};
-use super::end_cause::EndCause;
+use super::end_cause::{EndCause, KnownCause};
 use super::exits::Exits;
 use super::id::{Path, Uuid};
 use super::images::Images;
-use super::messages;
 use super::readiness::{ClosedPorts, PortStates, Recovery};
 use super::replica::Replica;
 use super::scaling::Scaling;
@@ -228,6 +227,8 @@ pub struct Backoff {
 
 /// A task that terminated although the scheduler had not stopped it, or that was unhealthy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// `stored` implements the traits of serde.
+#[serde(remote = "Self")]
 pub struct Failure {
     pub task: TaskId,
     pub agent: AgentId,
@@ -236,9 +237,8 @@ pub struct Failure {
     pub reason: Option<Reason>,
     pub message: Arc<str>,
     pub at: Time,
-    /// Read it with [`Self::cause`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cause: Option<EndCause>,
+    #[serde(default, skip_serializing_if = "KnownCause::is_implied")]
+    pub cause: KnownCause,
 }
 
 impl Version {
@@ -256,7 +256,7 @@ impl Version {
 impl Failure {
     /// Returns why the task has ended.
     pub fn cause(&self) -> EndCause {
-        self.cause.unwrap_or_else(|| messages::cause_in(self.state, &self.message))
+        self.cause.into()
     }
 }
 
@@ -273,7 +273,7 @@ impl Service {
         })
     }
 
-    /// Returns its definition with kept containers, and not stopped. A service of release 0.3.0 stays on its hosts.
+    /// Returns its definition with kept containers, and not stopped. Implied homes become those of its instances.
     pub fn started_spec(&self, cluster: &statemachine::State) -> Spec {
         self.started_spec_of(&self.current, cluster)
     }
@@ -281,7 +281,7 @@ impl Service {
     /// Like [`Self::started_spec`], for any of its versions.
     pub fn started_spec_of(&self, version: &Version, cluster: &statemachine::State) -> Spec {
         let mut spec = version.spec.started();
-        if version.spec.implies_homes() {
+        if version.spec.implied().homes {
             let agents =
                 self.instances.values().filter_map(|instance| cluster.agents.get(&instance.agent));
             spec.lifecycle.homes =
@@ -370,7 +370,7 @@ impl Service {
 
     /// Returns whether agents are to keep its containers.
     pub fn needs_replicas(&self) -> bool {
-        self.dormant.is_some() || self.current.spec.implies_replicas()
+        self.dormant.is_some() || self.current.spec.implied().replicas
     }
 
     /// Iterates over the replicas that have no task, each with its last instance.

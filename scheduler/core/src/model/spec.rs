@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use super::id::Path;
-use super::needs::{Field, Needs, Operator};
+use super::needs::Needs;
 use crate::template::{Lifecycle, Template, is_default};
 
 /// A service's definition without its instance count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// `stored` implements the traits of serde.
+#[serde(remote = "Self")]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent stored setting")]
 pub struct Spec {
     pub kind: Kind,
@@ -55,8 +57,8 @@ pub struct Spec {
     pub secrets: BTreeMap<Arc<str>, Time>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
-    /// The format of a definition without a document. It is unknown below feature level 7, and from older CLIs.
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The format of a definition without a document. `None` is any format but Compose.
+    #[serde(default, skip_serializing_if = "Origin::is_omitted")]
     pub origin: Option<Origin>,
 }
 
@@ -65,19 +67,36 @@ pub struct Spec {
 pub enum Origin {
     Typed,
     Compose,
+    /// Compose, although the stored form does not say so. Only [`crate::stored`] creates it.
+    #[serde(skip)]
+    ImpliedCompose(Implied),
+}
+
+/// The settings that a definition has although its [`Lifecycle`] does not state them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Implied {
+    /// Whether agents keep its containers.
+    pub replicas: bool,
+    /// Whether its instances stay on the hosts that they run on.
+    pub homes: bool,
+}
+
+impl Origin {
+    /// Returns whether the stored form of a definition omits this origin.
+    #[expect(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde calls it")]
+    pub(crate) fn is_omitted(origin: &Option<Self>) -> bool {
+        matches!(origin, None | Some(Self::ImpliedCompose(_)))
+    }
 }
 
 impl Spec {
-    /// Returns whether it comes from a Compose file. Only a record without an origin is judged by its template.
+    /// Returns whether it comes from a Compose file.
     pub fn is_compose(&self) -> bool {
         self.definition.is_empty()
-            && self
-                .origin
-                .map_or_else(|| self.template.fits_compose(), |origin| origin == Origin::Compose)
+            && matches!(self.origin, Some(Origin::Compose | Origin::ImpliedCompose(_)))
     }
 
-    /// Returns whether it rejects other groups on the cluster network. Before feature level 7, a Compose service records only
-    /// that all its networks are internal.
+    /// Returns whether it rejects other groups on the cluster network, as a Compose service with only internal networks does.
     pub fn is_private(&self) -> bool {
         self.template
             .network
@@ -122,40 +141,32 @@ impl Spec {
 
     /// Returns whether instances keep data in paths of their hosts, and therefore never move.
     pub fn has_homes(&self) -> bool {
-        self.lifecycle.homes.is_some() || self.implies_homes()
+        self.lifecycle.homes.is_some() || self.implied().homes
     }
 
-    /// Returns whether it is a Compose service as release 0.3.0 defines it, which cannot request that its containers are kept.
-    pub(crate) fn implies_replicas(&self) -> bool {
-        !(self.lifecycle.keeps_containers || self.lifecycle.step)
-            && self.kind == Kind::App
-            && self.origin.is_none()
-            && self.is_compose()
+    /// Returns the settings that its origin implies.
+    pub(crate) fn implied(&self) -> Implied {
+        match self.origin {
+            Some(Origin::ImpliedCompose(implied)) => implied,
+            _ => Implied::default(),
+        }
     }
 
-    /// Returns whether it is a Compose service of release 0.3.0 that writes to host paths. That release gave it no volume
-    /// if it had any placement rule, even one that several agents satisfy.
-    pub fn implies_homes(&self) -> bool {
-        let rules = &self.needs.constraints;
-        self.implies_replicas()
-            && !rules.is_empty()
-            && !rules
-                .iter()
-                .any(|it| matches!((&it.field, &it.operator), (Field::Hostname, Operator::Is(_))))
-            && self.template.has_unanchored_host_paths()
-    }
-
-    /// Returns a copy that keeps its containers, and is not stopped.
+    /// Returns a copy that keeps its containers, and is not stopped. It states the settings that were implied.
     #[must_use]
     pub fn started(&self) -> Self {
         let lifecycle = Lifecycle {
             keeps_containers: true,
-            homes: self.lifecycle.homes.clone().or_else(|| self.implies_homes().then(Vec::new)),
+            homes: self.lifecycle.homes.clone().or_else(|| self.implied().homes.then(Vec::new)),
             stopped: false,
             stop_timeout: None,
             ..self.lifecycle.clone()
         };
-        Self { lifecycle, ..self.clone() }
+        let origin = self.origin.map(|origin| match origin {
+            Origin::ImpliedCompose(_) => Origin::ImpliedCompose(Implied::default()),
+            stated => stated,
+        });
+        Self { lifecycle, origin, ..self.clone() }
     }
 
     /// Returns the size of the parts whose size a client chooses.

@@ -6,9 +6,11 @@ mod request;
 mod rollback;
 mod snapshot;
 mod triggers;
+mod undo;
 
 pub(crate) use progress::{Move, next};
 pub use progress::{Obstacle, obstacle, running_steps};
 pub use request::decide;
 pub use rollback::{Choice, roll_back};
 pub(crate) use triggers::concerned;
+pub use undo::{Reversal, undo_with_data, unfinished_undo};

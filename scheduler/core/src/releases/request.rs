@@ -12,6 +12,7 @@ use crate::jobs;
 use crate::model::releases::{History, Kind, Request, Stage, is_alike};
 use crate::model::{Path, Reply, State};
 use crate::services::{Decision, Proposal, Rejection};
+use crate::stored::is_retranslated_as;
 
 /// The maximum number of a project's releases that have not ended.
 const ACTIVE_MAX: usize = 8;
@@ -102,7 +103,7 @@ fn keeps_definitions(
                     && old.stable == Some(old.current.at)
                     && (is_alike(&old.current.spec, &new.spec)
                         || new.spec.lifecycle.step
-                            && old.current.spec.is_retranslated_as(&new.spec))
+                            && is_retranslated_as(&old.current.spec, &new.spec))
             })
         })
 }

@@ -7,7 +7,7 @@ use statemachine::Time;
 use super::progress::stopped;
 use super::request::found;
 use crate::event::apply;
-use crate::model::releases::{Definition, History, Kind, Release, Request, Stage};
+use crate::model::releases::{Content, Definition, History, Kind, Release, Request, Stage};
 use crate::model::{JobSpec, Path, Scale, Service, State, Uuid, Version};
 use crate::services::Proposal;
 
@@ -28,16 +28,7 @@ pub fn roll_back(
     project: &Path,
     mut choice: Choice,
 ) -> Result<Option<Proposal>, String> {
-    let mut after = state.clone();
-    for event in &found(state, project) {
-        apply(&mut after, now, event);
-    }
-    let history = after.projects.get(project).cloned().unwrap_or_default();
-    let has_own =
-        history.current.is_some() && history.all().any(|release| release.kind != Kind::Found);
-    if !has_own && choice.to.is_none() && !choice.with_data {
-        return Ok(None);
-    }
+    let history = history_of(state, now, project);
     // A client that has lost its connection may not know that its rollback continues.
     if let Some(running) =
         history.active().find(|release| restores_data(release)).filter(|release| {
@@ -49,18 +40,21 @@ pub fn roll_back(
             running.number
         ));
     }
-    let unfinished = || history.all().rev().take_while(|release| release.stage != Stage::Succeeded);
-    let attempt = unfinished()
-        .filter(|release| release.deployment.is_some() || restores_data(release))
-        .map(|release| release.kind)
-        .next();
-    if let Some(Kind::Rollback { to, data_of: data_of @ Some(_) }) =
-        attempt.filter(|_| choice.to.is_none())
-    {
+    let attempt =
+        unfinished_attempt(&history).map(|release| release.kind).filter(|_| choice.to.is_none());
+    if let Some(kind @ Kind::Rollback { to, data_of: data_of @ Some(_) }) = attempt {
         if !choice.with_data {
             return Err("a rollback with data has not succeeded; repeat it with --with-data, or name a release with --to".into());
+        } else if kind == Kind::UNDO {
+            return Ok(None);
         }
         (choice.to, choice.snapshot_of) = (Some(to), choice.snapshot_of.or(data_of));
+    }
+    let has_own = history.all().any(|release| ![Kind::Found, Kind::UNDO].contains(&release.kind));
+    if choice.to.or(choice.snapshot_of).is_none()
+        && (!has_own || history.current.is_none() && !choice.with_data)
+    {
+        return Ok(None);
     }
     // A change by other means is recorded only once it is deployed.
     let mut services = state
@@ -72,7 +66,7 @@ pub fn roll_back(
         })
     });
     // Even if a failed release was undone automatically, the last good one is meant.
-    let is_unsettled = history.active().next().is_some() || unfinished().next().is_some();
+    let is_unsettled = history.active().next().is_some() || unfinished(&history).next().is_some();
     choice.to = choice.to.or(history.current.filter(|_| is_changing || is_unsettled));
     let target = target(&history, choice)?;
     let saved = choice.with_data.then(|| saved_by(&history, target, choice)).transpose()?;
@@ -81,11 +75,30 @@ pub fn roll_back(
         data: saved.and_then(|release| release.snapshot.clone()),
         interrupts: choice.interrupts,
         undoes: Some(undone.unwrap_or_else(|| Uuid::new(0, now))),
-        ..restoration(state, project, &history, target)
+        ..restoration(state, project, &history, &target.content)
     };
     check_writers(state, project, &request)?;
     let kind = Kind::Rollback { to: target.number, data_of: saved.map(|release| release.number) };
     Ok(Some(Proposal { project: project.clone(), kind, request, source: None, force: true }))
+}
+
+/// Returns the releases of a project, including what was deployed by other means since the last one.
+pub(super) fn history_of(state: &State, now: Time, project: &Path) -> Arc<History> {
+    let mut after = state.clone();
+    for event in &found(state, project) {
+        apply(&mut after, now, event);
+    }
+    after.projects.get(project).cloned().unwrap_or_default()
+}
+
+/// Iterates over the releases since the last one that has succeeded, newest first.
+fn unfinished(history: &History) -> impl Iterator<Item = &Release> {
+    history.all().rev().take_while(|release| release.stage != Stage::Succeeded)
+}
+
+/// Returns the latest of those that can have changed the project.
+pub(super) fn unfinished_attempt(history: &History) -> Option<&Release> {
+    unfinished(history).find(|release| release.deployment.is_some() || restores_data(release))
 }
 
 /// Rejects the return of an exclusive volume's writer beside another that no release has, and that would keep running.
@@ -186,8 +199,13 @@ fn saved_by<'a>(
     }
 }
 
-/// Returns the request that gives a project the definitions of `target`. It keeps what was scaled, stopped or suspended since.
-fn restoration(state: &State, project: &Path, history: &History, target: &Release) -> Request {
+/// Returns the request that gives a project the definitions of `content`. It keeps what was scaled, stopped or suspended since.
+pub(super) fn restoration(
+    state: &State,
+    project: &Path,
+    history: &History,
+    content: &Content,
+) -> Request {
     let is_stopped = |service: &Arc<Service>| service.current.spec.lifecycle.stopped;
     let is_released =
         |id: &Path| history.all().any(|release| release.content.services.contains_key(id));
@@ -218,7 +236,6 @@ fn restoration(state: &State, project: &Path, history: &History, target: &Releas
         };
         Definition { id: id.clone(), spec, scale, restart: false, restores: Some(version.at) }
     };
-    let content = &target.content;
     let jobs = content.jobs.iter().map(|(name, spec)| {
         let is_suspended = state.job(name).map_or(spec.is_suspended, |job| job.spec.is_suspended);
         (name.clone(), Arc::new(JobSpec { is_suspended, ..JobSpec::clone(spec) }))

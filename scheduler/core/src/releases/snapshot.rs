@@ -1,6 +1,7 @@
 //! Finds the backups that make up the snapshot of a release, and plans their restore.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use platform_state::backups::{Command, Transfer, Volume};
 use statemachine::Time;
@@ -107,6 +108,25 @@ pub(super) fn taken(
         }
     }
     Ok(is_complete.then_some(Snapshot { at: since, backups }))
+}
+
+/// Returns the newest backup of each of a project's volumes within a period.
+pub(super) fn newest(
+    state: &State,
+    project: &Path,
+    period: &RangeInclusive<Time>,
+) -> Option<Snapshot> {
+    let (mut keys, mut backups, mut at) = (BTreeSet::new(), BTreeSet::new(), None);
+    let catalog = state.platform.backups.catalog.iter().rev();
+    for (number, backup) in catalog.filter(|(_, backup)| period.contains(&backup.at)) {
+        for volume in backup.volumes() {
+            if is_own(state, project, &volume.owner) && keys.insert(volume.key()) {
+                backups.insert(*number);
+                at = Some(backup.at);
+            }
+        }
+    }
+    Some(Snapshot { at: at?, backups })
 }
 
 /// Plans the transfers that restore exactly the backups of a snapshot.

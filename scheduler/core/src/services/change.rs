@@ -21,6 +21,7 @@ use crate::model::{
     Action, ActionKind, Deployment, Instance, Outcome, Path, Scale, Service, Spec, State,
     StopCause, Uuid, Version,
 };
+use crate::stored::is_retranslated_as;
 use crate::template::Restart;
 
 /// The maximum number of services, and of groups.
@@ -242,7 +243,7 @@ impl<'a> Builder<'a> {
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
         let is_upgrade = existing.is_some_and(|old| {
-            old.current.spec != *spec && old.current.spec.is_retranslated_as(spec)
+            old.current.spec != *spec && is_retranslated_as(&old.current.spec, spec)
         });
         let is_deployed = |it: &Arc<Service>| {
             !it.is_removed

@@ -1,25 +1,12 @@
 //! Decides whether a changed template can keep the running tasks.
 
-use super::{HealthCheck, MountSource, Network, Template};
+use super::{HealthCheck, MountSource, Template};
 
 impl Template {
     /// Gives its health checks the form that masters of release 0.3.0 read.
     pub fn restrict_checks_to_level_5(&mut self) {
         for check in self.containers.iter_mut().flat_map(|it| &mut it.health_checks) {
             check.restrict_to_level_5();
-        }
-    }
-
-    /// Removes what the translation of a Compose file adds from feature level 7 on.
-    pub(crate) fn restrict_to_level_6(&mut self) {
-        if let Network::Cluster(network) = &mut self.network {
-            (network.private, network.shared, network.exposed) = (false, Vec::new(), Vec::new());
-        }
-        self.containers.iter_mut().for_each(|container| container.required_paths.clear());
-        for mount in self.containers.iter_mut().flat_map(|container| &mut container.mounts) {
-            if let MountSource::Group(volume) = &mut mount.source {
-                volume.kind = None;
-            }
         }
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use statemachine::task::Update;
 use statemachine::{Reason, Source, Status, TaskId, TaskState, UpdateId};
 
-use super::AGENT;
-use crate::model::{EndCause, Failure, Scale};
+use super::{AGENT, decoded};
+use crate::model::{AttemptEnd, EndCause, Failure, KnownCause, Scale, Verdict};
 use crate::testing::{Harness, path, spec};
 
 /// The source, reason and message of a failure, as agents report them.
@@ -60,7 +60,14 @@ fn no_message_changes_the_stored_cause() {
 #[test]
 fn a_record_without_a_cause_has_it_in_the_message() {
     for (source, reason, message, expected) in UPDATES {
-        let failure = Failure { cause: None, ..Failure::clone(&fail(source, reason, message)) };
-        assert_eq!(failure.cause(), expected);
+        let failure = Failure {
+            cause: KnownCause::default(),
+            ..Failure::clone(&fail(source, reason, message))
+        };
+        let end = AttemptEnd::new(failure.at, failure.state, message.into(), Verdict::Failed);
+        assert_eq!(
+            [decoded(&failure).cause, decoded(&end).cause],
+            [KnownCause::Implied(expected); 2]
+        );
     }
 }

@@ -9,6 +9,7 @@ use super::{AGENT, fingerprints};
 use crate::model::releases::{Kind, Request, Stage};
 use crate::model::{Scale, Spec};
 use crate::services::{Command, Proposal, Rejection, Reply, former_aliases, yielded};
+use crate::stored::is_retranslated_as;
 use crate::template::{ClusterNetwork, Labels, Milestone, Network, Prerequisite, Restart};
 use crate::testing::{Harness, definition, path};
 
@@ -357,10 +358,10 @@ fn the_new_translation_of_a_step_hides_no_edit() {
     with_deadline.update.deadline_ms = Some(9000);
     let moved =
         on_network(old.clone(), ClusterNetwork { segments: vec!["back".into()], ..network });
-    assert!(old.is_retranslated_as(&new) && !new.is_retranslated_as(&old));
+    assert!(is_retranslated_as(&old, &new) && !is_retranslated_as(&new, &old));
     assert!(
         [with_deadline, moved, Spec { priority: 1, ..new }]
             .iter()
-            .all(|edited| !old.is_retranslated_as(edited))
+            .all(|edited| !is_retranslated_as(&old, edited))
     );
 }

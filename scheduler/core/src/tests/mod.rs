@@ -27,6 +27,7 @@ mod projects;
 mod queue;
 mod readiness;
 mod reasons;
+mod record_jobs;
 mod releases;
 mod replicas;
 mod restore;
@@ -54,6 +55,11 @@ const AGENT: &str = "cpus:8;mem:8192;disk:1000;ports:[31000-31009]";
 fn with_needs(mut spec: Spec, change: impl FnOnce(&mut Needs)) -> Spec {
     change(Arc::make_mut(&mut spec.needs));
     spec
+}
+
+/// Returns a value as a master reads it from the journal.
+fn decoded<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+    rmp_serde::from_slice(&rmp_serde::to_vec_named(value).expect("it encodes")).expect("it decodes")
 }
 
 fn outcome(harness: &Harness, deployment: Uuid) -> Option<Outcome> {

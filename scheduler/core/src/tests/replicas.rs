@@ -8,7 +8,7 @@ use task_orders::Notice;
 use task_preparation::replica::{CAPABILITY, Order, ReplicaStatus, Unclaimed};
 
 use super::contact::{disconnect, reconnect};
-use super::{AGENT, fingerprints, reason, with_needs};
+use super::{AGENT, decoded, fingerprints, reason, with_needs};
 use crate::model::{Constraint, Field, Instance, Operator, Replica, Scale, Spec};
 use crate::services::{Change, Command, Definition, Treatment};
 use crate::template::{
@@ -276,7 +276,7 @@ fn older_with_host_path(path: &str, read_only: bool) -> Spec {
     let template = Template { containers, ..Template::default() }.into();
     let unique = Constraint { field: Field::Hostname, operator: Operator::MaxPer(1) };
     let older = Spec { template, definition: bytes::Bytes::new(), ..spec(1) };
-    with_needs(older, |needs| needs.constraints = vec![unique])
+    decoded(&with_needs(older, |needs| needs.constraints = vec![unique]))
 }
 
 #[test]
@@ -285,6 +285,7 @@ fn an_older_service_stays_with_its_host_paths_without_a_deployment() {
     assert!(!older_with_host_path("/runner", true).has_homes());
     let older = older_with_host_path("/runner", false);
     assert!(older.started().has_homes());
+    assert_eq!(decoded(&older.started()), older.started());
     let mut harness = without_replica(older);
     let old = harness.instances(ID).remove(0);
     report(&mut harness, &old, TaskState::Running, |_| ());
@@ -297,7 +298,7 @@ fn an_older_service_stays_with_its_host_paths_without_a_deployment() {
 
 /// Returns a Compose service of release 0.3.0 that can run anywhere.
 fn older(fingerprint: u64) -> Spec {
-    Spec { fingerprint, needs: kept(1).needs, ..older_with_host_path("/etc/ssl", true) }
+    decoded(&Spec { fingerprint, needs: kept(1).needs, ..older_with_host_path("/etc/ssl", true) })
 }
 
 #[test]

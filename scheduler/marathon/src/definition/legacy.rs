@@ -5,12 +5,46 @@ use serde_json::{Value, json};
 use scheduler_admission::Report;
 use scheduler_admission::json::Fields;
 
-use super::defaults::Defaults;
-
-const ARCHIVE_SUFFIXES: [&str; 7] =
+pub(super) const ARCHIVE_SUFFIXES: [&str; 7] =
     [".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip"];
-/// The default of Marathon's `--mesos_bridge_name`.
-const BRIDGE_NAME: &str = "mesos-bridge";
+
+/// The rules for what a document omits.
+pub(super) struct Defaults {
+    /// The `ipAddress.networkName` that selects the bridge.
+    pub(super) bridge_name: Option<&'static str>,
+    /// Whether the bridge gets the labels of `ipAddress`.
+    pub(super) labels_bridge: bool,
+    /// Whether every endpoint of a pod on the bridge gets a host port.
+    pub(super) publishes_endpoints: bool,
+    /// The host port of a mapping that is added.
+    pub(super) host_port: Option<u16>,
+    /// Returns whether an app on a container network, without `portMappings`, gets the port `default`.
+    pub(super) has_default_port: fn(Ports) -> bool,
+    /// Returns whether an entry of `uris` is extracted.
+    pub(super) is_archive: fn(&str) -> bool,
+}
+
+/// What an app on a container network says about its ports.
+#[derive(Clone, Copy)]
+pub(super) struct Ports {
+    pub(super) is_bridged: bool,
+    /// Whether it has `portDefinitions`.
+    pub(super) has_definitions: bool,
+    /// Whether it has mappings, including those of `ipAddress.discovery`.
+    pub(super) has_mappings: bool,
+}
+
+impl Defaults {
+    pub(super) const MARATHON: Self = Self {
+        // The default of Marathon's `--mesos_bridge_name`.
+        bridge_name: Some("mesos-bridge"),
+        labels_bridge: true,
+        publishes_endpoints: true,
+        host_port: None,
+        has_default_port: |ports| !ports.has_mappings,
+        is_archive,
+    };
+}
 
 /// Replaces the top-level fields of a stored document. A field in the legacy form also replaces its successor.
 pub(crate) fn merge(mut stored: Value, update: &Value) -> Value {
@@ -37,7 +71,7 @@ pub(crate) fn merge(mut stored: Value, update: &Value) -> Value {
     stored
 }
 
-pub(super) fn upgrade(app: &mut Value, defaults: Defaults, path: &str, report: &mut Report) {
+pub(super) fn upgrade(app: &mut Value, defaults: &Defaults, path: &str, report: &mut Report) {
     upgrade_uris(app, defaults, path, report);
     let docker = app.pointer_mut("/container/docker");
     let (network, mappings) =
@@ -51,7 +85,7 @@ pub(super) fn upgrade(app: &mut Value, defaults: Defaults, path: &str, report: &
         let mode = match network.text() {
             "BRIDGE" => "container/bridge",
             "USER" => "container",
-            "" if address["networkName"] == BRIDGE_NAME && defaults == Defaults::Marathon => {
+            "" if defaults.bridge_name.is_some_and(|name| address["networkName"] == name) => {
                 "container/bridge"
             }
             "" if !address.is_null() => "container",
@@ -61,7 +95,7 @@ pub(super) fn upgrade(app: &mut Value, defaults: Defaults, path: &str, report: &
         if mode == "container" {
             network.set("name", address["networkName"].clone());
         }
-        if mode == "container" || mode != "host" && defaults == Defaults::Marathon {
+        if mode == "container" || mode != "host" && defaults.labels_bridge {
             network.set("labels", address["labels"].clone());
         }
         app.set("networks", json!([network]));
@@ -93,13 +127,11 @@ pub(super) fn upgrade(app: &mut Value, defaults: Defaults, path: &str, report: &
 }
 
 /// Sets the port mappings of an app on a container network.
-fn map_ports(app: &mut Value, defaults: Defaults, mappings: &Value, discovery: &Value) {
-    let is_released = defaults == Defaults::Released;
-    let host = is_released.then_some(0);
+fn map_ports(app: &mut Value, defaults: &Defaults, mappings: &Value, discovery: &Value) {
     let blank = || {
         let mut mapping =
             json!({"containerPort": 0, "servicePort": 0, "protocol": "tcp", "labels": {}});
-        mapping.set("hostPort", host);
+        mapping.set("hostPort", defaults.host_port);
         mapping
     };
     let declared = app.extract("portDefinitions");
@@ -112,8 +144,9 @@ fn map_ports(app: &mut Value, defaults: Defaults, mappings: &Value, discovery: &
         all.push(mapping);
     }
     let is_bridged = app["networks"][0]["mode"] == "container/bridge";
-    let has_default = if is_released { declared.is_null() && is_bridged } else { all.is_empty() };
-    if mappings.is_null() && has_default {
+    let ports =
+        Ports { is_bridged, has_definitions: !declared.is_null(), has_mappings: !all.is_empty() };
+    if mappings.is_null() && (defaults.has_default_port)(ports) {
         all.push(blank());
         all[0].set("name", "default");
     }
@@ -127,20 +160,17 @@ fn map_ports(app: &mut Value, defaults: Defaults, mappings: &Value, discovery: &
     app["container"].set("portMappings", all);
 }
 
-fn is_archive(uri: &str, defaults: Defaults) -> bool {
-    let (path, others) = match defaults {
-        Defaults::Marathon => (uri.split(['?', '#']).next().unwrap_or(uri), &[".tar", ".gz"][..]),
-        Defaults::Released => (uri, &[][..]),
-    };
-    ARCHIVE_SUFFIXES.iter().chain(others).any(|suffix| path.ends_with(suffix))
+fn is_archive(uri: &str) -> bool {
+    let path = uri.split(['?', '#']).next().unwrap_or(uri);
+    ARCHIVE_SUFFIXES.iter().chain(&[".tar", ".gz"]).any(|suffix| path.ends_with(suffix))
 }
 
-fn upgrade_uris(app: &mut Value, defaults: Defaults, path: &str, report: &mut Report) {
+fn upgrade_uris(app: &mut Value, defaults: &Defaults, path: &str, report: &mut Report) {
     let uris = app.extract("uris");
     let fetched: Value = app["fetch"].items().iter().map(|it| it["uri"].clone()).collect();
     if app["fetch"].items().is_empty() {
         let artifact = |uri: &Value| {
-            let extract = is_archive(uri.text(), defaults);
+            let extract = (defaults.is_archive)(uri.text());
             json!({"uri": uri, "extract": extract, "executable": false, "cache": false})
         };
         app.set("fetch", uris.items().iter().map(artifact).collect::<Value>());

@@ -10,6 +10,7 @@ mod pod;
 mod policy;
 mod rules;
 mod shape;
+mod stored;
 mod template;
 
 use scheduler_admission::json::Fields;
@@ -17,11 +18,12 @@ use scheduler_admission::schema::normalize;
 use scheduler_admission::{Intent, Reader, Source};
 use scheduler_core::model::{Kind, Path, Scale, Spec};
 use scheduler_core::services::Definition;
-use scheduler_core::template::Template;
 use serde_json::Value;
 
 pub(crate) use self::legacy::merge;
 use self::shape::Shape;
+use self::stored::omit_empty_constraints;
+pub use self::stored::stored_template;
 use crate::schema;
 
 /// Reads one document whose id is relative to `group`. Errors are reported below `path`.
@@ -80,15 +82,6 @@ pub(crate) fn dependency(
     Ok(path)
 }
 
-/// Removes the empty list of a persistent volume, which Marathon returns and release 0.2.0 did not store.
-fn omit_empty_constraints(volume: &mut Value) {
-    if let Some(persistent) =
-        volume.get_mut("persistent").filter(|it| it["constraints"].items().is_empty())
-    {
-        persistent.extract("constraints");
-    }
-}
-
 /// Protects a service of another API from a client that reads it here, changes it and sends it back.
 fn keep_settings(
     reader: &mut Reader<'_>,
@@ -130,10 +123,4 @@ pub fn with_instances(id: &Path, spec: &Spec, scale: Scale) -> Value {
         (Scale::PerAgent, ..) => document["mesolith"].set("perAgent", true),
     }
     document
-}
-
-/// Translates the document of a definition that journal format 5 stored without a template.
-pub fn stored_template(spec: &Spec) -> Template {
-    let document = serde_json::from_slice(&spec.definition).unwrap_or_default();
-    template::of(&Shape::of(spec.kind, &document))
 }

@@ -115,7 +115,7 @@ pub(super) fn read(info: &v1::ContainerInfo) -> Settings {
     };
     let mut settings = Settings {
         is_docker,
-        is_confined: task_launch::legacy::is_confined(info),
+        is_confined: task_launch::mesos::is_confined(info),
         image,
         volumes: info.volumes.iter().map(volumes::read).collect(),
         networks: info.network_infos.iter().filter(|it| it.name.is_some()).cloned().collect(),
