@@ -202,7 +202,7 @@ fn superseded(recovery: &RecoveryTerm, term: u64) -> String {
 }
 
 pub(super) fn caller(principal: Option<Principal>) -> Caller {
-    Caller { is_proven: principal.is_some(), principal, origin: None }
+    Caller { is_proven: principal.is_some(), principal, ..Caller::default() }
 }
 
 /// Handles the agent's messages and pings it, until it disconnects or misses too many pings.

@@ -11,12 +11,6 @@ use super::plan::Plan;
 /// Maximum number of queued requests. Further senders wait for capacity.
 pub(crate) const INBOX_REQUESTS_MAX: usize = 16_384;
 
-tokio::task_local! {
-    /// The reason that the client of the current request gave. Every command that its handler queues is recorded with
-    /// it. [`Caller`] is a released type, and cannot carry it.
-    pub(crate) static REASON: String;
-}
-
 /// The recipient of a reply.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
@@ -120,10 +114,6 @@ impl Inbox {
         work: Work<ReplyTo>,
         bytes: usize,
     ) -> Result<(), SubmitError> {
-        let work = match REASON.try_with(String::clone) {
-            Ok(reason) => Work::Explained(reason, Box::new(work)),
-            Err(_) => work,
-        };
         let permit = self.capacity.clone().acquire_owned().await.map_err(|_| SubmitError)?;
         self.sender
             .send(Request { term, work, bytes, _permit: Some(permit) })

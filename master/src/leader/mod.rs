@@ -24,7 +24,7 @@ pub(crate) use clock::calendar_time;
 pub(crate) use control::{Runner, changes_of};
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use discovery::Discovery;
-pub(crate) use inbox::{Inbox, REASON, ReplyTo, SubmitError, inbox};
+pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use plan::Plan;
 pub(crate) use shell::{Outgoing, Shell, lead};
 pub(crate) use unhealthy::AgentFaults;

@@ -301,7 +301,7 @@ impl Request {
     fn command_mut(&mut self) -> Option<&mut Command> {
         match &mut self.work {
             Work::Command(input) => Some(&mut input.command),
-            Work::Transaction(..) | Work::Planned(..) | Work::Notice(..) | Work::Explained(..) => {
+            Work::Transaction(..) | Work::Planned(..) | Work::Notice(..) => {
                 None
             }
         }
@@ -313,7 +313,7 @@ impl Request {
                 admit.term_start = term_start;
             }
             Work::Planned(plan, ..) => plan.term_start = term_start,
-            Work::Command(_) | Work::Transaction(..) | Work::Notice(..) | Work::Explained(..) => {}
+            Work::Command(_) | Work::Transaction(..) | Work::Notice(..) => {}
         }
         self.work
     }

@@ -1,7 +1,6 @@
 //! The latest reports of the agents that cannot run tasks.
 //!
-//! A report belongs to a session, and an agent repeats it to each new leader. The leader journals the reports from
-//! feature level 5 on; below that level, only this copy excludes the agents.
+//! A report belongs to a session, and an agent repeats it to each new leader. The leader journals their changes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -12,7 +12,7 @@ use protocol::quorum::{ChangeRequest, IdentifyRequest, Identity};
 use protocol::rpc::{self, ConnectOptions};
 use tonic::{Request, Status};
 
-/// Turns a request to add a master into the announcement of a member. Earlier releases reject that request.
+/// Turns a request to add a master into the announcement of a member.
 pub(super) const HEADER: &str = "mesolith-relocated";
 
 /// The addresses of the members that have moved, each after the one that the quorum had recorded.

@@ -17,7 +17,7 @@ use super::audit_backlog::Occurrence;
 use super::builtin::decide_platform;
 use super::master::Master;
 use super::{keys, secrets};
-use crate::leader::{Caller, REASON};
+use crate::leader::Caller;
 use crate::quorum::audit::{Delivery, Report, send};
 use crate::quorum::leadership::LeaderStatus;
 
@@ -46,7 +46,7 @@ pub(crate) async fn granted(
     caller: Caller,
     access: Access,
 ) -> Result<(), CommitFailure> {
-    let reason = REASON.try_with(String::clone).ok();
+    let reason = caller.reason.as_deref().map(String::from);
     let new = Occurrence { reason, ..occurrence(caller, access) };
     let Access { action, workload, task, .. } = &new.access;
     tracing::info!(
@@ -118,12 +118,8 @@ async fn commit(master: &Master, occurrence: Occurrence, count: u64) -> bool {
         let command = Box::pin(seal_command(master, term, &access)).await;
         Event::AccessGranted { access, count, command }
     };
-    let caller = Caller { principal, origin, is_proven: false };
-    let deciding = decide_platform(master, term, caller, Command::Audit { event }.into());
-    match reason {
-        Some(reason) => REASON.scope(reason, deciding).await.is_ok(),
-        None => deciding.await.is_ok(),
-    }
+    let caller = Caller { principal, origin, is_proven: false, reason: reason.map(Into::into) };
+    decide_platform(master, term, caller, Command::Audit { event }.into()).await.is_ok()
 }
 
 /// Encrypts a command line that has arguments. Without a key, the event has only the program.
@@ -156,7 +152,7 @@ fn quorum_change(master: &Master, headers: &HeaderMap, detail: String) -> Occurr
     let access = Access { action: "quorum change".into(), detail, ..Access::default() };
     Occurrence {
         reason,
-        ..occurrence(Caller { principal, origin: None, is_proven: false }, access)
+        ..occurrence(Caller { principal, ..Caller::default() }, access)
     }
 }
 

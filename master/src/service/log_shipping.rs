@@ -114,7 +114,7 @@ pub(crate) fn status(master: &Master) -> Shipping {
             let problem =
                 unusable.clone().or_else(|| master.feed.report(agent.id, |all| &all.log_shipping));
             let problem = problem.unwrap_or_else(|| {
-                "no report; the agent is disconnected, or of an earlier release".into()
+                "no report; the agent is disconnected, or an agent of Apache Mesos".into()
             });
             (!problem.is_empty()).then(|| (agent.description.hostname.to_string(), problem))
         });

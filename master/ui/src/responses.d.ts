@@ -560,7 +560,6 @@ export type Network = "host"
   | { cluster: ClusterNetwork; };
 export type NetworkOverview = {
   encryption: boolean;
-  hasOlderHosts?: boolean | null;
   hosts: Array<HostOverview>;
   isAvailable: boolean;
   isDefault: boolean;

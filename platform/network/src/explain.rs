@@ -37,9 +37,6 @@ pub struct Overview {
     pub is_encryption_on: Option<bool>,
     /// While encryption is on, the number of hosts on the network that do not report an encrypted tunnel.
     pub unencrypted_hosts: usize,
-    /// Whether an agent of a release up to 0.4.0 has joined, whose containers can reach private networks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub has_older_hosts: Option<bool>,
     /// All agents, whether or not they have joined.
     pub hosts: Vec<HostOverview>,
     /// The services that the client may view.

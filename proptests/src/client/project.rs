@@ -34,8 +34,7 @@ impl Project {
     pub fn change(&mut self, change: ProjectChange, quorum: &Quorum, env: &mut Environment) {
         let path = format!("/groups{GROUP}");
         // One command in four changes the group without a release, as `compose run` does.
-        let is_release = env.oracle.state().cluster.feature_level >= FeatureLevel::CONDITIONS
-            && (env.healed || env.now % 4 != 1);
+        let is_release = env.healed || env.now % 4 != 1;
         let releases = if is_release { format!("/releases{GROUP}") } else { path.clone() };
         let request = match change {
             ProjectChange::Up(revision) => {

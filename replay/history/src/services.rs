@@ -87,7 +87,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             match kind {
                 Kind::Up => it.text("reason", "up"),
                 Kind::Found => it.text("reason", "found"),
-                Kind::Rollback { .. } if *kind == Kind::UNDO => it.text("reason", "rollback"),
+                Kind::Undo => it.text("reason", "rollback"),
                 Kind::Rollback { to, data_of } => it
                     .text("reason", "rollback")
                     .number("restores", *to)

@@ -1,6 +1,6 @@
 //! The index keys of [notes](crate::notes), which are part of the disk format.
 //!
-//! Releases up to 0.3.0 do not write them, so they are complete only from [`Topic::Upgrade`] on. A new version of the
+//! Entries below feature level 6 lack them, so they are complete only from [`Topic::Upgrade`] on. A new version of the
 //! indexing rules would instead have made every lookup of a task scan all earlier segments.
 
 use ::journal::Subject;

@@ -129,7 +129,7 @@ fn check_secrets(
     let platform = &context.state.platform;
     let store = &platform.secrets;
     let known: BTreeSet<&str> = current.into_iter().flat_map(|it| it.template.secrets()).collect();
-    // Agents of Mesos and of earlier releases do not report their resolver.
+    // Agents of Apache Mesos do not report their resolver.
     let may_have_resolver = || {
         store.resolvers.iter().any(|it| context.view.cluster.agents.contains_key(it))
             || is_document && store.secrets.is_empty() && !platform.nodes.is_managed()

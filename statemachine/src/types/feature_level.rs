@@ -13,18 +13,16 @@ pub struct FeatureLevel(u32);
 impl FeatureLevel {
     /// The level of a journal that has never recorded one.
     pub const INITIAL: Self = Self(1);
-    /// Adds typed templates.
-    pub const WORKLOADS: Self = Self(5);
     /// The stored level from which entries are indexed by topic, and a removed agent's operations are dropped.
     pub const TYPED_LAUNCH: Self = Self(6);
     /// The stored level from which a managed node stays registered during maintenance.
     pub const CONDITIONS: Self = Self(7);
     /// The level of the previous release. An election raises a lower one to it, so no decision is made below it.
     pub const MINIMUM: Self = Self(7);
-    /// The level at which the leader has migrated the stored data of earlier releases.
-    pub const MIGRATED: Self = Self(8);
+    /// Adds the release that rolls back a project without releases, together with its data.
+    pub const UNDO_RELEASES: Self = Self(8);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::MIGRATED;
+    pub const LATEST: Self = Self::UNDO_RELEASES;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

@@ -66,7 +66,7 @@ struct Report {
     conditions: Vec<Condition>,
     /// Why they could not be read.
     conditions_error: Option<String>,
-    /// The conditions of the network, requests and backups, in the form of release 0.4.0.
+    /// The conditions of the network, requests and backups, with fewer keys.
     problems: Vec<Problem>,
     /// The built-in scheduler's tasks and volumes that no definition covers.
     undefined: Vec<Undefined>,

@@ -113,7 +113,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Starts the release. Older masters have none, so for them it deploys the services, and then defines the jobs.
+    /// Starts the release. If nothing has changed, it restates the services and jobs, so that the response has a deployment.
     async fn define(
         &self,
         project: &Translated,

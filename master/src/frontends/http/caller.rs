@@ -2,6 +2,7 @@
 //! never used for authorization.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use http::request::Parts;
 use protocol::access::{authorization, user};
@@ -22,6 +23,10 @@ pub(crate) struct Peer(pub(crate) IpAddr);
 /// The authenticated principal, in the extensions of a request whose realm requires authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticated(pub(super) Principal);
+
+/// The reason that the client gave, in the extensions of an admitted request. Secrets in it are masked.
+#[derive(Clone, Debug)]
+pub(super) struct Reason(pub(super) Arc<str>);
 
 /// Returns the authenticated principal of a request, if any.
 pub(crate) fn authenticated(parts: &Parts) -> Option<&Principal> {
@@ -49,6 +54,7 @@ pub(crate) fn operator(parts: &Parts) -> Caller {
         principal: authenticated(parts).cloned().or_else(named),
         is_proven: authenticated(parts).is_some(),
         origin: origin.map(Into::into),
+        reason: parts.extensions.get::<Reason>().map(|Reason(text)| text.clone()),
     }
 }
 

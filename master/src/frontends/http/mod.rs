@@ -53,7 +53,6 @@ use crate::frontends::transport::Upload;
 use crate::frontends::ui;
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
-use crate::leader::REASON;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
@@ -106,22 +105,19 @@ async fn serve(
     parts: &mut Parts,
     upload: Upload,
 ) -> Result<Response<Body>, ApiError> {
-    let admitted = admit(master, parts).await;
+    let admitted = admit(master, parts).await.and_then(|route| {
+        if let Some(reason) = audit::reason(master, parts)? {
+            parts.extensions.insert(caller::Reason(reason.into()));
+        }
+        Ok(route)
+    });
     let parts = &*parts;
-    let (route, call, reason) = match admitted.and_then(|route| {
-        Ok((route, authorize(master, route, parts)?, audit::reason(master, parts)?))
-    }) {
-        Ok(admitted) => admitted,
+    match admitted.and_then(|route| Ok((route, authorize(master, route, parts)?))) {
+        Ok((route, call)) => execute(master, route, call, parts, upload).await,
         Err(error) => {
             receive::reject(upload, parts);
-            return Err(error);
+            Err(error)
         }
-    };
-    match reason.filter(|_| route != Route::Scheduler) {
-        Some(reason) => {
-            Box::pin(REASON.scope(reason, execute(master, route, call, parts, upload))).await
-        }
-        None => execute(master, route, call, parts, upload).await,
     }
 }
 

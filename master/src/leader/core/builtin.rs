@@ -27,8 +27,18 @@ pub(crate) enum Work<T> {
     Planned(Plan, Caller, T),
     /// An agent's message to the scheduler, with the session that carried it.
     Notice(AgentId, Session, task_orders::Notice),
-    /// A request with the reason that its client gave.
-    Explained(String, Box<Self>),
+}
+
+impl<T> Work<T> {
+    /// Returns the sender of a request.
+    pub(super) fn caller(&self) -> Option<&Caller> {
+        match self {
+            Self::Command(Input { caller, .. })
+            | Self::Transaction(caller, _)
+            | Self::Planned(_, caller, _) => Some(caller),
+            Self::Notice(..) => None,
+        }
+    }
 }
 
 /// Reads the working state and decides scheduler commands. Its result is released after their commit.
@@ -109,9 +119,9 @@ impl<T> Core<T> {
     }
 
     /// Decides a request, and records its reason if it recorded anything else.
-    pub(super) fn explain(&mut self, turn: &mut Iteration<T>, reason: String, work: Work<T>) {
+    pub(super) fn explain(&mut self, turn: &mut Iteration<T>, reason: &str, work: Work<T>) {
         let (records, scheduled) = (turn.records.len(), turn.scheduled.bytes());
-        self.perform(turn, work);
+        self.dispatch(turn, work);
         if turn.scheduled.bytes() == scheduled {
             let Some(record) = turn.records.get(records) else { return };
             turn.scheduled.begin(Record {
@@ -121,7 +131,8 @@ impl<T> Core<T> {
                 events: Vec::new(),
             });
         }
-        turn.scheduled.push(&SchedulerEvent::Platform(audit::Event::ReasonGiven { reason }.into()));
+        let given = audit::Event::ReasonGiven { reason: reason.into() };
+        turn.scheduled.push(&SchedulerEvent::Platform(given.into()));
     }
 
     pub(super) fn step_scheduler(&mut self, turn: &mut Iteration<T>) {

@@ -56,6 +56,8 @@ pub struct Caller {
     pub is_proven: bool,
     /// The address that an operator's request came from.
     pub origin: Option<Arc<str>>,
+    /// The reason that an operator gave. It is recorded with each change that the request makes.
+    pub reason: Option<Arc<str>>,
 }
 
 /// A command with its sender and reply address.
@@ -273,6 +275,13 @@ impl<T> Core<T> {
     }
 
     fn perform(&mut self, turn: &mut Iteration<T>, input: Work<T>) {
+        match input.caller().and_then(|caller| caller.reason.clone()) {
+            Some(reason) => self.explain(turn, &reason, input),
+            None => self.dispatch(turn, input),
+        }
+    }
+
+    fn dispatch(&mut self, turn: &mut Iteration<T>, input: Work<T>) {
         match input {
             Work::Command(it) => {
                 self.decide(turn, &it.command, it.caller, Some(it.ticket));
@@ -281,7 +290,6 @@ impl<T> Core<T> {
             Work::Notice(agent, session, notice) => {
                 self.scheduler.receive(&self.state, agent, session, notice);
             }
-            Work::Explained(reason, work) => self.explain(turn, reason, *work),
             Work::Planned(plan, caller, ticket) => match plan.command(&self.state) {
                 Ok(command) => self.decide(turn, &command, caller, Some(ticket)),
                 Err(rejection) => turn.decided.push(Decided::reply(Some(ticket), Err(rejection))),

@@ -210,7 +210,8 @@ proptest! {
 fn a_reason_is_recorded_only_with_a_change() {
     let reasons = |command| {
         let mut core = leader();
-        let work = Work::Explained("sale".into(), Box::new(Work::Command(input(1, command))));
+        let caller = Caller { reason: Some("sale".into()), ..Caller::default() };
+        let work = Work::Command(Input { caller, ..input(1, command) });
         let payload =
             core.iterate(Time(1001), 1, [work]).0.map(|it| it.payload).unwrap_or_default();
         let records = scheduler_core::Entry::scheduler_records(&payload).expect("decodable");

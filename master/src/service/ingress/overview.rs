@@ -56,7 +56,6 @@ pub(crate) fn overview(
             https_port: Some(settings.https_port),
             constraints: Some(settings.constraints.iter().map(|it| it.join(":")).collect()),
             trusted_proxies: Some(settings.trusted_proxies.clone()),
-            // The CLI of release 0.3.0 rejects these keys, so they are present only if they are set.
             proxy_protocol: (!settings.proxy_protocol.is_empty())
                 .then(|| settings.proxy_protocol.clone()),
             health_path: settings.health_path.clone(),

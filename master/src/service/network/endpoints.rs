@@ -70,7 +70,7 @@ impl States<'_> {
         let is_free =
             |alias: &&&String| !self.is_taken(&format!("{group}/{}", alias.to_ascii_lowercase()));
         workload.aliases.extend(aliases.iter().filter(is_free).map(|alias| (*alias).clone()));
-        // An agent of release 0.4.0 has one target per port, which must be that of the oldest endpoint.
+        // A workload has one target per port, which must be that of the oldest endpoint.
         let oldest = service
             .endpoints()
             .min_by_key(|instance| instance.version)

@@ -81,7 +81,7 @@ pub(crate) fn write(framework: &Framework) -> FrameworkInfo {
     }
 }
 
-/// Fields appended to the stored `FrameworkInfo`. Older masters skip them as unknown fields.
+/// Fields appended to the stored `FrameworkInfo`.
 #[derive(Message)]
 struct Extension {
     #[prost(string, optional, tag = 10000)]

@@ -96,7 +96,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Indexes the part of a range that an earlier release may have written. Returns the first entry that is covered.
+    /// Indexes the part of a range whose entries may lack their topics. Returns the first entry that is covered.
     pub(super) fn cover(&mut self, range: &RangeInclusive<u64>) -> Found<u64> {
         let is_upgraded = self.newest.cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH;
         let upgrade = self.about(Topic::Upgrade)?.first().copied();

@@ -70,7 +70,7 @@ impl Reader<'_> {
         }
         self.check_scaling(&given, &source);
         let failover_field = self.check_failover(&given, &source);
-        // An older client must not undo it.
+        // A definition that omits it must not discard the kept containers.
         given.lifecycle.keeps_containers |= self
             .context
             .state

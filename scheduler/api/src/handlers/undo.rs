@@ -13,6 +13,7 @@ use scheduler_core::model::{
 use scheduler_core::releases::{Reversal, undo_with_data, unfinished_undo};
 use scheduler_core::services::{Change, Command, Proposal};
 use statemachine::Time;
+use statemachine::cluster::FeatureLevel;
 
 /// How much older than a deployment the backup of its earlier data may be. Storing a large one takes time.
 const BACKUP_AGE_MAX_MS: u64 = 3_600_000;
@@ -98,6 +99,12 @@ pub(super) fn roll_back_with_data(
     interrupts: bool,
 ) -> Result<Proposal, Error> {
     let Context { state, view, permissions, .. } = context;
+    if view.cluster.cluster.feature_level < FeatureLevel::UNDO_RELEASES {
+        return Err(Error::Conflict(format!(
+            "it has no releases, so a rollback with data requires feature level {}; finish upgrading the masters, or roll back without --with-data and use `mesolith compose restore --at TIME`",
+            FeatureLevel::UNDO_RELEASES
+        )));
+    }
     let undone = match unfinished_undo(state, group) {
         None => undone_with_data(context, group).map_err(|cause| Error::Conflict(cause.into()))?,
         unfinished => unfinished,

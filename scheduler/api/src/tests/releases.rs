@@ -80,7 +80,7 @@ fn each_rollback_goes_one_release_back_and_scaling_is_none() {
 }
 
 #[test]
-fn a_rollback_restores_the_job_that_an_older_cli_has_defined() {
+fn a_rollback_restores_the_job_that_was_defined_without_an_origin() {
     let mut client = shop();
     client
         .apply("PUT groups/shop/site?origin=compose", json!({"services": release(1)["services"]}));

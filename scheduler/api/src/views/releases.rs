@@ -9,10 +9,10 @@ use scheduler_core::releases::{Obstacle, obstacle};
 
 pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -> types::Release {
     let (state, deployed) = (context.state, &release.content);
-    let (kind, with_data) = match release.kind {
-        Kind::Up => (ReleaseKind::Up, false),
-        Kind::Rollback { data_of, .. } => (ReleaseKind::Rollback, data_of.is_some()),
-        Kind::Found => (ReleaseKind::Found, false),
+    let kind = match release.kind {
+        Kind::Up => ReleaseKind::Up,
+        Kind::Rollback { .. } | Kind::Undo => ReleaseKind::Rollback,
+        Kind::Found => ReleaseKind::Found,
     };
     let has_definition = |id: &Path| {
         state.service(id).is_some_and(|service| deployed.includes(id, &service.current))
@@ -38,7 +38,7 @@ pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -
         detail: detail(context, project, release),
         deployment_id: release.stage.deployment().or(release.deployment).map(|id| id.to_string()),
         restores: release.kind.restores(),
-        with_data,
+        with_data: release.kind.restores_data(),
         snapshot_at: release.snapshot.as_ref().map(|snapshot| timestamp(snapshot.at)),
         has_source: state.platform.projects.sources.get(project.as_str(), release.number).is_some(),
         services: visible.map(|(id, version)| service(id, version)).collect(),

@@ -106,7 +106,7 @@ impl State {
                             .clone(),
                     ))
                 }));
-                if !matches!(release.kind, Kind::Rollback { .. }) {
+                if !release.kind.is_rollback() {
                     let repeated =
                         history.current().filter(|current| current.content.is_like(&content));
                     (release.original, release.fallback) = repeated

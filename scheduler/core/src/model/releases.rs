@@ -62,18 +62,24 @@ pub enum Kind {
     },
     /// It records what was deployed by other means, so that a rollback can return to that.
     Found,
+    /// It undoes the latest deployment of a project without releases, and restores the backups from just before it.
+    Undo,
 }
 
 impl Kind {
-    /// A rollback with data of a project without releases. It undoes a deployment, and no release has the number 0.
-    pub const UNDO: Self = Self::Rollback { to: 0, data_of: Some(0) };
+    /// Returns whether it returns the project to earlier definitions.
+    pub fn is_rollback(self) -> bool {
+        matches!(self, Self::Rollback { .. } | Self::Undo)
+    }
+
+    /// Returns whether it replaces the data of the project's volumes.
+    pub fn restores_data(self) -> bool {
+        matches!(self, Self::Rollback { data_of: Some(_), .. } | Self::Undo)
+    }
 
     /// Returns the release that it restores.
     pub fn restores(self) -> Option<u64> {
-        match self {
-            Self::Rollback { to, .. } if self != Self::UNDO => Some(to),
-            _ => None,
-        }
+        if let Self::Rollback { to, .. } = self { Some(to) } else { None }
     }
 }
 

@@ -199,7 +199,7 @@ impl Driver<'_> {
     fn begin(&self) -> Result<Move, Rejection> {
         let Self { state, view, project, history, release, request, .. } = *self;
         let was_awaited = |other: &Release| {
-            matches!(other.kind, Kind::Rollback { .. }) && other.ended_at > Some(release.at)
+            other.kind.is_rollback() && other.ended_at > Some(release.at)
         };
         if history.has_unmatched_data && history.all().any(was_awaited) {
             return Err(Rejection::Conflict(

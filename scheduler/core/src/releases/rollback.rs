@@ -31,7 +31,7 @@ pub fn roll_back(
     let history = history_of(state, now, project);
     // A client that has lost its connection may not know that its rollback continues.
     if let Some(running) =
-        history.active().find(|release| restores_data(release)).filter(|release| {
+        history.active().find(|release| release.kind.restores_data()).filter(|release| {
             !choice.interrupts || matches!(release.stage, Stage::Restoring(_) | Stage::Reverting(_))
         })
     {
@@ -42,15 +42,14 @@ pub fn roll_back(
     }
     let attempt =
         unfinished_attempt(&history).map(|release| release.kind).filter(|_| choice.to.is_none());
-    if let Some(kind @ Kind::Rollback { to, data_of: data_of @ Some(_) }) = attempt {
+    if attempt.is_some_and(Kind::restores_data) {
         if !choice.with_data {
             return Err("a rollback with data has not succeeded; repeat it with --with-data, or name a release with --to".into());
-        } else if kind == Kind::UNDO {
-            return Ok(None);
         }
+        let Some(Kind::Rollback { to, data_of }) = attempt else { return Ok(None) };
         (choice.to, choice.snapshot_of) = (Some(to), choice.snapshot_of.or(data_of));
     }
-    let has_own = history.all().any(|release| ![Kind::Found, Kind::UNDO].contains(&release.kind));
+    let has_own = history.all().any(|release| ![Kind::Found, Kind::Undo].contains(&release.kind));
     if choice.to.or(choice.snapshot_of).is_none()
         && (!has_own || history.current.is_none() && !choice.with_data)
     {
@@ -98,7 +97,7 @@ fn unfinished(history: &History) -> impl Iterator<Item = &Release> {
 
 /// Returns the latest of those that can have changed the project.
 pub(super) fn unfinished_attempt(history: &History) -> Option<&Release> {
-    unfinished(history).find(|release| release.deployment.is_some() || restores_data(release))
+    unfinished(history).find(|release| release.deployment.is_some() || release.kind.restores_data())
 }
 
 /// Rejects the return of an exclusive volume's writer beside another that no release has, and that would keep running.
@@ -124,10 +123,6 @@ fn check_writers(state: &State, project: &Path, request: &Request) -> Result<(),
         }
     }
     Ok(())
-}
-
-fn restores_data(release: &Release) -> bool {
-    matches!(release.kind, Kind::Rollback { data_of: Some(_), .. })
 }
 
 fn target(history: &History, choice: Choice) -> Result<&Release, String> {

@@ -52,7 +52,7 @@ pub fn undo_with_data(
         undoes: Some(reversal.deployment),
         ..request
     };
-    Ok(Proposal { project: project.clone(), kind: Kind::UNDO, request, source: None, force: true })
+    Ok(Proposal { project: project.clone(), kind: Kind::Undo, request, source: None, force: true })
 }
 
 /// Returns the deployment that an unsuccessful release has begun to undo. A repetition must not go one further back.
@@ -64,6 +64,6 @@ pub fn unfinished_undo<'a>(state: &'a State, project: &Path) -> Option<&'a Arc<D
     };
     let all = state.finished.iter().chain(state.deployments.values());
     let reversals = all.filter(|it| it.rollback_of.is_some() && is_own(it));
-    let first = reversals.min_by_key(|it| it.version).filter(|_| attempt.kind == Kind::UNDO)?;
+    let first = reversals.min_by_key(|it| it.version).filter(|_| attempt.kind == Kind::Undo)?;
     state.deployment(first.rollback_of?)
 }

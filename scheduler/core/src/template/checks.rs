@@ -57,13 +57,6 @@ impl HealthCheck {
     pub fn names_host(&self) -> bool {
         matches!(self.probe, Probe::Http { host: Some(_), .. })
     }
-
-    /// Replaces Docker's timing with what release 0.3.0 stored for the same Compose file.
-    pub fn restrict_to_level_5(&mut self) {
-        if self.retries.take().is_some() && !matches!(self.probe, Probe::Image { .. }) {
-            self.start_interval.get_or_insert(Seconds::of(0.05));
-        }
-    }
 }
 
 /// What a health check tests.

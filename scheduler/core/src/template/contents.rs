@@ -74,13 +74,6 @@ impl Mount {
         self.entries().is_some_and(|all| all.values().any(|it| it.metadata.is_some()))
     }
 
-    /// Returns whether it has a field that masters below feature level 6 cannot read.
-    pub fn requires_level_6(&self) -> bool {
-        let MountSource::Group(volume) = &self.source else { return self.has_metadata() };
-        let later = [&volume.subpath, &volume.origin, &volume.host, &volume.checkout];
-        self.has_metadata() || later.into_iter().any(Option::is_some)
-    }
-
     /// Iterates over the relative path, the digest and the mode of each uploaded regular file. A single file has no path.
     pub fn files(&self) -> impl Iterator<Item = (&str, &str, u32)> {
         let single = match &self.source {

@@ -3,13 +3,6 @@
 use super::{HealthCheck, MountSource, Template};
 
 impl Template {
-    /// Gives its health checks the form that masters of release 0.3.0 read.
-    pub fn restrict_checks_to_level_5(&mut self) {
-        for check in self.containers.iter_mut().flat_map(|it| &mut it.health_checks) {
-            check.restrict_to_level_5();
-        }
-    }
-
     /// Returns whether any health check has Docker's timing.
     pub(crate) fn has_docker_checks(&self) -> bool {
         self.containers.iter().flat_map(|it| &it.health_checks).any(HealthCheck::is_docker)
@@ -30,7 +23,7 @@ impl Template {
                 for check in container.health_checks.iter_mut().filter(|_| own || others) {
                     check.max_failures = 0;
                     if own != others {
-                        check.restrict_to_level_5();
+                        crate::stored::without_docker_timing(check);
                     }
                 }
             }

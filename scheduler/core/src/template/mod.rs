@@ -127,7 +127,7 @@ impl Template {
             || self.group_volumes().any(|it| it.exclusive)
     }
 
-    /// Returns whether its network or its group volumes have a setting that needs feature level 7.
+    /// Returns whether its network or its group volumes have a setting that concerns its project as a whole.
     pub fn has_project_settings(&self) -> bool {
         self.network.cluster().is_some_and(|network| {
             network.private || !network.shared.is_empty() || !network.exposed.is_empty()

@@ -30,24 +30,6 @@ pub struct Placement {
     pub avoids_reserved: bool,
 }
 
-impl Placement {
-    /// Replaces the preferences with the constraints that stand for them in release 0.4.0.
-    pub fn restrict_to_level_6(&mut self) {
-        for field in std::mem::take(&mut self.preferences) {
-            let rule = Rule { field, operator: "GROUP_BY".into(), value: None };
-            // Another order than that release's would restart the instances.
-            let position = self
-                .constraints
-                .iter()
-                .take_while(|rule| matches!(&*rule.operator, "IS" | "UNLIKE" | "GROUP_BY"))
-                .count();
-            if !self.constraints.contains(&rule) {
-                self.constraints.insert(position, rule);
-            }
-        }
-    }
-}
-
 /// A constraint before it is parsed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -57,7 +57,7 @@ impl VolumeKind {
         matches!(self, Self::Directory | Self::File)
     }
 
-    /// Derives the kind of a volume that was created before feature level 7, or whose record a restore has lost.
+    /// Derives the kind of a volume that has no record of it, as after a restore.
     pub fn of_unrecorded(name: &str, origin: Option<&str>) -> Self {
         if origin.is_some_and(|origin| origin.starts_with(Self::EXTERNAL_PREFIX)) {
             return Self::External;

@@ -37,7 +37,7 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
         Route::AllApps(id) => {
             let embed = Embed { tasks: true, last_failure: true, ..embed };
             let apps = list_apps(context, request, (None, &id), embed)?;
-            // Marathon has the first key, and release 0.2.0 had the second.
+            // Marathon has the first key. The second is that of every other list of apps.
             return Ok([&b"{\"*\":"[..], &apps, b",\"apps\":", &apps, b"}"].concat());
         }
         Route::AllTasks(id) => {

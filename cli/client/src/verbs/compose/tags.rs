@@ -20,7 +20,7 @@ pub(super) struct Tags {
     /// Whether images outside the namespaces count too.
     is_unconfined: bool,
     pushed: Vec<Image>,
-    /// The names that the project builds. The namespace's tag of such a name can be another project's build of release 0.4.0.
+    /// The names that the project builds. The namespace's tag of such a name can be another project's build.
     built: BTreeSet<String>,
     /// The images that the project runs, each with the tag and the reference in its definition.
     deployed: Vec<Image>,
