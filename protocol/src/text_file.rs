@@ -1,46 +1,32 @@
-//! Reads configuration files as editors save them: with or without a byte order mark, and with any line ending.
+//! Reads the files that users write, as editors save them: with or without a byte order mark, and with any line ending.
 
 use std::path::Path;
 use std::{fs, io};
 
-/// Reads a UTF-8 or UTF-16 file. The result has no byte order mark, and its lines end in LF.
+/// Reads a file and [decodes](decode) it.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
-    let text = String::from_utf8(read_bytes(path)?);
-    let text = text.map_err(|_| invalid_encoding())?;
-    if text.contains('\0') {
-        return Err(invalid_encoding());
-    }
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+    decode(&fs::read(path)?)
 }
 
-/// Reads a file without its byte order mark, and converts UTF-16 to UTF-8.
-pub fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    decode(fs::read(path)?)
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no byte order mark, and its lines end in LF.
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
+    let (text, is_malformed) = decode_lossy(bytes);
+    if is_malformed || text.contains('\0') {
+        let cause = "unsupported encoding; save the file as UTF-8";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+    }
+    Ok(text)
 }
 
-/// Removes a byte order mark, and converts UTF-16 to UTF-8.
-pub fn decode(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-    match bytes.as_slice() {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => Ok(rest.to_vec()),
-        [0xFF, 0xFE, rest @ ..] => from_utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => from_utf16(rest, u16::from_be_bytes),
-        _ => Ok(bytes),
-    }
+/// Like [`decode`], but replaces malformed bytes, and returns whether there were any.
+pub fn decode_lossy(bytes: &[u8]) -> (String, bool) {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    (text.replace("\r\n", "\n").replace('\r', "\n"), is_malformed)
 }
 
 /// Returns the trimmed lines that are neither empty nor `#` comments.
 pub fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<Vec<u8>> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(invalid_encoding()) };
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units).map(String::into_bytes).map_err(|_| invalid_encoding())
-}
-
-fn invalid_encoding() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "unsupported encoding; save the file as UTF-8")
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_core::state::event::Event;
+use redb::backends::FileBackend;
 use redb::{Database, ReadableDatabase, StorageBackend, TableDefinition};
 
 use super::log::{CheckpointError, Size};
@@ -157,9 +158,10 @@ pub(super) fn make(path: &Path, first: &[Event]) -> Result<(), CheckpointError> 
     // Tasks may contain secrets, so the file is private wherever it is moved.
     let file =
         File::options().read(true).write(true).create_new(true).mode(0o600).open(&unfinished);
+    let file = file.map_err(|error| failed(error.into()))?;
     let database =
-        file.map_err(redb::Error::from).and_then(|file| Ok(Database::builder().create_file(file)?));
-    let database = database.map_err(failed)?;
+        Database::builder().create_with_backend(FileBackend::new(file));
+    let database = database.map_err(|error| failed(error.into()))?;
     begin(&database).map_err(failed)?;
     write(&database, &mut 0, first, &Size::default())?;
     drop(database);

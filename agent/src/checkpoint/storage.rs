@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::fstatvfs;
-use redb::{Database, Error, StorageBackend};
+use redb::{BackendError, Database, Error, StorageBackend};
 
 /// A file may use at most this fraction of its disk.
 const DISK_SHARE: u64 = 4;
@@ -148,15 +148,15 @@ impl Storage {
 }
 
 impl StorageBackend for Storage {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.used.load(Ordering::Relaxed))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.file.read_exact_at(out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.file.read_exact_at(out, offset)?)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         if length > self.0.file.metadata()?.len() {
             // Otherwise the file would have holes that cannot be filled on a full disk.
             self.allocate(length)?;
@@ -166,17 +166,17 @@ impl StorageBackend for Storage {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.file.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.file.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.file.write_all_at(data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.file.write_all_at(data, offset)?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         // A forked child would keep the lock.
-        self.0.file.unlock()
+        Ok(self.0.file.unlock()?)
     }
 }
 

@@ -120,11 +120,12 @@ fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn read(file: &Path) -> io::Result<String> {
-    let text = io::read_to_string(File::open(file)?.take(MANIFEST_BYTES_MAX + 1))?;
-    if text.len() as u64 > MANIFEST_BYTES_MAX {
+    let mut bytes = Vec::new();
+    File::open(file)?.take(MANIFEST_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MANIFEST_BYTES_MAX {
         return Err(io::Error::other("the file is larger than 1 MiB"));
     }
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    protocol::text_file::decode(&bytes)
 }
 
 fn parse(json: &str, base: &Path, declared: &mut Vec<Declaration>) -> Result<(), String> {

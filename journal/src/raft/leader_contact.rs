@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use openraft::raft::AppendEntriesRequest;
 
-use crate::raft::network::{PeerRequest, opened};
+use crate::raft::network::opened;
 use crate::raft::status::MemberStatus;
 use crate::runtime;
 use crate::storage::identity::Identity;
@@ -62,13 +62,6 @@ impl LeaderContact {
     /// Records the members of a Raft instance that has stopped.
     pub(crate) fn remember(&self, members: Vec<MemberStatus>) {
         self.lock().members = members;
-    }
-
-    /// Records the sender of a request that cannot be served.
-    pub(crate) fn record_request(&self, identity: &Identity, request: &[u8]) {
-        if let Ok(PeerRequest::Append(append)) = opened(identity, request) {
-            self.note(&append.vote);
-        }
     }
 
     /// Records the sender of an append that cannot be accepted.

@@ -392,10 +392,7 @@ impl Journal {
                 peer_check::response(&self.core, &run)
             }
             Ok(run) => run.server.ask(&request).await,
-            Err(error) => {
-                self.core.leader_contact.record_request(&self.identity(), &request);
-                PeerResponse::Refused(error.to_string())
-            }
+            Err(error) => PeerResponse::Refused(error.to_string()),
         })
     }
 

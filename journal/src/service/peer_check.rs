@@ -8,7 +8,7 @@ use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::fingerprint::{self, Fingerprint};
-use crate::raft::network::{Connection, MALFORMED, PeerResponse};
+use crate::raft::network::{Connection, PeerResponse};
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
 use crate::storage::clock_anchor;
@@ -70,8 +70,6 @@ enum PeerClock {
         agreed: Option<SystemTime>,
         at: Instant,
     },
-    /// The member runs a release that does not report its clock.
-    Unsupported,
     Unreachable,
 }
 
@@ -180,9 +178,6 @@ async fn check_peer(
             let (time, agreed) = (parse(time_us).filter(|_| is_valid), agreed_us.and_then(parse));
             time.map_or(PeerClock::Unreachable, |time| PeerClock::Read { time, agreed, at: sent })
         }
-        Ok(Ok(PeerResponse::Refused(cause))) if cause.starts_with(MALFORMED) => {
-            PeerClock::Unsupported
-        }
         _ => PeerClock::Unreachable,
     }
 }
@@ -194,7 +189,7 @@ fn update(
     clocks: &[(u64, PeerClock)],
 ) {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
-    let (mut readings, mut responded, mut unsupported) = (Vec::new(), BTreeSet::new(), 0);
+    let (mut readings, mut responded) = (Vec::new(), BTreeSet::new());
     for (node, clock) in clocks.iter().filter(|(node, _)| voters.contains(node)) {
         match clock {
             PeerClock::Read { time, agreed, at } => {
@@ -202,7 +197,6 @@ fn update(
                 let inherited = agreed.filter(|_| estimator.agreed().is_none());
                 readings.push(estimator.reading(inherited.unwrap_or(*time), *at));
             }
-            PeerClock::Unsupported => unsupported += 1,
             PeerClock::Unreachable => continue,
         }
         responded.insert(*node);
@@ -210,6 +204,6 @@ fn update(
     let has_majority =
         |config: &BTreeSet<u64>| config.intersection(&responded).count() > config.len() / 2;
     if membership.membership().get_joint_config().iter().all(has_majority) {
-        estimator.update(&readings, voters.len() - unsupported, runtime::now());
+        estimator.update(&readings, voters.len(), runtime::now());
     }
 }

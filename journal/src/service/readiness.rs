@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use crate::raft::leadership::Leadership;
-use crate::raft::network::{MALFORMED, PeerRequest, PeerResponse};
+use crate::raft::network::{PeerRequest, PeerResponse};
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
 use crate::storage::space::DiskSpace;
@@ -60,8 +60,6 @@ async fn check(core: &JournalContext, run: &RaftInstance, leadership: Leadership
     // Heartbeats alone prove nothing: a leader without a majority still sends them.
     match leader.ok_or("no leader is elected")?.exchange(&PeerRequest::Ready).await {
         Ok(PeerResponse::Ready(result)) => result,
-        // During a rolling upgrade the leader may not know the request.
-        Ok(PeerResponse::Refused(cause)) if cause.starts_with(MALFORMED) => Ok(()),
         Ok(PeerResponse::Refused(cause)) => Err(format!("the leader is not ready: {cause}")),
         Ok(_) => Err("the leader sent an unexpected response".into()),
         Err(error) => Err(format!("cannot reach the leader: {error}")),

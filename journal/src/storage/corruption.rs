@@ -23,7 +23,7 @@ pub(crate) fn guard<T, E: From<OpenError>>(
 pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<Database, OpenError> {
     let backend = InMemoryBackend::new();
     let copied = backend.set_len(bytes.len() as u64).and_then(|()| backend.write(0, bytes));
-    copied.map_err(OpenError::io(path))?;
+    copied.map_err(OpenError::redb(path))?;
     guard(path, || Database::builder().create_with_backend(backend).map_err(OpenError::redb(path)))
 }
 
@@ -52,9 +52,10 @@ pub(crate) fn check_pages(path: &Path, mut copy: Database) -> Result<(), OpenErr
 
 #[cfg(test)]
 mod tests {
-    use std::io;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use redb::BackendError;
 
     use super::*;
 
@@ -63,23 +64,23 @@ mod tests {
     struct Counted(InMemoryBackend, Arc<AtomicUsize>);
 
     impl StorageBackend for Counted {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.0.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.0.read(offset, out)
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.0.set_len(len)
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.0.sync_data()
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             self.1.fetch_add(1, Ordering::Relaxed);
             self.0.write(offset, data)
         }

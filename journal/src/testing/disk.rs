@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use redb::backends::FileBackend;
-use redb::{Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Database, DatabaseError, StorageBackend};
 
 use crate::Disk;
 
@@ -60,8 +60,8 @@ impl FailingDisk {
         }
     }
 
-    fn error(&self) -> io::Error {
-        io::Error::new(self.kind, "the disk fails on purpose")
+    fn error(&self) -> BackendError {
+        io::Error::new(self.kind, "the disk fails on purpose").into()
     }
 }
 
@@ -69,7 +69,7 @@ impl Disk for FailingDisk {
     fn open(&self, path: &Path) -> Result<Database, DatabaseError> {
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        let file = FileBackend::new(file)?;
+        let file = FileBackend::new(file);
         Database::builder().create_with_backend(FailingFile { file, disk: self.clone() })
     }
 }
@@ -81,23 +81,23 @@ struct FailingFile {
 }
 
 impl StorageBackend for FailingFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         if self.disk.spend() == 0 { Err(self.disk.error()) } else { self.file.set_len(len) }
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.disk.spend() == 0 { Err(self.disk.error()) } else { self.file.sync_data() }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         match self.disk.spend() {
             0 => Err(self.disk.error()),
             1 => {
@@ -108,7 +108,7 @@ impl StorageBackend for FailingFile {
         }
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 }

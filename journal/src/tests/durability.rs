@@ -3,11 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use futures::{StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 
-use crate::raft::network::{PeerRequest, PeerResponse, decode, encode, seal_append};
+use crate::raft::network::{AppendReply, decode, encode, seal_append};
 use crate::storage::store::{LogStore, RealDisk, TAIL, Tail};
 use crate::testing::{Quorum, eventually};
 use crate::types::fault::Fault;
@@ -90,10 +91,11 @@ async fn heartbeat_in(
         entries: vec![],
         leader_commit: None,
     };
-    let body = encode(&PeerRequest::Append(request)).expect("encoded").to_vec();
+    let body = encode(&request).expect("encoded").to_vec();
     let request = seal_append(&journal.identity(), hash, body).expect("sealed");
-    match decode::<PeerResponse>(&journal.handle_ask(request).await).expect("a response") {
-        PeerResponse::Refused(reason) => reason,
+    let reply = journal.handle_append(Box::pin(stream::iter([Ok(request)]))).next().await;
+    match decode(&reply.expect("a response").expect("a frame")).expect("a reply") {
+        AppendReply::Err(reason) => reason,
         _ => "taken".into(),
     }
 }

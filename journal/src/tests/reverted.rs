@@ -2,11 +2,10 @@
 
 use std::fs;
 
-use openraft::raft::VoteRequest;
 use tempfile::TempDir;
 
 use super::files::small;
-use crate::raft::network::{PeerRequest, PeerResponse, decode, encode, seal};
+use crate::raft::network::{Candidacy, PeerRequest, PeerResponse, decode, encode, seal};
 use crate::testing::{Quorum, answered, eventually, files, propose};
 use crate::types::raft::{Vote, log_id};
 use crate::{Config, LagCause, Outcome, recover};
@@ -135,7 +134,7 @@ async fn a_reverted_member_does_not_vote_even_after_a_restart() {
     assert!(journal.ready().await.expect_err("not ready").contains("reverted"));
     // No timer delays the vote in a leadership transfer.
     let last_log_id = Some(log_id(98, stale.last_index));
-    let vote = VoteRequest { vote: Vote::new(99, 3), last_log_id, leadership_transfer: true };
+    let vote = Candidacy { vote: Vote::new(99, 3), last_log_id, leadership_transfer: true };
     let request =
         encode(&PeerRequest::Vote(vote)).and_then(|body| seal(&journal.identity(), body.into()));
     let response = decode(&journal.handle_ask(request.expect("encoded")).await);

@@ -132,7 +132,7 @@ impl Config {
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
             install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
-            backoff: "50ms, 100ms, 200ms ..500ms".into(),
+            backoff: Some("50ms, 100ms, 200ms ..500ms".into()),
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| OpenError::Settings(error.to_string()))

@@ -73,7 +73,7 @@ pub(crate) fn headers_in(
         let sealed = sealed.ok_or("it does not exist; create it with `mesolith secret set`")?;
         let value =
             master.keyring.open(&context(name), sealed).map_err(|error| error.to_string())?;
-        parse_headers(&String::from_utf8_lossy(&value))
+        parse_headers(&protocol::text_file::decode(&value).map_err(|error| error.to_string())?)
     };
     read().map_err(|cause| format!("cannot read headers from the secret '{name:.200}': {cause}"))
 }
@@ -85,7 +85,7 @@ fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
         HeaderValue::try_from(value).ok().filter(|value| !value.is_empty())?;
         Some(Header { name: name.to_string(), value: value.to_owned() })
     };
-    let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+    let lines = (1..).zip(text.lines().map(str::trim));
     let mut headers = Vec::new();
     for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
         let header =

@@ -54,9 +54,9 @@ impl Logins {
     /// Parses `config.json`, or the older `.dockercfg` without `auths`.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         let text =
-            &protocol::text_file::decode(text.to_vec()).map_err(|error| error.to_string())?;
+            protocol::text_file::decode(text).map_err(|error| error.to_string())?;
         let mut document: serde_json::Map<String, serde_json::Value> =
-            serde_json::from_slice(text).map_err(|error| error.to_string())?;
+            serde_json::from_str(&text).map_err(|error| error.to_string())?;
         let mut logins = Self::default();
         if let Some(name) = document.get("credsStore").filter(|name| !name.is_null()) {
             logins.default_helper = helper_name(name)?;

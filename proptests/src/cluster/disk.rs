@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use journal::runtime;
-use redb::{Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Database, DatabaseError, StorageBackend};
 
 use crate::executor::lock;
 
@@ -67,29 +67,29 @@ impl DiskFile {
 }
 
 impl StorageBackend for DiskFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.file.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.file.read_exact_at(out, offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check()?;
-        self.file.set_len(len)
+        Ok(self.file.set_len(len)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if self.check()? == Power::Failing {
             let mut previous = vec![0; data.len()];
             self.read(offset, &mut previous)?;
             lock(&self.overwritten).push((offset, previous));
         }
-        self.file.write_all_at(data, offset)
+        Ok(self.file.write_all_at(data, offset)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.check()? == Power::On {
             return Ok(());
         }
@@ -104,6 +104,6 @@ impl StorageBackend for DiskFile {
             }
         }
         lock(&self.disk.0).power = Power::Off;
-        self.check().map(drop)
+        Ok(self.check().map(drop)?)
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn identity(
     path: &Path,
     key_path: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
-    let key = text_file::read_bytes(key_path).map_err(pem::Error::Io);
+    let key = read_text(key_path).map_err(pem::Error::Io);
     let key = key
         .and_then(|text| {
             PrivateKeyDer::from_pem_slice(&text).map_err(|error| explain(&text, error))
@@ -38,7 +38,12 @@ pub(super) fn identity(
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    text_file::read_bytes(path).map_err(|error| read_error(path, pem::Error::Io(error)))
+    read_text(path).map_err(|error| read_error(path, pem::Error::Io(error)))
+}
+
+/// Reads a PEM file. The text around its sections may have any encoding.
+fn read_text(path: &Path) -> std::io::Result<Vec<u8>> {
+    Ok(text_file::decode_lossy(&std::fs::read(path)?).0.into_bytes())
 }
 
 /// Reads all certificates in a file, which must contain at least one.

@@ -59,7 +59,7 @@ fn module_path(relative: &Path) -> Option<Vec<String>> {
     let path = relative.with_extension("");
     let names = path.iter().map(|name| name.to_string_lossy().into_owned());
     let names: Vec<_> = names.filter(|name| name != "mod").collect();
-    let is_exempt = |name: &String| ["lib", "compat", "tests", "testing"].contains(&name.as_str());
+    let is_exempt = |name: &String| ["lib", "tests", "testing"].contains(&name.as_str());
     (!names.iter().any(is_exempt)).then_some(names)
 }
 

@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use openraft::RaftState;
 use openraft::errors::Fatal;
-use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tokio::sync::{Mutex, Notify};
 
 pub(crate) use driver::drive;
 use timer::ElectionTimer;
 
 use crate::raft::Raft;
+use crate::raft::network::Candidacy;
 use crate::runtime;
 use crate::types::config::Config;
 use crate::types::raft::{TypeConfig, Vote};
@@ -57,9 +58,11 @@ impl Elections {
     }
 
     /// Handles a peer's vote request.
-    pub(crate) async fn vote(&self, raft: &Raft, request: VoteRequest<TypeConfig>) -> VoteResult {
+    pub(crate) async fn vote(&self, raft: &Raft, candidacy: Candidacy) -> VoteResult {
         let timer = self.timer.lock().await;
-        if !request.leadership_transfer {
+        let current = current_vote(raft).await.map_err(rejection)?;
+        let request = candidacy.request(Some(current).filter(|vote| vote.committed));
+        if request.leadership_transfer_from.is_none() {
             admit(&timer, raft).await?;
         }
         raft.vote(request).await.map_err(rejection)
@@ -69,8 +72,9 @@ impl Elections {
     pub(crate) async fn pre_vote(
         &self,
         raft: &Raft,
-        request: VoteRequest<TypeConfig>,
+        candidacy: Candidacy,
     ) -> VoteResult {
+        let request = candidacy.request(None);
         if request.vote == probe().vote {
             return raft.pre_vote(request).await.map_err(rejection);
         }
@@ -92,9 +96,9 @@ impl Elections {
     }
 }
 
-/// Builds a pre-vote for term 0. It has no effect, and a member of any release responds with its current vote.
-pub(crate) fn probe() -> VoteRequest<TypeConfig> {
-    VoteRequest::new(Vote::new(0, 0), None)
+/// Builds a pre-vote for term 0. It has no effect, and a member responds with its current vote.
+pub(crate) fn probe() -> Candidacy {
+    Candidacy { vote: Vote::new(0, 0), last_log_id: None, leadership_transfer: false }
 }
 
 async fn admit(timer: &ElectionTimer, raft: &Raft) -> Result<(), TransportError> {

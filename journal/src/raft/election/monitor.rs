@@ -12,7 +12,7 @@ use crate::runtime;
 use crate::types::config::Config;
 use crate::types::raft::Vote;
 
-/// The delay after a watch that failed or was rejected, as by a leader of release 0.4.0.
+/// The delay after a watch that failed or was rejected.
 const WATCH_RETRY: Duration = Duration::from_secs(1);
 
 /// Monitors each leader that this member follows. Runs until openraft stops.

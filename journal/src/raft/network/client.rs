@@ -10,14 +10,17 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture as RaftFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+use openraft::network::{
+    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
-use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, StreamAppendError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{OptionalSend, RaftNetworkFactory};
 
 use super::coalesce::{FollowerPace, coalesce};
+use super::deadline::{self, within};
 use super::health::PeerHealth;
 use super::message::{
     AppendReply, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode, encode,
@@ -146,17 +149,12 @@ impl Connection {
         ask: &PeerRequest,
         limit: Duration,
     ) -> Result<PeerResponse, TransportError> {
-        let reply = runtime::timeout(limit, self.exchange(ask)).await;
-        reply.unwrap_or_else(|_| Err(TransportError(format!("no response within {limit:?}"))))
+        within(limit, self.exchange(ask)).await
     }
 
     /// Sends one request, without a timeout.
     pub(crate) async fn exchange(&self, ask: &PeerRequest) -> Result<PeerResponse, TransportError> {
-        let hash = match ask {
-            PeerRequest::Append(request) => self.log.hash_after(request),
-            _ => None,
-        };
-        let request = self.address.seal(encode(ask)?.into(), hash, None)?;
+        let request = self.address.seal(encode(ask)?.into(), None, None)?;
         let (node, sent) = (self.address.node, runtime::now());
         let reply = self.peer.ask(request).await;
         self.peers.record(node, &reply);
@@ -182,7 +180,7 @@ impl Connection {
         &self,
         reply: Result<AppendReply, TransportError>,
         sent: Option<SentAppend>,
-    ) -> Rpc<StreamAppendResult<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let node = self.address.node;
         let report = |result: Result<_, TransportError>| {
             self.peers.record(node, &result);
@@ -194,7 +192,7 @@ impl Connection {
                 Err(StreamAppendError::Conflict(entry)) => {
                     (Observation::Conflict(entry), Some(response))
                 }
-                Err(StreamAppendError::HigherVote(_)) => return report(Ok(response)),
+                Err(StreamAppendError::HigherVote(_)) => return report(Ok(response.map_err(Into::into))),
             },
             Ok(AppendReply::Reverted(challenge)) => (Observation::Challenge(challenge), None),
             Ok(AppendReply::Err(cause)) | Err(TransportError(cause)) => {
@@ -209,7 +207,7 @@ impl Connection {
         let counts = acknowledgements.observe(&recipient, observation, sent.at, runtime::now());
         if let Some(response) = response.filter(|_| counts) {
             self.peers.record_acknowledgement(node, sent.at);
-            return report(Ok(response));
+            return report(Ok(response.map_err(Into::into)));
         }
         if acknowledgements.reverted_since(sent.term, node).is_none() {
             return Err(rpc(&TransportError("the response is outdated".into())));
@@ -217,7 +215,7 @@ impl Connection {
         let failure =
             report(Err(TransportError("the member was reverted, and is not rebuilt yet".into())));
         // Only a conflict makes openraft discard the lost acknowledgements.
-        sent.matched.map_or(failure, |entry| Ok(Err(StreamAppendError::Conflict(entry))))
+        sent.matched.map_or(failure, |log_id| Ok(Err(AppendError::Conflict { log_id, hint: None })))
     }
 
     async fn send_snapshot(
@@ -235,25 +233,18 @@ impl Connection {
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for Connection {
-    type SnapshotData = SnapshotFile;
-
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        match self.call(PeerRequest::Append(request), &option).await? {
-            PeerResponse::Append(response) => Ok(response),
-            other => Err(unexpected(other)),
-        }
+impl NetBackoff<TypeConfig> for Connection {
+    fn backoff(&self) -> Option<Backoff> {
+        None
     }
+}
 
+impl NetStreamAppend<TypeConfig> for Connection {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
-    ) -> RaftFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+        option: RPCOption,
+    ) -> RaftFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -263,6 +254,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             // unreachable peer without any delay.
             let mut input = input.peekable();
             Pin::new(&mut input).peek().await;
+            let (input, expiry) = deadline::after_end(input, option.hard_ttl());
             let pace = Arc::new(FollowerPace::default());
             // Responses arrive in the order of their requests.
             let (sending, mut outstanding) = tokio::sync::mpsc::unbounded_channel();
@@ -277,11 +269,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let connection: &'s Self = self;
             let (peers, node, log) = (&connection.peers, connection.address.node, &connection.log);
             peers.expect_response(node);
-            let replies = connection.peer.append(requests).await;
+            let replies = within(option.hard_ttl(), connection.peer.append(requests)).await;
             if replies.is_err() {
                 peers.record(node, &replies);
             }
-            let replies = replies.map_err(|error| rpc(&error))?;
+            let replies = deadline::until(replies.map_err(|error| rpc(&error))?, expiry);
             let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
                 let reply = connection
                     .screen(reply.and_then(|reply| decode(&reply)), outstanding.try_recv().ok());
@@ -293,14 +285,16 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             Ok(replies)
         })
     }
+}
 
+impl NetVote<TypeConfig> for Connection {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let (term, last) = (request.vote.leader_id.term, request.last_log_id);
-        match self.call(PeerRequest::Vote(request), &option).await? {
+        match self.call(PeerRequest::Vote(request.into()), &option).await? {
             // The campaign may have begun before the detection, and counts this member's own vote.
             _ if !self.rebuild.may_vote(term, last) => {
                 Err(rpc(&TransportError("this member was reverted".into())))
@@ -315,11 +309,15 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        match self.call(PeerRequest::PreVote(request), &option).await? {
+        match self.call(PeerRequest::PreVote(request.into()), &option).await? {
             PeerResponse::Vote(response) => Ok(response),
             other => Err(unexpected(other)),
         }
     }
+}
+
+impl NetSnapshot<TypeConfig> for Connection {
+    type SnapshotData = SnapshotFile;
 
     /// Adds a timeout, which openraft lacks here: a peer that dies during the transfer would block replication to it
     /// forever.
@@ -344,7 +342,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             },
         }
     }
+}
 
+impl NetTransferLeader<TypeConfig> for Connection {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,

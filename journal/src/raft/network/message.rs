@@ -3,15 +3,15 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    SnapshotResponse, StreamAppendError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::rebuild::Receipt;
 use crate::storage::identity::Identity;
-use crate::types::raft::{TypeConfig, Vote};
+use crate::types::raft::{LogId, TypeConfig, Vote};
 use crate::types::transport::TransportError;
 
 /// The maximum message size, which transports must support. A proposal must be some kilobytes smaller.
@@ -42,9 +42,8 @@ pub(crate) struct Envelope {
 /// Requests with a single response.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
-    Vote(VoteRequest<TypeConfig>),
-    PreVote(VoteRequest<TypeConfig>),
-    Append(AppendEntriesRequest<TypeConfig>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     Transfer(TransferLeaderRequest<TypeConfig>),
     /// Encoded entries from `start` to before `end`, as many as fit into a frame.
     Entries {
@@ -55,18 +54,48 @@ pub(crate) enum PeerRequest {
     Ready,
     /// Requests the clock and membership of the master at the recipient's address, whichever node that is.
     Check,
-    /// Waits until the recipient no longer leads with this vote. Releases up to 0.4.0 reject it as malformed.
+    /// Waits until the recipient no longer leads with this vote.
     Watch {
         follower: u64,
         leader: Vote,
     },
 }
 
+/// A request for a vote or a pre-vote.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Candidacy {
+    pub(crate) vote: Vote,
+    pub(crate) last_log_id: Option<LogId>,
+    /// Whether the leader of the previous term has authorized the election.
+    pub(crate) leadership_transfer: bool,
+}
+
+impl Candidacy {
+    /// Builds the request for a voter that follows `leader`. A delayed transfer from an earlier leader is an ordinary
+    /// election, which cannot end the read lease of the current one.
+    pub(crate) fn request(self, leader: Option<Vote>) -> VoteRequest<TypeConfig> {
+        let previous_term = self.vote.leader_id.term.checked_sub(1);
+        let has_authorized =
+            |leader: &Vote| self.leadership_transfer && Some(leader.leader_id.term) == previous_term;
+        VoteRequest {
+            vote: self.vote,
+            last_log_id: self.last_log_id,
+            leadership_transfer_from: leader.filter(has_authorized),
+        }
+    }
+}
+
+impl From<VoteRequest<TypeConfig>> for Candidacy {
+    fn from(request: VoteRequest<TypeConfig>) -> Self {
+        let leadership_transfer = request.leadership_transfer_from.is_some();
+        Self { vote: request.vote, last_log_id: request.last_log_id, leadership_transfer }
+    }
+}
+
 /// Responses to [`PeerRequest`].
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerResponse {
     Vote(VoteResponse<TypeConfig>),
-    Append(AppendEntriesResponse<TypeConfig>),
     Transfer(TransferLeaderResponse<TypeConfig>),
     Entries(Vec<(u64, serde_bytes::ByteBuf)>),
     Ready(Result<(), String>),
@@ -74,8 +103,7 @@ pub(crate) enum PeerResponse {
         node: u64,
         /// The system clock, as Unix time.
         time_us: u64,
-        /// The member's estimate of the true time. Release 0.3.0 sends none.
-        #[serde(default)]
+        /// The member's estimate of the true time.
         agreed_us: Option<u64>,
         fingerprint: Option<String>,
     },
@@ -85,12 +113,12 @@ pub(crate) enum PeerResponse {
     Leads(bool),
 }
 
-/// One response in a stream of appends. Releases up to 0.4.0 encode it as a `Result`.
+/// One response in a stream of appends.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum AppendReply {
-    Ok(StreamAppendResult<TypeConfig>),
+    Ok(Result<Option<LogId>, StreamAppendError<TypeConfig>>),
     Err(String),
-    /// The challenge of a reverted member. Only a leader that sent a receipt receives it.
+    /// The challenge of a reverted member.
     Reverted(u64),
 }
 
@@ -118,11 +146,8 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TransportEr
     rmp_serde::from_slice(bytes).map_err(|error| malformed(&error))
 }
 
-/// Prefix of the error with which every release rejects a request that it does not know.
-pub(crate) const MALFORMED: &str = "malformed message";
-
 fn malformed(error: &dyn std::fmt::Display) -> TransportError {
-    TransportError(format!("{MALFORMED}: {error}"))
+    TransportError(format!("malformed message: {error}"))
 }
 
 /// Returns whether `request` is a [`PeerRequest::Check`] from a master of this member's cluster.
@@ -173,7 +198,7 @@ pub(crate) fn seal_append(
         hash,
         auto_prune: false,
         recovery_term: 0,
-        receipt: None,
+        receipt: Some(Receipt::default()),
         body,
     })
 }
@@ -237,13 +262,14 @@ mod tests {
     }
 
     #[test]
-    fn append_replies_keep_their_released_encoding() {
-        type Released = Result<StreamAppendResult<TypeConfig>, String>;
-        assert_eq!(encode(&AppendReply::Ok(Ok(None))).ok(), encode(&Released::Ok(Ok(None))).ok());
-        assert_eq!(
-            encode(&AppendReply::Err("full".into())).ok(),
-            encode(&Released::Err("full".into())).ok()
-        );
+    fn only_the_leader_of_the_previous_term_authorizes_a_transfer() {
+        let authorizer = |leadership_transfer, leader_term| {
+            let candidacy =
+                Candidacy { vote: Vote::new(4, 2), last_log_id: None, leadership_transfer };
+            candidacy.request(Some(Vote::new_committed(leader_term, 1))).leadership_transfer_from
+        };
+        assert_eq!(authorizer(true, 3), Some(Vote::new_committed(3, 1)));
+        assert_eq!([authorizer(true, 2), authorizer(true, 4), authorizer(false, 3)], [None; 3]);
     }
 
     #[test]

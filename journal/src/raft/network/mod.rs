@@ -3,6 +3,9 @@
 mod admission;
 mod client;
 mod coalesce;
+mod deadline;
+#[cfg(test)]
+mod golden;
 mod health;
 mod message;
 mod receive;
@@ -12,7 +15,7 @@ pub(crate) use admission::Admission;
 pub(crate) use client::{Connection, Network};
 pub(crate) use health::PeerHealth;
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};
-pub(crate) use message::{MALFORMED, PeerRequest, PeerResponse, SnapshotResult, is_check};
+pub(crate) use message::{Candidacy, PeerRequest, PeerResponse, SnapshotResult, is_check};
 #[cfg(test)]
 pub(crate) use message::{SnapshotStart, decode, encode, seal, seal_append};
 pub(crate) use server::{Divergence, Server, opened, to_bytes};

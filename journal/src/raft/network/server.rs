@@ -75,30 +75,20 @@ impl Server {
 
     async fn try_handle(&self, request: &[u8]) -> Result<PeerResponse, TransportError> {
         let rejection = |error: &dyn std::fmt::Display| TransportError(error.to_string());
-        let DecodedMessage { message, hash, .. } = open(&self.identity, request)?;
+        let DecodedMessage { message, .. } = open(&self.identity, request)?;
         let rebuild = &self.admission.rebuild;
-        let reverted = || Err(rejection(&"this member was reverted, and is not rebuilt yet"));
         match message {
             PeerRequest::Vote(request) | PeerRequest::PreVote(request)
                 if request.vote != probe().vote
                     && !rebuild.may_vote(request.vote.leader_id.term, request.last_log_id) =>
             {
-                reverted()
+                Err(rejection(&"this member was reverted, and is not rebuilt yet"))
             }
-            PeerRequest::Append(_) if rebuild.is_pending() => reverted(),
             PeerRequest::Vote(request) => {
                 self.elections.vote(&self.raft, request).await.map(PeerResponse::Vote)
             }
             PeerRequest::PreVote(request) => {
                 self.elections.pre_vote(&self.raft, request).await.map(PeerResponse::Vote)
-            }
-            PeerRequest::Append(request) => {
-                let mut follow = self.replica.store.downgrade().follow();
-                let request = validate_append(request, hash, &mut follow, &self.split)?;
-                self.leader_contact.note_append(&request);
-                self.elections.leader_contact(request.vote).await;
-                let response = self.raft.append_entries(request).await;
-                response.map(PeerResponse::Append).map_err(|error| rejection(&error))
             }
             PeerRequest::Transfer(request) => {
                 let response = self.raft.handle_transfer_leader(request).await;
@@ -155,9 +145,10 @@ impl Server {
                 None
             });
         let responses = self.raft.stream_append(opened).map(|response| {
-            encode(
-                &response.map_or_else(|error| AppendReply::Err(error.to_string()), AppendReply::Ok),
-            )
+            encode(&match response {
+                Ok(result) => AppendReply::Ok(result.map_err(Into::into)),
+                Err(error) => AppendReply::Err(error.to_string()),
+            })
         });
         let last = stream::once(rejection)
             .filter_map(|reply| std::future::ready(reply.ok().map(|reply| encode(&reply))));
@@ -178,7 +169,7 @@ impl Server {
         let DecodedMessage { message: SnapshotStart { vote }, receipt, .. } =
             open(&self.identity, &first)?;
         let start =
-            StreamStart { term: vote.leader_id.term, receipt, matched: None, committed: None };
+            StreamStart { term: vote.leader_id.term, receipt: required(receipt)?, committed: None };
         self.admission.check(start).await.map_err(|error| TransportError(error.to_string()))?;
         let busy = |_| TransportError("another snapshot is being received".into());
         let _one = self.replica.snapshots.receiving.try_acquire().map_err(busy)?;
@@ -219,8 +210,7 @@ impl IncomingAppends {
         if let Some(admission) = self.admission.take() {
             let start = StreamStart {
                 term: append.vote.leader_id.term,
-                receipt: decoded.receipt,
-                matched: append.prev_log_id.filter(|_| append.entries.is_empty()),
+                receipt: required(decoded.receipt)?,
                 committed: append.leader_commit,
             };
             // A member that waits for its rebuild still redirects clients.
@@ -233,6 +223,11 @@ impl IncomingAppends {
         self.elections.leader_contact(append.vote).await;
         Ok(append)
     }
+}
+
+/// Returns the receipt of a stream's first message.
+fn required(receipt: Option<Receipt>) -> Result<Receipt, TransportError> {
+    receipt.ok_or_else(|| TransportError("the stream does not start with a receipt".into()))
 }
 
 /// A message with the fields of its envelope.

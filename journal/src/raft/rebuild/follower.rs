@@ -16,10 +16,7 @@ use crate::types::transport::TransportError;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StreamStart {
     pub(crate) term: u64,
-    /// Releases up to 0.4.0 send none.
-    pub(crate) receipt: Option<Receipt>,
-    /// The previous entry of a heartbeat, which is the last that this member has acknowledged.
-    pub(crate) matched: Option<LogId>,
+    pub(crate) receipt: Receipt,
     pub(crate) committed: Option<LogId>,
 }
 
@@ -85,10 +82,9 @@ impl Rebuild {
     ) -> Result<(), Rejection> {
         let mut saved = self.saved.lock().await;
         let last = store.last().map(|mark| mark.log_id());
-        let acknowledged = start.receipt.map_or(start.matched, |receipt| receipt.acknowledged);
         // A later leader may truncate entries that this one could not commit.
         if let Some(lost) =
-            acknowledged.filter(|entry| Some(*entry) > last && entry.index > applied)
+            start.receipt.acknowledged.filter(|entry| Some(*entry) > last && entry.index > applied)
             && store.term() <= start.term
         {
             self.detect(start, lost, last);
@@ -116,20 +112,19 @@ impl Rebuild {
             return;
         }
         let floors = [
-            start.receipt.and_then(|receipt| receipt.floor),
+            start.receipt.floor,
             start.committed,
             known.map(|known| known.floor),
         ];
         let floor = floors.into_iter().flatten().fold(lost, Ord::max);
         let reversion =
-            Reversion { term: start.term, floor, is_confirmed: start.receipt.is_none() };
+            Reversion { term: start.term, floor, is_confirmed: false };
         *pending = Some(Pending { reversion, challenge: runtime::random() });
         tracing::error!(
             acknowledged = lost.index,
             last = newest.map(|entry| entry.index),
             "this member was reverted: it lacks entries that it acknowledged, as after a boot from an older copy of \
-             its disk; {}",
-            if start.receipt.is_some() { "the leader will rebuild it" } else { OLD_LEADER }
+             its disk; the leader will rebuild it"
         );
     }
 
@@ -137,35 +132,25 @@ impl Rebuild {
     pub(super) fn confirm(&self, start: StreamStart) -> Result<(), Rejection> {
         let mut pending = self.lock();
         let Some(Pending { reversion, challenge }) = &mut *pending else { return Ok(()) };
-        let reject =
-            |cause: &str| Err(TransportError(format!("the member was reverted; {cause}")).into());
-        match start.receipt {
-            _ if start.term < reversion.term => reject("it follows a later leader"),
-            None if start.term == reversion.term => reject(OLD_LEADER),
-            _ if reversion.is_confirmed => Ok(()),
-            Some(receipt) if !receipt.is_pair && receipt.confirmed != Some(*challenge) => {
-                Err(Rejection::Unconfirmed { challenge: *challenge })
-            }
-            Some(receipt) => {
-                let floor = receipt.floor.into_iter().fold(reversion.floor, Ord::max);
-                *reversion = Reversion { term: start.term, floor, is_confirmed: true };
-                Ok(())
-            }
-            // An earlier release cannot confirm its term, so its election has to suffice.
-            None => {
-                reversion.is_confirmed = true;
-                Ok(())
-            }
+        let StreamStart { term, receipt, .. } = start;
+        if term < reversion.term {
+            let cause = "the member was reverted; it follows a later leader";
+            return Err(TransportError(cause.into()).into());
         }
+        if !reversion.is_confirmed {
+            if !receipt.is_pair && receipt.confirmed != Some(*challenge) {
+                return Err(Rejection::Unconfirmed { challenge: *challenge });
+            }
+            let floor = receipt.floor.into_iter().fold(reversion.floor, Ord::max);
+            *reversion = Reversion { term, floor, is_confirmed: true };
+        }
+        Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Pending>> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
-
-const OLD_LEADER: &str =
-    "the leader's release cannot rebuild it in this term, so upgrade or restart the leader";
 
 /// Writes or deletes the file. Holding `store` makes a shutdown wait for that.
 async fn save(reversion: Option<Reversion>, store: LogStore) -> Result<(), TransportError> {

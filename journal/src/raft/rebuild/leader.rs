@@ -21,7 +21,7 @@ pub(crate) struct Recipient {
 pub(crate) enum Observation {
     /// The member has all entries up to this one.
     Matched(Option<LogId>),
-    /// The member lacks this entry. Releases up to 0.4.0 reveal a reversion only in this way.
+    /// The member lacks this entry.
     Conflict(LogId),
     /// The member has detected its reversion.
     Challenge(u64),

@@ -74,7 +74,7 @@ fn a_term_is_confirmed_exactly_if_every_majority_has_an_intact_supporter() {
 }
 
 #[test]
-fn a_conflict_reveals_the_reversion_of_an_earlier_release() {
+fn a_conflict_with_an_acknowledged_entry_reveals_a_reversion() {
     let mut leader = Leader::new(3);
     assert!(
         leader.counts(2, Observation::Conflict(log_id(3, 21))),
@@ -103,8 +103,7 @@ fn a_confirmed_member_votes_as_if_it_had_its_lost_entries_and_votes() {
     let (rebuild, leader) = (Rebuild::default(), Leader::new(3));
     let start = |term, confirmed| StreamStart {
         term,
-        receipt: Some(Receipt { confirmed, ..leader.receipt() }),
-        matched: None,
+        receipt: Receipt { confirmed, ..leader.receipt() },
         committed: None,
     };
     let may_vote = |term, index| rebuild.may_vote(term, Some(log_id(3, index)));
@@ -117,17 +116,4 @@ fn a_confirmed_member_votes_as_if_it_had_its_lost_entries_and_votes() {
     assert!(rebuild.confirm(start(3, Some(challenge))).is_ok());
     assert_eq!([may_vote(4, 22), may_vote(4, 21), may_vote(3, 22)], [true, false, false]);
     assert!(rebuild.confirm(start(2, Some(challenge))).is_err(), "a deposed leader");
-}
-
-#[test]
-fn a_leader_of_an_earlier_release_is_followed_from_the_next_term() {
-    let rebuild = Rebuild::default();
-    let start =
-        |term| StreamStart { term, receipt: None, matched: None, committed: Some(log_id(3, 22)) };
-    rebuild.detect(start(3), log_id(3, 20), None);
-    assert!(
-        rebuild.confirm(start(3)).expect_err("rejected").to_string().contains("restart the leader")
-    );
-    assert!(rebuild.confirm(start(4)).is_ok());
-    assert!(!rebuild.may_vote(5, Some(log_id(3, 21))));
 }

@@ -3,6 +3,7 @@
 mod block;
 mod compact;
 mod direct;
+mod immutable_file;
 mod joined;
 mod segment;
 mod subjects;

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use durable_file::Durability;
-use redb::{Database, ReadTransaction, ReadableDatabase};
+use redb::backends::FileBackend;
+use redb::{CompactionMode, Database, ReadTransaction, ReadableDatabase};
 
 use super::block::{self, BLOCKS};
 use super::compact;
+use super::immutable_file::ImmutableFile;
 use super::subjects::{self, Index};
 
 use crate::storage::corruption::{check_pages, guard, open_copy};
@@ -252,7 +254,8 @@ impl Segment {
 }
 
 fn begin_read(path: &Path) -> Result<ReadTransaction, OpenError> {
-    let database = Database::builder().set_cache_size(CACHE_BYTES).open_read_only(path);
+    let file = ImmutableFile::open(path).map_err(OpenError::io(path))?;
+    let database = Database::builder().set_cache_size(CACHE_BYTES).open_read_only_with_backend(file);
     let database = database.map_err(OpenError::redb(path))?;
     database.begin_read().map_err(OpenError::redb(path))
 }
@@ -266,7 +269,7 @@ fn write(
     is_compact: bool,
 ) -> Result<(), redb::Error> {
     let file = private().truncate(false).open(path)?;
-    let mut database = Database::builder().create_file(file)?;
+    let mut database = Database::builder().create_with_backend(FileBackend::new(file))?;
     let transaction = database.begin_write()?;
     {
         let format = if is_compact {
@@ -292,7 +295,7 @@ fn write(
     }
     transaction.commit()?;
     if is_compact {
-        database.compact()?;
+        database.compact(CompactionMode::Balanced)?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use redb::backends::FileBackend;
 use redb::{
     Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable, StorageError,
     WriteTransaction,
@@ -45,7 +46,7 @@ pub struct RealDisk;
 impl Disk for RealDisk {
     fn open(&self, path: &Path) -> Result<Database, DatabaseError> {
         let file = private().truncate(false).open(path).map_err(StorageError::from)?;
-        Database::builder().set_cache_size(PAGE_CACHE_BYTES).create_file(file)
+        Database::builder().set_cache_size(PAGE_CACHE_BYTES).create_with_backend(FileBackend::new(file))
     }
 }
 

@@ -72,7 +72,7 @@ impl<'a> Loader<'a> {
     pub(super) fn read(&self, path: &str, referrer: &Place) -> Result<String> {
         let text = match self.texts.as_ref().map(|all| all.get(path)) {
             None => files::read(path),
-            Some(Some(text)) => files::decode(text.as_bytes().to_vec()),
+            Some(Some(text)) => files::decode(text.as_bytes()),
             Some(None) => {
                 Err(io::Error::other("there are no local files; put everything into one"))
             }

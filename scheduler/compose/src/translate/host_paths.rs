@@ -170,9 +170,7 @@ fn spreads(rule: &Rule) -> bool {
 pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let run = context.target.one_off.as_ref().filter(|_| draft.kind == Kind::Run);
     let name = run.map_or(draft.name, |it| it.service.as_str());
-    // A preference asks for several agents as much as a constraint does.
-    let mut placement = draft.service.placement.clone();
-    placement.restrict_to_level_6();
+    let placement = draft.service.placement.clone();
     let (deployed, rules) = (context.deployed_at(name, ANCHOR_PATH), &placement.constraints);
     let names_agent = rules.iter().any(|it| it.field == "hostname" && it.operator == "IS");
     let is_placed = draft.host_paths.is_empty() || names_agent || draft.is_global();
@@ -188,7 +186,9 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         return;
     }
     let writes = draft.host_paths.iter().any(|(_, it)| !it.is_set("read_only"));
-    let is_spread = draft.instances() > 1 && !rules.is_empty();
+    // A preference asks for several agents as much as a constraint does.
+    let has_rules = !rules.is_empty() || !placement.preferences.is_empty();
+    let is_spread = draft.instances() > 1 && has_rules;
     let mut all = context.services.values().flat_map(|it| it.items_of("volumes"));
     let has_data = writes
         || deployed.is_some()
@@ -198,7 +198,7 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 .index
                 .writes_host_paths
                 .get_or_init(|| all.any(|it| is_written(context, it)));
-    let effect = if !has_data && !rules.is_empty() {
+    let effect = if !has_data && has_rules {
         return;
     } else if !has_data {
         "must be on every agent; use a relative path, or a placement constraint"

@@ -1,7 +1,7 @@
 //! Which existing volume a mount gets, and which ones `down -v` destroys.
 
 use compose::{Definition, Existing, Home, Project, Target};
-use scheduler_core::template::{Template, VolumeKind};
+use scheduler_core::template::{MountSource, Template, VolumeKind};
 
 use crate::translation::translate;
 
@@ -63,7 +63,10 @@ fn a_volume_without_an_origin_stays_behind_its_mount() {
     let error = volume(&file("../state", ""), &target).expect_err("ambiguous");
     assert!(error.contains("`volume: state.bind` to keep it"), "{error}");
     let deployed = translate(&file("./state", ""), &target).expect("valid").workloads.remove(0);
-    assert!(deployed.template().containers[0].mounts.iter().all(|it| !it.requires_level_6()));
+    for mount in &deployed.template().containers[0].mounts {
+        let MountSource::Group(volume) = &mount.source else { continue };
+        assert_eq!((&volume.origin, &volume.host, &volume.checkout), (&None, &None, &None));
+    }
     target.existing.add(&deployed.id, deployed.template(), None);
     for (source, name) in [("../state", "state.bind"), ("/first/shop/state", "state.bind")] {
         assert_eq!(volume(&file(source, ""), &target), Ok(name.to_owned()), "{source}");

@@ -34,8 +34,7 @@ use crate::agent_flags;
 use crate::seeds::{self, Seeds};
 
 pub(super) fn run(input: &[u8]) -> bool {
-    let Ok(decoded) = text_file::decode(input.to_vec()) else { return false };
-    let text = &*String::from_utf8_lossy(&decoded);
+    let text = &*text_file::decode_lossy(input).0;
     if let Some((name, value)) = text.strip_prefix("--").and_then(|it| it.split_once('=')) {
         return agent_flags::run(name, value);
     }

@@ -19,7 +19,7 @@ pub(crate) fn load_files(container: &Container, spec: &mut Spec) -> Result<(), S
         let text = read(&container.sandbox.join(file)).map_err(|error| {
             parameter_error("env-file", format!("cannot read {}: {error}", file.display()))
         })?;
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+        let lines = text.lines().map(str::trim_start);
         for (name, value) in
             lines.filter(|it| !it.starts_with('#')).filter_map(|it| it.split_once('='))
         {
@@ -40,5 +40,7 @@ fn read(path: &Path) -> io::Result<String> {
         )));
     }
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
-    io::read_to_string(file.take(FILE_BYTES_MAX))
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    protocol::text_file::decode(&bytes)
 }

@@ -21,7 +21,7 @@ pub struct KeyFlag {
 impl KeyFlag {
     pub fn read(&self) -> anyhow::Result<Option<String>> {
         let read = |it: &PathBuf| {
-            std::fs::read_to_string(it).with_context(|| format!("cannot read {}", it.display()))
+            protocol::text_file::read(it).with_context(|| format!("cannot read {}", it.display()))
         };
         let key = self
             .key_file

@@ -22,11 +22,9 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<Value>> {
     let mut bytes = Vec::new();
     source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "the file exceeds {} MiB", FILE_BYTES_MAX >> 20);
-    let text = String::from_utf8(protocol::text_file::decode(bytes)?).ok();
-    let text = text.filter(|it| !it.contains('\0'));
-    let text = text.context("unsupported encoding; save the file as UTF-8")?;
+    let text = protocol::text_file::decode(&bytes)?;
     let extension = file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-    parse(&text.replace("\r\n", "\n").replace('\r', "\n"), &extension)
+    parse(&text, &extension)
 }
 
 /// Parses any number of JSON values or YAML documents.

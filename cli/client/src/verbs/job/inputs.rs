@@ -47,13 +47,12 @@ fn read_values(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= FILE_BYTES_MAX, "the file exceeds {} MiB", FILE_BYTES_MAX >> 20);
-    // Spreadsheets export UTF-8 with a byte order mark.
-    let text = String::from_utf8(bytes)?.trim_start_matches('\u{feff}').to_owned();
+    let text = protocol::text_file::decode(&bytes)?;
     ensure!(!text.is_empty(), "the file is empty");
     if let Some(index) =
-        text.lines().position(|line| line.len() > LINE_BYTES_MAX || line.contains('\0'))
+        text.lines().position(|line| line.len() > LINE_BYTES_MAX)
     {
-        bail!("line {} exceeds 64 KiB or has a NUL character", index + 1);
+        bail!("line {} exceeds 64 KiB", index + 1);
     }
     Ok(text)
 }

@@ -153,9 +153,9 @@ fn read(directory: Option<&Path>, name: &str) -> Result<Profile, String> {
     if !is_inside {
         return Err(format!("profile name '{name}' escapes --seccomp-config-dir"));
     }
-    protocol::text_file::read_bytes(directory.join(file))
+    protocol::text_file::read(directory.join(file))
         .map_err(|error| error.to_string())
-        .and_then(|text| Profile::parse(&text))
+        .and_then(|text| Profile::parse(text.as_bytes()))
         .map_err(|error| format!("cannot use the seccomp profile '{name}': {error}"))
 }
 
