@@ -28,7 +28,7 @@ pub mod xfs;
 use std::ffi::OsString;
 
 pub use ::images::registry_auth;
-pub use docker_options::image_reference;
+pub use container_model::image_reference;
 
 pub use self::flags::{Flags, ReconfigurationPolicy, VisibleSandboxes};
 pub use self::masters::Masters;

@@ -159,8 +159,7 @@ pub(super) fn make(path: &Path, first: &[Event]) -> Result<(), CheckpointError> 
     let file =
         File::options().read(true).write(true).create_new(true).mode(0o600).open(&unfinished);
     let file = file.map_err(|error| failed(error.into()))?;
-    let database =
-        Database::builder().create_with_backend(FileBackend::new(file));
+    let database = Database::builder().create_with_backend(FileBackend::new(file));
     let database = database.map_err(|error| failed(error.into()))?;
     begin(&database).map_err(failed)?;
     write(&database, &mut 0, first, &Size::default())?;

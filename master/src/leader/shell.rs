@@ -301,9 +301,7 @@ impl Request {
     fn command_mut(&mut self) -> Option<&mut Command> {
         match &mut self.work {
             Work::Command(input) => Some(&mut input.command),
-            Work::Transaction(..) | Work::Planned(..) | Work::Notice(..) => {
-                None
-            }
+            Work::Transaction(..) | Work::Planned(..) | Work::Notice(..) => None,
         }
     }
 

@@ -150,10 +150,7 @@ fn quorum_change(master: &Master, headers: &HeaderMap, detail: String) -> Occurr
         masked.chars().take(TEXT_CHARS_MAX).collect()
     });
     let access = Access { action: "quorum change".into(), detail, ..Access::default() };
-    Occurrence {
-        reason,
-        ..occurrence(Caller { principal, ..Caller::default() }, access)
-    }
+    Occurrence { reason, ..occurrence(Caller { principal, ..Caller::default() }, access) }
 }
 
 async fn accept(master: &Master, (report, confirm): Delivery) {

@@ -53,8 +53,7 @@ struct AuthEntry {
 impl Logins {
     /// Parses `config.json`, or the older `.dockercfg` without `auths`.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
-        let text =
-            protocol::text_file::decode(text).map_err(|error| error.to_string())?;
+        let text = protocol::text_file::decode(text).map_err(|error| error.to_string())?;
         let mut document: serde_json::Map<String, serde_json::Value> =
             serde_json::from_str(&text).map_err(|error| error.to_string())?;
         let mut logins = Self::default();

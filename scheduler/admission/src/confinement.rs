@@ -3,7 +3,7 @@
 //! The rules list what is allowed, and name every field, so that a new one does not compile without a decision. The
 //! agent adds Docker's isolation to such a task, on either runtime.
 
-use docker_options::{Reach, is_public_file};
+use container_model::{Reach, is_public_file};
 use platform_state::images::{REGISTRY, Reference, namespace_of};
 use platform_state::namespaces::{ShareMode, prefix_of};
 use scheduler_core::template::{

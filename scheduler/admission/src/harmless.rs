@@ -1,6 +1,6 @@
 //! The harmless forms of a member's Docker parameters, mounts and limits.
 
-use docker_options::{Parameter, Reach, Setting, Ulimit, is_public_file};
+use container_model::{Parameter, Reach, Setting, Ulimit, is_public_file};
 use scheduler_core::template::{Container, Limit, MountSource, Template};
 
 /// The memory that a member's container may lock, unless a memory limit bounds that.

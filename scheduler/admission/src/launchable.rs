@@ -3,8 +3,8 @@
 
 use std::path::{Component, Path};
 
-use docker_options::image_reference::Reference;
-use docker_options::{
+use container_model::image_reference::Reference;
+use container_model::{
     Error, LogDriver, LogOptions, NamedVolume, Namespace, Options, Setting, Volume, VolumeSource,
     check_volume,
 };
@@ -87,7 +87,7 @@ impl Whole<'_> {
             }
             Setting::Mount { mount, .. } => {
                 return match &**mount {
-                    docker_options::Mount::Volume(Volume {
+                    container_model::Mount::Volume(Volume {
                         source: VolumeSource::Named(named),
                         ..
                     }) => self.check_named(named),

@@ -41,8 +41,8 @@ pub mod schema;
 pub mod secrets;
 
 pub use access::{authorize, authorize_adoption, authorize_any_change, is_foreign};
+pub use container_model::signal;
 pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
-pub use docker_options::signal;
 pub use error::{Error, FieldError, Report};
 pub use http::{Attachment, Request, Response};
 pub use intent::{Body, Command, Intent};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use docker_options::{Flag, Parameter, Setting};
+use container_model::{Flag, Parameter, Setting};
 use scheduler_core::model::{Path, Spec};
 use scheduler_core::template::{
     CLUSTER_NETWORK, ClusterNetwork, Container, Labels, Network, PROBED_PORTS_MAX, Template,

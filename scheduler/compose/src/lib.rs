@@ -22,7 +22,7 @@ mod syntax;
 mod translate;
 pub mod yaml;
 
-pub use docker_options::AWAITS_CLIENT;
+pub use container_model::AWAITS_CLIENT;
 pub use load::{Bundle, Input, Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
 pub use redact::redact;

@@ -50,7 +50,7 @@ fn the_core_has_no_io_clock_or_randomness() {
 fn the_scheduler_has_no_io_clock_or_randomness() {
     check("scheduler-core", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
     check("scheduler-core", &crates_except(&["statemachine"]));
-    check("docker-options", &["libc", "nix", "tokio", "protocol"]);
+    check("container-model", &["libc", "nix", "tokio", "protocol"]);
     check("scheduler-api", &crates_except(&["statemachine", "protocol"]));
 }
 

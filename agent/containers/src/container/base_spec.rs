@@ -8,7 +8,7 @@ use agent_model::launch::IsolateError;
 use agent_shim::container::docker::DockerSpec;
 use agent_shim::container::spec::{Spec, Streams};
 use agent_sys::kernel_files;
-use docker_options::{ProcessOptions, signal};
+use container_model::{ProcessOptions, signal};
 use protocol::v1;
 
 use super::Container;

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::ops::Deref;
 
 use agent_shim::container::spec::WindowSize;
-use docker_options::{HostPath, NamedVolume, Options};
+use container_model::{HostPath, NamedVolume, Options};
 use protocol::v1;
 use protocol::v1::volume::Mode;
 

@@ -2,7 +2,7 @@
 
 use agent_config::isolation::IsolatorKind;
 use agent_model::launch::IsolateError;
-use docker_options::Seccomp;
+use container_model::Seccomp;
 use protocol::v1;
 
 use crate::container::Container;

@@ -6,7 +6,7 @@ use agent_config::Flags;
 use agent_model::launch::IsolateError;
 use agent_model::layout::WORKLOAD_LOGS;
 use agent_shim::container::spec::{Spec, StoredLog, Streams};
-use docker_options::LogDriver;
+use container_model::LogDriver;
 use nix::sys::statvfs::statvfs;
 use task_logs::api::Stream;
 use task_logs::layout::Log;

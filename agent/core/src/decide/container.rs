@@ -11,7 +11,7 @@ use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process};
 use agent_model::sandbox_layout;
 use agent_model::tokens::{self, Claims};
-use docker_options::{Options, Parameter};
+use container_model::{Options, Parameter};
 use protocol::access::user_of;
 use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;

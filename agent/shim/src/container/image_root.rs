@@ -27,7 +27,7 @@ use super::namespaces::mount_proc;
 use super::streams::ChildStreams;
 
 /// The default sandbox path in an image.
-pub const SANDBOX: &str = docker_options::SANDBOX;
+pub const SANDBOX: &str = container_model::SANDBOX;
 /// Subdirectories of a container's writable layer: the overlay's upper directory, and the full copy.
 const UPPER: &str = "upper";
 const COPY: &str = "copy";

@@ -22,9 +22,7 @@ pub struct TakeoverStatus {
 impl Leader {
     pub async fn takeover(&self) -> anyhow::Result<TakeoverStatus> {
         let read = self.get_json("/takeover").await;
-        Ok(read
-            .context("cannot read /takeover; --master must name Mesolith masters")?
-            .1)
+        Ok(read.context("cannot read /takeover; --master must name Mesolith masters")?.1)
     }
 }
 

@@ -69,11 +69,7 @@ impl Elections {
     }
 
     /// Handles a peer's pre-vote request or probe.
-    pub(crate) async fn pre_vote(
-        &self,
-        raft: &Raft,
-        candidacy: Candidacy,
-    ) -> VoteResult {
+    pub(crate) async fn pre_vote(&self, raft: &Raft, candidacy: Candidacy) -> VoteResult {
         let request = candidacy.request(None);
         if request.vote == probe().vote {
             return raft.pre_vote(request).await.map_err(rejection);

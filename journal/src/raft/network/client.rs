@@ -192,7 +192,9 @@ impl Connection {
                 Err(StreamAppendError::Conflict(entry)) => {
                     (Observation::Conflict(entry), Some(response))
                 }
-                Err(StreamAppendError::HigherVote(_)) => return report(Ok(response.map_err(Into::into))),
+                Err(StreamAppendError::HigherVote(_)) => {
+                    return report(Ok(response.map_err(Into::into)));
+                }
             },
             Ok(AppendReply::Reverted(challenge)) => (Observation::Challenge(challenge), None),
             Ok(AppendReply::Err(cause)) | Err(TransportError(cause)) => {

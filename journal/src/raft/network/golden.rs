@@ -14,7 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::message::{
-    AppendReply, Candidacy, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode, encode,
+    AppendReply, Candidacy, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart,
+    decode, encode,
 };
 use crate::raft::rebuild::{Acknowledgements, Observation, Recipient};
 use crate::runtime;
@@ -55,11 +56,8 @@ fn membership() -> RaftMembership {
 #[test]
 fn requests_keep_their_encoding() {
     let last_log_id = Some(log_id(3, 20));
-    let vote = |leadership_transfer| Candidacy {
-        vote: Vote::new(4, 2),
-        last_log_id,
-        leadership_transfer,
-    };
+    let vote =
+        |leadership_transfer| Candidacy { vote: Vote::new(4, 2), last_log_id, leadership_transfer };
     check("vote", &PeerRequest::Vote(vote(false)));
     check("vote-after-transfer", &PeerRequest::Vote(vote(true)));
     check("pre-vote", &PeerRequest::PreVote(vote(false)));

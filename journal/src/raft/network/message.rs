@@ -75,8 +75,9 @@ impl Candidacy {
     /// election, which cannot end the read lease of the current one.
     pub(crate) fn request(self, leader: Option<Vote>) -> VoteRequest<TypeConfig> {
         let previous_term = self.vote.leader_id.term.checked_sub(1);
-        let has_authorized =
-            |leader: &Vote| self.leadership_transfer && Some(leader.leader_id.term) == previous_term;
+        let has_authorized = |leader: &Vote| {
+            self.leadership_transfer && Some(leader.leader_id.term) == previous_term
+        };
         VoteRequest {
             vote: self.vote,
             last_log_id: self.last_log_id,

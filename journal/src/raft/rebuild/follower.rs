@@ -111,14 +111,9 @@ impl Rebuild {
         if known.is_some_and(|known| (start.term, lost) <= (known.term, known.floor)) {
             return;
         }
-        let floors = [
-            start.receipt.floor,
-            start.committed,
-            known.map(|known| known.floor),
-        ];
+        let floors = [start.receipt.floor, start.committed, known.map(|known| known.floor)];
         let floor = floors.into_iter().flatten().fold(lost, Ord::max);
-        let reversion =
-            Reversion { term: start.term, floor, is_confirmed: false };
+        let reversion = Reversion { term: start.term, floor, is_confirmed: false };
         *pending = Some(Pending { reversion, challenge: runtime::random() });
         tracing::error!(
             acknowledged = lost.index,

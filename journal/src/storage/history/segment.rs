@@ -255,7 +255,8 @@ impl Segment {
 
 fn begin_read(path: &Path) -> Result<ReadTransaction, OpenError> {
     let file = ImmutableFile::open(path).map_err(OpenError::io(path))?;
-    let database = Database::builder().set_cache_size(CACHE_BYTES).open_read_only_with_backend(file);
+    let database =
+        Database::builder().set_cache_size(CACHE_BYTES).open_read_only_with_backend(file);
     let database = database.map_err(OpenError::redb(path))?;
     database.begin_read().map_err(OpenError::redb(path))
 }

@@ -46,7 +46,9 @@ pub struct RealDisk;
 impl Disk for RealDisk {
     fn open(&self, path: &Path) -> Result<Database, DatabaseError> {
         let file = private().truncate(false).open(path).map_err(StorageError::from)?;
-        Database::builder().set_cache_size(PAGE_CACHE_BYTES).create_with_backend(FileBackend::new(file))
+        Database::builder()
+            .set_cache_size(PAGE_CACHE_BYTES)
+            .create_with_backend(FileBackend::new(file))
     }
 }
 

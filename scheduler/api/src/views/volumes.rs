@@ -89,7 +89,9 @@ pub(crate) fn unkept(
     let instance =
         instances.find(|it| !scheduler_core::services::keeps_containers(context.view, it.agent))?;
     let host = context.hostname(instance.agent);
-    Some(format!("agent {host} keeps no containers, so it deletes anonymous volumes with each instance"))
+    Some(format!(
+        "agent {host} keeps no containers, so it deletes anonymous volumes with each instance"
+    ))
 }
 
 /// Lists the hosts of the instances that are to be replicas, and are not yet.

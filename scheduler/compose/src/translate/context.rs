@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use docker_options::Flag;
+use container_model::Flag;
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
 use scheduler_core::template::{Container, Image, Mount, MountSource, Parameter, Rule};
 

@@ -150,8 +150,8 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
         context.set(
             &mut draft,
             node,
-            docker_options::Flag::Metadata,
-            docker_options::AWAITS_CLIENT,
+            container_model::Flag::Metadata,
+            container_model::AWAITS_CLIENT,
         );
     }
     if let Some(run) = context.target.one_off.as_ref().filter(|run| run.name == name) {

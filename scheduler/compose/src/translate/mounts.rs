@@ -1,6 +1,6 @@
 //! Translates volumes, bind mounts, secrets and configs.
 
-use docker_options::{Flag, Tmpfs};
+use container_model::{Flag, Tmpfs};
 use scheduler_core::template::{Mount, MountSource};
 
 use super::application::{Kind, Secret, Source, Upload};

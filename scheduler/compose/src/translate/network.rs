@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use docker_options::{Flag, NODE_HOSTNAME};
+use container_model::{Flag, NODE_HOSTNAME};
 use scheduler_core::template::{
     ClusterNetwork, Labels, NamedNetwork, Network, PROBED_PORTS_MAX, PublishedPort, Transport,
 };

@@ -1,6 +1,6 @@
 //! Translates the command and the keys that are flags of `docker run`.
 
-use docker_options::{DeviceMapping, Flag, LogDriver, LogOptions, NODE_HOSTNAME, Sysctl, Ulimit};
+use container_model::{DeviceMapping, Flag, LogDriver, LogOptions, NODE_HOSTNAME, Sysctl, Ulimit};
 use scheduler_admission::harmless::LOCKED_BYTES_MAX;
 use scheduler_core::template::{Command, Variable};
 

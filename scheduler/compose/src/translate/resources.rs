@@ -1,6 +1,6 @@
 //! Translates reservations and limits. A service requests little, and has no limit that Docker would not set.
 
-use docker_options::Flag;
+use container_model::Flag;
 use scheduler_core::template::{Amount, Container, Limit};
 
 use super::context::{Context, Draft, megabytes, number};

@@ -285,7 +285,7 @@ impl Event {
     pub(crate) fn signalled(service: &Path, number: i32) -> Self {
         use platform_state::audit::{Access, Event, SIGNAL};
         let (action, workload) = (SIGNAL.into(), service.to_string());
-        let detail = docker_options::signal_name(number);
+        let detail = container_model::signal_name(number);
         let access = Access { action, workload, detail, ..Access::default() };
         Self::Platform(Event::AccessGranted { access, count: 1, command: None }.into())
     }

@@ -1,6 +1,6 @@
 //! The permissions that a definition needs of an agent, and the flags that grant them.
 
-use docker_options::CAPABILITIES;
+use container_model::CAPABILITIES;
 use statemachine::agent::Agent;
 use task_preparation::{Permission, Policy};
 

@@ -198,9 +198,8 @@ impl Driver<'_> {
 
     fn begin(&self) -> Result<Move, Rejection> {
         let Self { state, view, project, history, release, request, .. } = *self;
-        let was_awaited = |other: &Release| {
-            other.kind.is_rollback() && other.ended_at > Some(release.at)
-        };
+        let was_awaited =
+            |other: &Release| other.kind.is_rollback() && other.ended_at > Some(release.at);
         if history.has_unmatched_data && history.all().any(was_awaited) {
             return Err(Rejection::Conflict(
                 "the rollback before it has not restored all volumes".into(),

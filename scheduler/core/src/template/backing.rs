@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use docker_options::{self as docker, Setting, VolumeSource};
+use container_model::{self as docker, Setting, VolumeSource};
 
 use super::{Container, ExternalVolume, Mount, MountSource, Template};
 

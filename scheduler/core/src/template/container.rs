@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use docker_options::{Error, Options, Parameter};
+use container_model::{Error, Options, Parameter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -267,8 +267,8 @@ impl Container {
         options.security.is_privileged = self.image.as_ref().is_some_and(|image| image.privileged);
         let Linux { seccomp, ipc } = self.linux.clone().unwrap_or_default();
         options.security.seccomp = seccomp.and_then(|seccomp| match seccomp {
-            Seccomp { unconfined: true, .. } => Some(docker_options::Seccomp::Unconfined),
-            Seccomp { profile, .. } => profile.map(docker_options::Seccomp::Profile),
+            Seccomp { unconfined: true, .. } => Some(container_model::Seccomp::Unconfined),
+            Seccomp { profile, .. } => profile.map(container_model::Seccomp::Profile),
         });
         if let Some(Ipc { mode, shm_size }) = ipc {
             options.security.shares_ipc = mode == IpcMode::ShareParent;

@@ -32,7 +32,7 @@ pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Resources, Runtime,
     Seccomp, Variable,
 };
-pub use docker_options::{Flag, NODE_HOSTNAME, Parameter};
+pub use container_model::{Flag, NODE_HOSTNAME, Parameter};
 pub use entrances::{Entrance, PROBED_PORTS_MAX};
 pub use failover::Failover;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};

@@ -1,7 +1,7 @@
 //! Docker's images and their references, volume options and `docker run` parameters, with one `key=value` per line.
 
-use docker_options::image_reference::Reference;
-use docker_options::{Options, Parameter, check_volume};
+use container_model::image_reference::Reference;
+use container_model::{Options, Parameter, check_volume};
 
 use crate::archives;
 use crate::seeds::{self, Seeds};

@@ -1,6 +1,6 @@
 //! Converts `LinuxInfo` and `RLimitInfo`.
 
-use docker_options::{Seccomp, Ulimit};
+use container_model::{Seccomp, Ulimit};
 use protocol::v1::capability_info::Capability;
 use protocol::v1::linux_info::IpcMode;
 use protocol::v1::r_limit_info::{RLimit, r_limit};

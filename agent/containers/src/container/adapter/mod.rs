@@ -9,7 +9,7 @@ mod volumes;
 
 use agent_model::allocation::scalar;
 use agent_shim::container::spec::WindowSize;
-use docker_options::{Error, Parameter, Setting};
+use container_model::{Error, Parameter, Setting};
 use protocol::v1;
 use protocol::v1::container_info::docker_info::Network;
 use protocol::v1::container_info::{DockerInfo, Type};

@@ -1,7 +1,7 @@
 //! Converts Docker's network modes and published ports into named networks.
 
 use agent_model::allocation::{Allocation, ports};
-use docker_options::Published;
+use container_model::Published;
 use protocol::v1::NetworkInfo;
 use protocol::v1::container_info::DockerInfo;
 use protocol::v1::container_info::docker_info::Network;

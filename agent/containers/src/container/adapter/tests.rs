@@ -1,6 +1,6 @@
 //! Tests of the conversion of `ContainerInfo`.
 
-use docker_options::{HostPath, NamedVolume, Seccomp, Ulimit};
+use container_model::{HostPath, NamedVolume, Seccomp, Ulimit};
 use protocol::v1::r_limit_info::{RLimit, r_limit};
 use serde_json::{Value, json};
 
@@ -60,7 +60,7 @@ fn capabilities_and_signals_have_the_kernels_numbers() {
         assert_eq!(container.expect("known").settings.security.cap_add, capability.bitmask());
     }
     for signal in nix::sys::signal::Signal::iterator() {
-        assert_eq!(docker_options::signal(signal.as_str()), Some(signal as i32));
+        assert_eq!(container_model::signal(signal.as_str()), Some(signal as i32));
     }
 }
 

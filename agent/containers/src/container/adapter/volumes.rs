@@ -1,6 +1,6 @@
 //! Converts the forms of Mesos's `Volume`, and the volumes of Docker's parameters.
 
-use docker_options::{HostPath, NamedVolume, VolumeSource};
+use container_model::{HostPath, NamedVolume, VolumeSource};
 use protocol::v1;
 use protocol::v1::mount_propagation;
 use protocol::v1::volume::Mode;

@@ -6,7 +6,7 @@ use std::path::Path;
 use agent_shim::container::log::{Rotation, Rotations};
 use agent_shim::container::log_driver::{Destination, Format, LogDriver};
 use agent_shim::container::spec::Spec;
-use docker_options::{Error, LogDriver as Kind, SyslogAddress};
+use container_model::{Error, LogDriver as Kind, SyslogAddress};
 
 use super::parameter_error;
 use crate::container::Container;

@@ -14,7 +14,7 @@ use agent_model::launch::IsolateError;
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_shim::container::spec::Spec;
 use agent_sys::kernel_files;
-use docker_options::LimitOptions;
+use container_model::LimitOptions;
 use futures::future::BoxFuture;
 use protocol::v1;
 

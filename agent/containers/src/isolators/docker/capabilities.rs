@@ -3,7 +3,7 @@
 use agent_model::launch::IsolateError;
 use agent_sys::capabilities::bits;
 use caps::Capability as C;
-use docker_options::SecurityOptions;
+use container_model::SecurityOptions;
 
 use super::reject;
 use crate::isolators::linux::capabilities::check;

@@ -5,7 +5,7 @@ use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use docker_options::LocalMount;
+use container_model::LocalMount;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use ring::digest::{SHA256, digest};

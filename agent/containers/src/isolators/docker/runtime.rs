@@ -13,7 +13,7 @@ use agent_shim::container::filesystem::{SHARED_MEMORY, Tmpfs};
 use agent_shim::container::spec::Spec;
 use agent_sys::capabilities::{Capabilities, bits};
 use caps::{CapSet, Capability};
-use docker_options::{Namespace, SecurityOptions, Sysctl};
+use container_model::{Namespace, SecurityOptions, Sysctl};
 use nix::unistd::{AccessFlags, access, gethostname};
 use task_preparation::Permission;
 
@@ -173,7 +173,7 @@ impl DockerRuntime {
         spec.no_new_privileges |= options.no_new_privileges;
         spec.seccomp.clear();
         let is_unconfined = match &options.seccomp {
-            Some(seccomp) => *seccomp == docker_options::Seccomp::Unconfined,
+            Some(seccomp) => *seccomp == container_model::Seccomp::Unconfined,
             None => options.is_privileged && !container.is_confined(),
         };
         if is_unconfined {

@@ -14,7 +14,7 @@ use agent_config::Flags;
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::{directory_id, file};
-use docker_options::{LocalMount, NamedVolume};
+use container_model::{LocalMount, NamedVolume};
 use protocol::v1;
 use serde_json::json;
 use tokio::task::block_in_place;
@@ -65,7 +65,7 @@ impl DockerVolumes {
     ) -> io::Result<PathBuf> {
         let options: BTreeMap<_, _> = volume.options().collect();
         let driver = volume.driver.as_deref().unwrap_or_default();
-        docker_options::check_volume(&volume.name, driver, options.clone().into_iter()).map_err(
+        container_model::check_volume(&volume.name, driver, options.clone().into_iter()).map_err(
             |cause| match driver {
                 "" => io::Error::other(cause),
                 _ => io::Error::other(format!("{cause} (volume_driver '{driver}')")),

@@ -2,7 +2,7 @@
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
-use docker_options::is_hostname;
+use container_model::is_hostname;
 
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;

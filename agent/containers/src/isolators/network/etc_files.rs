@@ -10,7 +10,7 @@ use agent_config::dns::Dns;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::spec::Spec;
-use docker_options::DnsOptions;
+use container_model::DnsOptions;
 
 use super::{cni, resolver};
 use crate::container::Container;

@@ -4,7 +4,7 @@ use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
 use agent_sys::rlimit::{Limit, number};
 use caps::{CapSet, Capability};
-use docker_options::Ulimit;
+use container_model::Ulimit;
 use nix::sys::resource::{Resource, getrlimit};
 use protocol::v1::r_limit_info::r_limit::Type;
 

@@ -86,7 +86,7 @@ impl HostPaths {
 
 /// Returns whether a confined container keeps its image's file, because the host lacks one such as `/etc/timezone`.
 fn is_omitted(container: &Container, path: &str) -> bool {
-    container.is_confined() && docker_options::is_public_file(path) && !Path::new(path).exists()
+    container.is_confined() && container_model::is_public_file(path) && !Path::new(path).exists()
 }
 
 impl Isolator for HostPaths {

@@ -16,7 +16,7 @@ use agent_sys::mount_attributes::{make_attached_read_only, read_only};
 use agent_sys::mount_id::mount_of;
 use agent_sys::mountinfo;
 use agent_sys::root::{Root, is_directory};
-pub use docker_options::Tmpfs;
+pub use container_model::Tmpfs;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;

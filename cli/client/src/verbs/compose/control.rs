@@ -134,7 +134,7 @@ impl Kill {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let (group, mut body) = self.selection.request(leader, flags, ControlAction::Kill).await?;
-        let name = docker_options::signal(&self.signal).map(docker_options::signal_name);
+        let name = container_model::signal(&self.signal).map(container_model::signal_name);
         body.signal = Some(self.signal);
         // Any other signal changes no definition, so there is no deployment to follow.
         let Some(name) = name.filter(|name| name != "SIGKILL" && !body.services.is_empty()) else {

@@ -10,7 +10,7 @@ use anyhow::{Context, anyhow};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use compose::Names;
-use docker_options::image_reference::Reference;
+use container_model::image_reference::Reference;
 use images::registry_auth::{Login, Logins};
 use platform_state::images::REGISTRY;
 use routes::types::Secrets;

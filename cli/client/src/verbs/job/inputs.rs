@@ -49,9 +49,7 @@ fn read_values(path: &Path) -> anyhow::Result<String> {
     ensure!(bytes.len() <= FILE_BYTES_MAX, "the file exceeds {} MiB", FILE_BYTES_MAX >> 20);
     let text = protocol::text_file::decode(&bytes)?;
     ensure!(!text.is_empty(), "the file is empty");
-    if let Some(index) =
-        text.lines().position(|line| line.len() > LINE_BYTES_MAX)
-    {
+    if let Some(index) = text.lines().position(|line| line.len() > LINE_BYTES_MAX) {
         bail!("line {} exceeds 64 KiB", index + 1);
     }
     Ok(text)

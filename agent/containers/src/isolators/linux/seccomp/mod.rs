@@ -80,8 +80,8 @@ impl Isolator for Seccomp {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let is_confined = container.is_confined() && container.image.is_some();
         spec.seccomp_profile = match &container.settings.security.seccomp {
-            Some(docker_options::Seccomp::Profile(name)) => Some(name.clone()),
-            Some(docker_options::Seccomp::Unconfined) if !is_confined => return Ok(()),
+            Some(container_model::Seccomp::Profile(name)) => Some(name.clone()),
+            Some(container_model::Seccomp::Unconfined) if !is_confined => return Ok(()),
             _ => None,
         };
         self.filter(spec)

@@ -74,8 +74,7 @@ impl Network {
 
     /// Parses a single plugin configuration or a configuration list.
     fn parse(text: &[u8]) -> Result<Self, String> {
-        let text =
-            protocol::text_file::decode(text).map_err(|error| error.to_string())?;
+        let text = protocol::text_file::decode(text).map_err(|error| error.to_string())?;
         let mut config: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
         if config.is_object() && config.get("plugins").is_none() {
             let plugins = json!([config]);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
-use docker_options::is_hostname;
+use container_model::is_hostname;
 
 use super::Networks;
 use crate::container::Container;
