@@ -1,6 +1,6 @@
 //! Reads and deletes the records of a project that release 0.4.0 stored, which are jobs that never run.
 //!
-//! Masters convert them when the cluster reaches feature level 8.
+//! A leader of this release converts them, so only a leader of the previous one still has any.
 
 use routes::types::{HostPaths, ProjectRecords};
 use scheduler_core::template::{Container, Variable};
