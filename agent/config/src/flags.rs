@@ -37,6 +37,7 @@ use crate::secrets::SecretFlags;
 /// Most can also be set by an environment variable: `MESOLITH_` and the name in upper case. A field needs no other
 /// registration: the command line, environment, flag files, `--check` and `/flags` all derive from it.
 #[derive(Debug, Clone, PartialEq, Args, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct Flags {
     /// Masters to register with: comma-separated host:port or http:// URLs, or `file://PATH` of a file with that
     /// list. Any master redirects to the leader. A zk:// URL finds masters that run with --zk

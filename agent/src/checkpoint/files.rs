@@ -176,7 +176,7 @@ fn begin(database: &Database) -> Result<(), redb::Error> {
 
 /// Returns the format version of a file.
 pub(super) fn format(database: &Database) -> Result<u64, redb::Error> {
-    let found = database.begin_read()?.open_table(META)?.get("format")?;
+    let found = database.begin_read()?.open_table(META)?.get_owned("format")?;
     Ok(found.map_or(FORMAT, |found| found.value()))
 }
 

@@ -67,7 +67,7 @@ mod tests {
         assert!(problems[0].to_string().contains("did you mean 'syscalls'"), "{problems:?}");
 
         let valid = config("good.json");
-        assert_eq!(crate::check(&valid).len(), 0);
+        assert_eq!(crate::validate(&valid).len(), 0);
         let warnings = notices(&valid);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].contains("'typo.json'"), "{warnings:?}");

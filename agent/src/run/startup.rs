@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_config::Flags;
-use agent_config::Flags;
 use agent_containers::container::user::SwitchUser;
 use agent_containers::containerizer::Containerizer;
 use agent_containers::containerizer::mesos::MesosContainerizer;

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
     use crate::types::member::Member;
 
-    fn check(payload: EntryPayload<Payload, u64, Member>) {
+    fn check(payload: EntryPayload<Payload, RaftMembership>) {
         let raft = RaftEntry { log_id: log_id(4, 9), payload };
         let entry = Entry::chain(&Hash([1; 32]), &raft);
         let read = Entry::decode(9, &entry.encode().into()).expect("just encoded");

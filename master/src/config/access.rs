@@ -16,7 +16,7 @@ pub struct AccessFlags {
         env = "MESOLITH_CREDENTIALS",
         value_name = "PATH"
     )]
-    #[serde(serialize_with = "super::listing::path")]
+    #[serde(serialize_with = "protocol_server::listing::path")]
     pub credentials: Option<PathBuf>,
     /// JSON file with the credential that masters use to authenticate to each other, also required
     /// by `mesolith quorum`: {"principal":"master","secret":"…"}
@@ -26,7 +26,7 @@ pub struct AccessFlags {
         env = "MESOLITH_CREDENTIAL",
         value_name = "PATH"
     )]
-    #[serde(serialize_with = "super::listing::path")]
+    #[serde(serialize_with = "protocol_server::listing::path")]
     pub credential: Option<PathBuf>,
     /// Require frameworks to authenticate
     #[arg(long, help_heading = "Authentication and authorization",
@@ -54,6 +54,6 @@ pub struct AccessFlags {
     pub require_peer_address_ip_match: bool,
     /// Operator authentication and ACLs.
     #[command(flatten)]
-    #[serde(serialize_with = "super::listing::operators")]
+    #[serde(serialize_with = "protocol_server::listing::operators")]
     pub operators: OperatorFlags,
 }

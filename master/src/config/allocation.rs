@@ -17,7 +17,7 @@ pub struct AllocationFlags {
         env = "MESOLITH_MIN_ALLOCATABLE_RESOURCES",
         default_value = "cpus:0.01|mem:32"
     )]
-    #[serde(serialize_with = "super::listing::text")]
+    #[serde(serialize_with = "protocol_server::listing::text")]
     pub min_allocatable_resources: OfferMinimums,
     /// Order in which roles receive offers: lowest dominant share first, or weighted random
     #[arg(
@@ -54,7 +54,7 @@ pub struct AllocationFlags {
     /// Fault domain of this master. All masters must be in the same region:
     /// {"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
-    #[serde(serialize_with = "super::listing::message")]
+    #[serde(serialize_with = "protocol_server::listing::message")]
     pub domain: Option<DomainInfo>,
 }
 

@@ -20,7 +20,7 @@ pub struct AllowlistFlags {
     pub roles: Option<Vec<Role>>,
     /// File with the hostnames of the agents to offer, one per line. Changes apply within seconds. Default: all agents
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_WHITELIST", value_name = "PATH")]
-    #[serde(serialize_with = "super::listing::optional_text")]
+    #[serde(serialize_with = "protocol_server::listing::optional_text")]
     pub whitelist: Option<Whitelist>,
 }
 

@@ -24,7 +24,7 @@ pub struct DnsFlags {
         value_name = "DOMAIN",
         default_value = "mesos"
     )]
-    #[serde(serialize_with = "super::listing::text")]
+    #[serde(serialize_with = "protocol_server::listing::text")]
     pub dns_domain: Domain,
     /// How long clients may cache an answer, including the answer that a name does not exist
     #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_TTL", value_name = "DURATION", default_value = "3secs",

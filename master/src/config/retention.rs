@@ -51,7 +51,7 @@ pub struct JournalFlags {
         alias = "journal_archive_dir",
         env = "MESOLITH_JOURNAL_ARCHIVE_DIR"
     )]
-    #[serde(serialize_with = "super::listing::path")]
+    #[serde(serialize_with = "protocol_server::listing::path")]
     pub journal_archive_dir: Option<PathBuf>,
     /// Close a history segment after this many bytes of committed entries.
     #[arg(long, help_heading = "Journal", alias = "journal_segment_bytes",

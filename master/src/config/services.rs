@@ -26,7 +26,7 @@ pub struct ServiceFlags {
     /// Maximum compressed size of the pushed images of one namespace
     #[arg(long, help_heading = HEADING, env = "MESOLITH_IMAGE_QUOTA", value_name = "SIZE", default_value = "50GB",
           value_parser = protocol::size_text::parse)]
-    #[serde(serialize_with = "super::listing::size")]
+    #[serde(serialize_with = "protocol_server::listing::size")]
     pub image_quota: u64,
 
     /// Turn the cluster network on. It then stays on. A cluster made by `init` always has it
@@ -44,11 +44,11 @@ fn role(text: &str) -> Result<String, protocol::role::RoleError> {
 
 impl ServiceFlags {
     pub(crate) fn scheduler(&self, ping_timeout: Duration) -> scheduler_core::Options {
-        let mut options = scheduler_core::Options::default();
-        options.framework_name = self.services_framework_name.as_str().into();
-        options.failure_retry_ms = self.failure_retry.as_millis().try_into().unwrap_or(u64::MAX);
-        options.ping_timeout_ms = ping_timeout.as_millis().try_into().unwrap_or(u64::MAX);
-        options
+        scheduler_core::Options {
+            framework_name: self.services_framework_name.as_str().into(),
+            failure_retry_ms: self.failure_retry.as_millis().try_into().unwrap_or(u64::MAX),
+            ping_timeout_ms: ping_timeout.as_millis().try_into().unwrap_or(u64::MAX),
+        }
     }
 
     pub(crate) fn api(&self) -> scheduler_api::Options {

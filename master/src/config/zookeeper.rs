@@ -17,7 +17,7 @@ pub struct ZooKeeperFlags {
         hide_env_values = true,
         value_name = "URL"
     )]
-    #[serde(serialize_with = "super::listing::optional_text")]
+    #[serde(serialize_with = "protocol_server::listing::optional_text")]
     pub zk: Option<zookeeper::Url>,
     /// ZooKeeper session timeout. It does not affect the failover time
     #[arg(long, help_heading = "ZooKeeper", alias = "zk_session_timeout", env = "MESOLITH_ZK_SESSION_TIMEOUT",

@@ -96,7 +96,7 @@ fn deliver(
             (normalize(name), mount.mode.unwrap_or(Mount::SECRET_MODE)),
         ),
         MountSource::File(_) | MountSource::Directory(_) | MountSource::Group(_) => {
-            files(machines, mount, request)
+            Ok(files(machines, mount, request))
         }
         _ => Err(denied()),
     }
@@ -130,7 +130,7 @@ fn image(
     Ok(Fetched { entries: vec![Entry { content, ..Entry::default() }], ..Fetched::default() })
 }
 
-fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Result<Fetched, Status> {
+fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Fetched {
     let stored = &machines.scheduler.platform.secrets.files;
     let mut wanted: BTreeSet<&str> = request.wanted.iter().map(String::as_str).collect();
     let mut entry = |path: &str, digest: &str, mode: u32| {
@@ -149,13 +149,9 @@ fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Result<Fetched,
         let checkout = volume.and_then(|it| it.checkout.clone()).unwrap_or_default();
         let prunes = volume.map(|volume| volume.prunes.clone()).unwrap_or_default();
         let layout = Some(Layout { is_writable: !mount.read_only, subpath, checkout, prunes });
-        return Ok(Fetched { is_directory: true, entries: entries.collect(), layout });
+        return Fetched { is_directory: true, entries: entries.collect(), layout };
     }
     let entries: Vec<_> =
         mount.files().map(|(path, digest, mode)| entry(path, digest, mode)).collect();
-    Ok(Fetched {
-        is_directory: entries.iter().all(|it| !it.path.is_empty()),
-        entries,
-        layout: None,
-    })
+    Fetched { is_directory: entries.iter().all(|it| !it.path.is_empty()), entries, layout: None }
 }

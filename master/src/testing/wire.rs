@@ -16,13 +16,13 @@ use crate::service::scheduler::acknowledge;
 use crate::wire::convert;
 
 #[derive(Parser)]
-struct Flags {
+struct Cli {
     #[command(flatten)]
     config: Flags,
 }
 
-static DEFAULTS: LazyLock<Flags> =
-    LazyLock::new(|| Flags::parse_from(["master", "--work-dir", "unused"]));
+static DEFAULTS: LazyLock<Cli> =
+    LazyLock::new(|| Cli::parse_from(["master", "--work-dir", "unused"]));
 
 /// Converts an agent's registration, or returns its validation error.
 pub fn registration(

@@ -3,7 +3,6 @@
 use scheduler_api::Api;
 use scheduler_api::types::{Volume, VolumeState, Volumes};
 use serde_json::json;
-use statemachine::cluster::FeatureLevel;
 
 use super::Agent;
 use super::compose_file::{

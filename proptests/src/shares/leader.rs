@@ -6,11 +6,8 @@ use scheduler_core::testing::PlainWire;
 use scheduler_core::{Host, Options, Scheduler, View};
 use statemachine::allocator::{Allocate, Exclusions};
 use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
-use statemachine::offer::OffersRescinded;
 use statemachine::testing::World;
-use statemachine::{
-    AgentId, Command, Context, Event, EventNumber, OfferId, Principal, Rejection, Reply,
-};
+use statemachine::{AgentId, Command, Context, Event, Principal, Rejection, Reply};
 
 use super::mix::{MEM_PER_CPU, Mix};
 use crate::rng::Rng;

@@ -7,7 +7,7 @@ use history::tenancy::Tenancy;
 use history::testing::{Step, written_with};
 use protocol::access::Rights;
 use query::incidents::{Question, Report, incidents};
-use scheduler_core::model::{Failure, Scale, Spec, StopCause, Stopping, Uuid};
+use scheduler_core::model::{Failure, KnownCause, Scale, Spec, StopCause, Stopping, Uuid};
 use scheduler_core::services::Command;
 use scheduler_core::testing::{path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
@@ -79,7 +79,7 @@ fn failed(minute: u64, id: &str, version: u64, message: &str) -> Step {
         state: TaskState::Failed,
         reason: None,
         message,
-        cause: None,
+        cause: KnownCause::default(),
         at,
     };
     entry(minute, &[Event::FailureRecorded { service: path(id), failure: Arc::new(failure) }])

@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use agent_config::Flags;
-use agent_config::Flags;
 use agent_config::docker::{DockerFlags, DockerUser};
 use agent_config::isolation::{IsolatorKind, LauncherKind};
 use agent_shim::cgroups::{Cgroups, Subsystem, files};

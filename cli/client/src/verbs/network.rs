@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::details::section;
 use super::{Masters, block_on};
-use crate::client::Leader;
 use crate::exit;
 use crate::plain::plain;
 use crate::table::{self, Row, or_dash};

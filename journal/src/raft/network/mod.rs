@@ -14,8 +14,8 @@ mod server;
 pub(crate) use admission::Admission;
 pub(crate) use client::{Connection, Network};
 pub(crate) use health::PeerHealth;
+#[cfg(test)]
+pub(crate) use message::{AppendReply, SnapshotStart, decode, encode, seal, seal_append};
 pub(crate) use message::{Candidacy, PeerRequest, PeerResponse, SnapshotResult, is_check};
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};
-#[cfg(test)]
-pub(crate) use message::{SnapshotStart, decode, encode, seal, seal_append};
 pub(crate) use server::{Divergence, Server, opened, to_bytes};

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use durable_file::Durability;
 use redb::backends::FileBackend;
-use redb::{CompactionMode, Database, ReadTransaction, ReadableDatabase};
+use redb::{CompactionMode, Database, ReadTransaction, ReadableDatabase, ReadableTable};
 
 use super::block::{self, BLOCKS};
 use super::compact;

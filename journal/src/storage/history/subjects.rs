@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use redb::{ReadOnlyTable, ReadTransaction, TableDefinition, WriteTransaction};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use crate::types::entry::{Entry, Kind};
 use crate::types::format::{META, key};
@@ -123,7 +123,7 @@ impl Index {
         file: Arc<ReadTransaction>,
         first: u64,
     ) -> Result<Option<Self>, redb::Error> {
-        let Some(layout) = file.open_table(META)?.get(key::ABOUT)? else { return Ok(None) };
+        let Some(layout) = file.open_table(META)?.get_owned(key::ABOUT)? else { return Ok(None) };
         let layout = IndexLayout::decode(first, layout.value()).ok_or_else(corrupt)?;
         Ok(Some(Self { table: Arc::new(file.open_table(BUCKETS)?), layout, file }))
     }

@@ -19,7 +19,7 @@ use crate::wire::convert;
 const RECORDED: &[u8] = include_bytes!("../../../tests/v0/reregister-1.11.0.bin");
 
 #[derive(Parser)]
-struct Flags {
+struct Cli {
     #[command(flatten)]
     config: Flags,
 }
@@ -31,7 +31,7 @@ fn hello(body: &[u8]) -> Option<agents::Hello> {
 
 /// Decides a registration, unless it is invalid. The world checks the invariants of the state.
 fn register(world: &mut World, body: &[u8]) -> Option<Result<(), Rejection>> {
-    let config = Flags::try_parse_from(["master", "--work-dir", "d"]).expect("flags").config;
+    let config = Cli::try_parse_from(["master", "--work-dir", "d"]).expect("flags").config;
     let (hello, session) = (hello(body)?, world.session());
     let register = convert::agent::read(&world.state, &config, &hello, session).ok()?;
     let command = convert::agent::command(&world.state, &hello, register).ok()?;

@@ -139,7 +139,7 @@ pub struct Core<T> {
 
 impl<T> Core<T> {
     /// Creates a leader that continues from the committed state.
-    pub fn new(committed: State, settings: Arc<Settings>) -> Self {
+    pub fn new(committed: State, settings: Arc<LeaderSettings>) -> Self {
         Self {
             state: committed,
             scheduler: Scheduler::default(),

@@ -246,7 +246,7 @@ mod tests {
     const DOMAIN: &str = r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"z"}}}"#;
 
     #[derive(Parser)]
-    struct Flags {
+    struct Cli {
         #[command(flatten)]
         config: Flags,
     }
@@ -260,7 +260,7 @@ mod tests {
     /// Checks the validation result of a Hello under these flags.
     fn check(flags: &[&str], hello: &Hello, expected: &Result<(), HelloError>) {
         let own = ["master", "--work-dir", "d"];
-        let config = Flags::try_parse_from(own.iter().chain(flags)).expect("flags").config;
+        let config = Cli::try_parse_from(own.iter().chain(flags)).expect("flags").config;
         let mut state = State::default();
         state.cluster.id = "c".into();
         let found = read(&state, &config, hello, Session(1)).map(|_| ());

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use scheduler_core::{Host, View};
 use statemachine::allocator::{Allocate, Exclusions, ProposeOffers};
-use statemachine::offer::{OffersMade, OffersRescinded};
 use statemachine::{
-    AgentId, Command, Context, Event, LeaderSettings, OfferId, Principal, Rejection, Reply, State,
-    TaskKey, Time, apply,
+    AgentId, Command, Context, Event, LeaderSettings, Principal, Rejection, Reply, State, TaskKey,
+    Time,
 };
 use task_orders::Order;
 use task_preparation::Verdict;

@@ -2,7 +2,7 @@
 
 use routes::types::{ControlGroup, DefineGroup};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
-use scheduler_core::model::{Path, PathError};
+use scheduler_core::model::{Path, PathError, Service};
 use scheduler_core::releases::running_steps;
 use scheduler_core::services::Change;
 

@@ -6,11 +6,12 @@ use platform_state::Sealed;
 use platform_state::backups::{Backup, Command, Content, Details, Phase, Policy, Source, Storage};
 use routes::types::ReleasePlan;
 use scheduler_core::services;
-use scheduler_core::testing::path;
+use scheduler_core::testing::{Harness, path};
 use scheduler_core::volumes::units::units;
 use serde_json::{Value, json};
+use statemachine::cluster::FeatureLevel;
 
-use super::Client;
+use super::{AGENT, Client};
 use crate::Api;
 
 const ROLL_BACK: &str = "POST releases/shop/rollback";
@@ -140,6 +141,16 @@ fn a_repeated_rollback_with_data_goes_no_further_back() {
     }
     assert_eq!(roll_back_with_data(&mut client, false), "data-2");
     assert_eq!((image(&mut client), serving(&client)), (json!("web:2"), [1, 1, 0]));
+}
+
+#[test]
+fn a_rollback_with_data_waits_until_no_master_of_the_previous_release_remains() {
+    let harness = Harness::at_level(FeatureLevel::MINIMUM, &[AGENT; 2]);
+    let mut client = Client { harness, ..Client::new(Api::Workloads) };
+    (1..=2).for_each(|version| up(&mut client, version));
+    let (status, body) = client.send(ROLL_BACK, json!({"withData": true}));
+    assert!(status == 409 && body.to_string().contains("requires feature level 8"), "{body}");
+    client.apply(ROLL_BACK, json!({}));
 }
 
 #[test]

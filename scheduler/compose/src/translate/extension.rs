@@ -91,10 +91,10 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 fn scratch(context: &mut Context<'_>, draft: &mut Draft<'_>, extension: &Node) {
     for it in one_or_many(extension, "scratch").iter().filter(|it| it.as_str() != "false") {
         let path = if it.as_str() == "true" { "/" } else { it.as_str() };
-        if !path.starts_with('/') {
-            context.error(it, "expected true, or absolute paths in the container");
-        } else {
+        if path.starts_with('/') {
             add(&mut draft.service.lifecycle.scratch, path.into());
+        } else {
+            context.error(it, "expected true, or absolute paths in the container");
         }
     }
 }

@@ -69,7 +69,7 @@ fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 }
 
 /// Returns the policy of a service that names none. Docker's is `no`, but a cluster must replace a server that crashes.
-fn default_policy(context: &Context<'_>, draft: &Draft<'_>) -> &'static str {
+fn default_policy(draft: &Draft<'_>) -> &'static str {
     let has = |key| draft.node.get(key).is_some_and(|it| it.is_map() || !it.items().is_empty());
     let is_server = ["ports", "expose"].into_iter().any(has)
         || draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1)
@@ -80,13 +80,12 @@ fn default_policy(context: &Context<'_>, draft: &Draft<'_>) -> &'static str {
 fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let (short, long) = (draft.take("restart"), draft.deployed(&["restart_policy"]));
     let node = long.or(short).unwrap_or(draft.node);
-    let (condition, attempts) =
-        match (long, short.map_or(default_policy(context, draft), Node::as_str)) {
-            (Some(it), _) => {
-                (it.get("condition").map_or("any", Node::as_str), it.str_of("max_attempts"))
-            }
-            (None, text) => text.split_once(':').unwrap_or((text, "")),
-        };
+    let (condition, attempts) = match (long, short.map_or(default_policy(draft), Node::as_str)) {
+        (Some(it), _) => {
+            (it.get("condition").map_or("any", Node::as_str), it.str_of("max_attempts"))
+        }
+        (None, text) => text.split_once(':').unwrap_or((text, "")),
+    };
     let delay = long.and_then(|it| seconds(it.str_of("delay")));
     if let Some(it) = long {
         context.ignore(it, &["window"], "the delay between restarts grows instead");

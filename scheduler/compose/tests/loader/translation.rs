@@ -428,8 +428,12 @@ fn parameters_keep_their_released_order_and_spelling() {
                 stop_signal: quit\ndns_opt: [b]\ncap_add: [cap_chown]";
     let workload = web(keys).expect("valid").workloads.remove(0);
     let image = workload.template().containers[0].image.as_ref().expect("an image");
-    let flags: Vec<_> =
-        image.parameters.iter().map(|given| format!("{}={}", given.key, given.value)).collect();
+    let flags: Vec<_> = image
+        .parameters
+        .iter()
+        .map(container_model::Parameter::spelling)
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
     let expected = "cap-add=cap_chown dns-option=b stop-signal=quit sysctl=net.a=1 ulimit=core=-1:-1 \
                     device=/dev/a:/dev/a:rwm add-host=a:10.0.0.1 tmpfs=/t: tmpfs=/u:size=1024,mode=700";
     assert_eq!(flags.join(" "), expected);

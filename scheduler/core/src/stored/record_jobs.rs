@@ -47,7 +47,7 @@ fn image(id: &str, container: &Container) -> Option<Record> {
 fn home(service: &str, container: &Container) -> Option<Record> {
     let items = |variable: &str| match container.environment.get(variable)? {
         Variable::Text(text) => Some(text.split(':').map(str::to_owned).collect()),
-        _ => None,
+        Variable::Secret { .. } => None,
     };
     container.image.as_ref().filter(|image| image.name == HOMES)?;
     let home = Home { paths: items("PATHS")?, hosts: items("HOSTS")? };

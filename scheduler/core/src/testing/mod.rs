@@ -13,9 +13,7 @@ use bytes::Bytes;
 use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::task::{Task, Update};
 use statemachine::testing::{Restore, World};
-use statemachine::{
-    AgentId, Batch, Command, EventNumber, Reason, Source, Status, TaskId, TaskState, UpdateId,
-};
+use statemachine::{AgentId, Batch, Command, Reason, Source, Status, TaskId, TaskState, UpdateId};
 
 pub use self::host::TestHost;
 pub use self::reboot::fail_tasks;

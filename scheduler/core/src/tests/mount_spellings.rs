@@ -7,7 +7,6 @@ use statemachine::agent::{self, Disconnect};
 
 use super::data::assert_reason;
 use super::transfers::{add_host, request, running, serving_on};
-use crate::Host;
 use crate::model::Spec;
 use crate::template::{
     Backing, Container, ExternalVolume, Image, Medium, Mount, MountSource, Parameter, Runtime,

@@ -7,8 +7,8 @@ use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::offer::{Accept, OfferReference, Operation};
 use statemachine::testing::{World, command_task};
 use statemachine::{
-    Batch, Command, Context, EventNumber, FrameworkId, LeaderSettings, Record, State, Status,
-    TaskKey, TaskState, Time, UpdateId, allocator, task,
+    Batch, Command, FrameworkId, LeaderSettings, Record, State, Status, TaskKey, TaskState, Time,
+    UpdateId, allocator, task,
 };
 
 const AGENTS: usize = 100;

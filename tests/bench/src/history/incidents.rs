@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ::history::states::States;
 use query::incidents::{Question, incidents};
 use replay::{Journal, Moment};
-use scheduler_core::model::{Failure, Scale, Spec, Uuid};
+use scheduler_core::model::{Failure, KnownCause, Scale, Spec, Uuid};
 use scheduler_core::testing::{path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
 use statemachine::{AgentId, Batch, TaskState, Time};
@@ -72,7 +72,7 @@ fn failure(at: Time, id: &str) -> Vec<u8> {
         state: TaskState::Failed,
         reason: None,
         message,
-        cause: None,
+        cause: KnownCause::default(),
         at,
     };
     entry(at, &Event::FailureRecorded { service: path(id), failure: Arc::new(failure) })

@@ -18,7 +18,7 @@ pub(super) fn visible_ancestor<'a>(
     let depth = match scope? {
         VisibleSandboxes::Framework => 4,
         VisibleSandboxes::All => 3,
-        _ => return None,
+        VisibleSandboxes::Own => return None,
     };
     let top = work_dir.join("slaves");
     let is_at_depth =

@@ -231,7 +231,7 @@ impl Changes {
             let flags =
                 app.get_mut("container").and_then(|it| it.pointer_mut("/docker/parameters"));
             if let Some(Value::Array(flags)) = flags {
-                flags.retain(|it| it["key"] != ENTRYPOINT);
+                flags.retain(|it| it["key"] != Flag::Entrypoint.key());
             }
             app.insert("cmd".into(), text.into());
         }

@@ -1,7 +1,7 @@
 //! Stores blocks back to back in page-sized rows, because redb rounds a larger value up to a power of
 //! two.
 
-use redb::{ReadTransaction, TableDefinition, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use crate::storage::history::block::BLOCKS;
 

@@ -106,8 +106,8 @@ fn the_first_ip_source_with_an_address_is_used() {
 #[test]
 fn the_builtin_framework_resolves_to_the_masters() {
     let mut cluster = Cluster::new();
-    let mut scheduler = scheduler_core::State::default();
-    scheduler.framework = Some(cluster.framework);
+    let scheduler =
+        scheduler_core::State { framework: Some(cluster.framework), ..Default::default() };
     cluster.zone.update(cluster.state.clone(), scheduler, vec![(1, "10.0.1.1:5050".to_owned())]);
     let answer = cluster.zone.lookup("marathon", A, 100).expect("the name exists");
     assert!(answer.addresses.contains(&[10, 0, 1, 1].into()), "{answer:?}");
