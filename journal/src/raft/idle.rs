@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 
 /// Waits while this node leads and is the only member.
 async fn wait_for_peers(run: &RaftInstance) {
-    let mut server = run.raft.server_metrics();
+    let mut server = ServerWatch::new(&run.raft);
     loop {
         let is_alone = {
-            let now = server.borrow_watched();
+            let now = server.current();
             now.state == ServerState::Leader && now.membership_config.nodes().count() == 1
         };
         if !is_alone || server.changed().await.is_err() {

@@ -12,6 +12,7 @@ use crate::raft::Raft;
 use crate::raft::idle::rest_while_alone;
 use crate::raft::role::MemberRole;
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::error::Report;
 
@@ -57,7 +58,7 @@ pub(crate) async fn watch(
     role: &mut MemberRole,
 ) -> ExitReason {
     let (mut metrics, mut closed) = (run.raft.metrics(), core.gate.watch());
-    let mut server = run.raft.server_metrics();
+    let mut server = ServerWatch::new(&run.raft);
     loop {
         let now = metrics.borrow_watched().clone();
         if let Err(reason) = &now.running_state {

@@ -18,6 +18,7 @@ pub(crate) mod repair;
 pub(crate) mod replica;
 pub(crate) mod role;
 pub(crate) mod run;
+mod server_watch;
 pub(crate) mod status;
 
 pub(crate) type Raft = openraft::Raft<crate::types::raft::TypeConfig, replica::Replica>;

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
 
 use crate::raft::Raft;
+use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::raft::Vote;
 
@@ -35,11 +35,11 @@ impl HeartbeatPace {
     /// Handles a watch. Returns `false` as soon as this member does not lead with `vote`, or else `true` after
     /// [`WATCH_DURATION`].
     pub(crate) async fn hold_watch(&self, raft: &Raft, follower: u64, vote: Vote) -> bool {
-        let mut server = raft.server_metrics();
+        let mut server = ServerWatch::new(raft);
         let deposed = async {
             loop {
                 let leads = {
-                    let now = server.borrow_watched();
+                    let now = server.current();
                     now.state == ServerState::Leader && now.vote == vote
                 };
                 if !leads || server.changed().await.is_err() {

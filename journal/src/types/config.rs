@@ -93,8 +93,7 @@ impl Config {
         Duration::from_millis(self.election_ms.1.saturating_mul(5))
     }
 
-    /// Builds openraft's settings. `docs/internals/decisions/raft.md` explains the fixed ones. A test pins
-    /// `enable_leader_restore`, since the other value can fork committed data.
+    /// Builds openraft's settings. `docs/internals/decisions/raft.md` explains the fixed ones.
     pub(crate) fn to_raft(&self) -> Result<openraft::Config, OpenError> {
         if self.node == 0 {
             return Err(OpenError::Settings("the node ID must be at least 1".into()));
@@ -124,7 +123,7 @@ impl Config {
             // `raft::rebuild` makes this safe. Without it, replication to a reverted member stalls.
             allow_log_reversion: Some(true),
             enable_elect: false,
-            enable_leader_restore: Some(runtime::planted("LeaderResumesTerm")),
+            enable_leader_restore: Some(false),
             enable_pre_vote: Some(true),
             max_payload_entries: MAX_ENTRIES_PER_FRAME,
             snapshot_policy: openraft::SnapshotPolicy::Never,
@@ -152,11 +151,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restarted_leader_never_resumes_its_term() {
-        // With asynchronous appends, a leader that resumes its term could issue different entries at indexes that its
-        // followers already hold.
+    fn openraft_starts_no_election_and_takes_no_snapshot_by_itself() {
         let config = Config::new("unused", 1).to_raft().expect("defaults are valid");
-        assert_eq!(config.enable_leader_restore, Some(false));
+        assert_eq!((config.enable_elect, config.enable_leader_restore), (false, Some(false)));
         assert_eq!(config.enable_pre_vote, Some(true));
         assert_eq!(config.snapshot_policy, openraft::SnapshotPolicy::Never);
     }

@@ -43,8 +43,6 @@ bugs! {
     FullDiskConfirmed: "committed entries" | "replicas are equal";
     /// Commits to the tail are not synced.
     SyncSkipped: "a master restarts" | "committed entries";
-    /// A restarted leader resumes its term.
-    LeaderResumesTerm: "a term has one leader" | "committed entries" | "effects follow the commit";
     /// A member that has detected its reversion votes for a candidate that lacks the lost entries.
     RevertedMemberVotes: "committed entries" | "replicas are equal";
     /// A restart ends the restrictions of a reverted member.

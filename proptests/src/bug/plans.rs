@@ -53,7 +53,7 @@ fn quorum_faults(bug: Bug, pick: u8) -> Option<Vec<(u64, Action)>> {
             vec![(2_000, slow(0)), (0, slow(1)), (0, slow(2)), (600, crash)]
         }
         Bug::FullDiskConfirmed => vec![(2_000, full(0)), (0, full(1)), (0, full(2)), (200, crash)],
-        Bug::LeaderResumesTerm | Bug::ReplicaSkipsEvents => vec![(2_000, crash)],
+        Bug::ReplicaSkipsEvents => vec![(2_000, crash)],
         // Only the leader keeps the entries that master 1 loses, and the other two restart without it.
         Bug::RevertedMemberVotes | Bug::ReversionForgotten => vec![
             (1_500, Action::HandOver { pick: 0 }),

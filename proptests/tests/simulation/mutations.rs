@@ -15,7 +15,7 @@ fn check(bugs: &[Bug]) {
 
 #[test]
 fn journal_bugs_are_detected() {
-    check(&[Bug::AnswerBeforeSync, Bug::LeaderResumesTerm, Bug::ShortHeartbeatDeadline]);
+    check(&[Bug::AnswerBeforeSync, Bug::ShortHeartbeatDeadline]);
 }
 
 #[test]

@@ -58,7 +58,8 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 /// Replaces a parser's error if the file is in a recognizable format that is not supported.
 fn explain(text: &[u8], error: pem::Error) -> pem::Error {
     // A DER file starts with a SEQUENCE and is not text.
-    let is_der = text.first() == Some(&0x30) && std::str::from_utf8(text).is_err();
+    let is_der = text.first() == Some(&0x30)
+        && String::from_utf8_lossy(text).contains(char::REPLACEMENT_CHARACTER);
     let reason = if is_der {
         "the file is in DER or PKCS#12 format; convert it to PEM with openssl"
     } else if String::from_utf8_lossy(text).contains("ENCRYPTED") {

@@ -12,6 +12,8 @@ use crate::model::{Agent, ExecutorName, Link, MEMORY_MS, Model, Outcome, TaskNam
 const REREGISTER_MS: u64 = 600_000;
 const RECONNECT_MS: u64 = 30_000;
 const FAILOVER_MIN_MS: u64 = 600_000;
+/// A failover may be a restore, after which an unknown agent would be adopted.
+const GONE_MEMORY_AFTER_FAILOVER_MS: u64 = 36_525 * 24 * 3_600_000;
 
 /// An agent's re-registration.
 #[derive(Clone, Debug)]
@@ -139,7 +141,7 @@ impl Model {
         }
         let removed = self.lingering.keys().filter(|name| name.0 == id);
         for framework in removed.map(|name| name.1).collect::<Vec<_>>() {
-            self.direct(id, Message::ShutdownFramework(crate::frameworks::wire_id(framework)));
+            self.direct(id, Message::ShutdownFramework(self.wire_id(framework)));
         }
     }
 
@@ -165,7 +167,7 @@ impl Model {
             .filter(|framework| !self.lingering.contains_key(&(id, *framework)))
             .collect();
         for framework in removed {
-            self.direct(id, Message::ShutdownFramework(crate::frameworks::wire_id(framework)));
+            self.direct(id, Message::ShutdownFramework(self.wire_id(framework)));
         }
         for framework in self.frameworks.keys().copied().collect::<Vec<_>>() {
             let missing = self.tasks.iter().filter(|(name, task)| {
@@ -253,7 +255,8 @@ impl Model {
         self.end_tasks(id, (TaskState::GoneByOperator, 31), (TaskState::Lost, 11));
         self.direct(id, Message::Leave);
         self.dismiss(id);
-        self.gone.insert(id, self.now + MEMORY_MS);
+        let memory_ms = if self.has_epoch { GONE_MEMORY_AFTER_FAILOVER_MS } else { MEMORY_MS };
+        self.gone.insert(id, self.now + memory_ms);
     }
 
     fn end_tasks(&mut self, id: AgentId, aware: (TaskState, i32), unaware: (TaskState, i32)) {
@@ -288,6 +291,8 @@ impl Model {
     /// Elects a leader, which awaits all connected clients.
     pub(crate) fn lead(&mut self) {
         self.elected_at = self.now;
+        self.has_epoch = true;
+        self.next_offer = self.next_offer.max(self.now * 1000);
         for framework in self.frameworks.values_mut() {
             if let Link::Up(_) = framework.link {
                 framework.link = Link::Awaited(self.now + RECONNECT_MS);

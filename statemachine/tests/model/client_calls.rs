@@ -15,8 +15,7 @@ use crate::agents::Hello;
 use crate::amounts::Amounts;
 use crate::call::Call;
 use crate::drive::{Pair, may_add, pick, roles, session_of, unwrap};
-use crate::frameworks::wire_id;
-use crate::model::{Agent, Framework, Link, Outcome, TaskName};
+use crate::model::{Agent, Framework, Link, Model, Outcome, TaskName};
 use crate::tasks::Report;
 
 type Done = Option<(Result<Reply, Rejection>, Outcome)>;
@@ -140,7 +139,7 @@ impl Pair {
     /// Returns a resubscription that changes only the roles.
     fn subscription(&mut self, id: FrameworkId, roles: &BTreeSet<String>) -> framework::Subscribe {
         let names: Vec<&str> = roles.iter().map(String::as_str).collect();
-        let mut subscribe = self.real.subscription(Some(&wire_id(id)), &names);
+        let mut subscribe = self.real.subscription(Some(&self.model.wire_id(id)), &names);
         let known = self.model.frameworks.get(&id);
         let (is_aware, timeout_ms) = known.map_or((true, 0), |it| (it.is_aware, it.timeout_ms));
         describe(&mut subscribe.description, is_aware, timeout_ms);
@@ -176,7 +175,7 @@ impl Pair {
                 all.extend(unknown.take(usize::from(framework % 4 == 0)));
                 let (agent, id) = pick(&all, agent)?;
                 let session = self.agent_session(agent, is_old);
-                let framework = wire_id(id).into();
+                let framework = self.model.wire_id(id).into();
                 let real = self.ask(framework::Stopped { agent, session, framework });
                 self.model.stopped(agent, id, session);
                 Some((real, Ok(())))
@@ -253,13 +252,13 @@ impl Pair {
         }
         place(&mut hello.description, machine);
         hello.last_launch = EventNumber(last_launch);
-        hello.tasks = present.iter().map(report_task).collect();
+        hello.tasks = present.iter().map(|name| report_task(&self.model, name)).collect();
         let report = |name: &(AgentId, FrameworkId, String)| agent::ExecutorReport {
-            framework: wire_id(name.1).into(),
+            framework: self.model.wire_id(name.1).into(),
             executor: name.2.as_str().into(),
         };
         hello.executors = own.iter().map(report).collect();
-        hello.running = running.iter().map(|id| wire_id(*id).into()).collect();
+        hello.running = running.iter().map(|id| self.model.wire_id(*id).into()).collect();
         let session = hello.session;
         let real = self.ask(hello);
         let hello = Hello { session, tasks: present, executors: own, running, last_launch };
@@ -327,7 +326,7 @@ impl Pair {
                 let real = self.ask(task::ExecutorExited {
                     agent: name.0,
                     session,
-                    framework: wire_id(name.1).into(),
+                    framework: self.model.wire_id(name.1).into(),
                     executor: name.2.as_str().into(),
                     status: 9,
                 });
@@ -369,7 +368,7 @@ impl Pair {
         let real = self.ask(task::Update {
             agent,
             session,
-            framework: wire_id(name.0).into(),
+            framework: self.model.wire_id(name.0).into(),
             task: name.1.as_str().into(),
             executor: None,
             status: Arc::new(Status {
@@ -384,8 +383,8 @@ impl Pair {
     }
 }
 
-fn report_task(name: &TaskName) -> agent::TaskReport {
-    let (framework, task) = (wire_id(name.0).into(), name.1.as_str().into());
+fn report_task(model: &Model, name: &TaskName) -> agent::TaskReport {
+    let (framework, task) = (model.wire_id(name.0).into(), name.1.as_str().into());
     agent::TaskReport { framework, task, state: TaskState::Running }
 }
 

@@ -50,6 +50,7 @@ impl Pair {
         self.model.messages.sort();
         let expected = std::mem::take(&mut self.model.messages);
         assert_eq!(messages::read(&self.real.sent(), &state), expected, "messages after {call:?}");
+        self.note_wire_ids();
         self.note_launches();
         compare(&self.real.state, &self.model);
         self.check_limits(&before, call);
@@ -80,6 +81,11 @@ impl Pair {
             | Call::Unregister { .. } => self.agent_call(call),
             _ => self.operator_call(call),
         }
+    }
+
+    fn note_wire_ids(&mut self) {
+        let frameworks = self.real.state.frameworks.iter();
+        self.model.wire_ids.extend(frameworks.map(|(id, it)| (*id, it.wire_id.to_string())));
     }
 
     /// Checks that launch numbers increase, and copies them from the state machine to the model.

@@ -168,7 +168,7 @@ impl Model {
         let executors = self.executors.keys().filter(|name| name.1 == id).map(|name| name.0);
         let agents: BTreeSet<AgentId> = tasks.chain(executors).collect();
         for agent in agents {
-            self.direct(agent, Message::ShutdownFramework(wire_id(id)));
+            self.direct(agent, Message::ShutdownFramework(self.wire_id(id)));
         }
         self.let_linger(id);
         self.tasks.retain(|name, _| name.0 != id);
@@ -266,9 +266,9 @@ impl Model {
         };
         self.send(id, Message::Updated { task, state, reason: Some(9), update: None });
     }
-}
 
-/// Returns the wire id that the master assigns to a framework.
-pub(crate) fn wire_id(id: FrameworkId) -> String {
-    format!("c-{:04}", id.0)
+    /// Returns the wire id that the master has assigned to a framework, or one that it does not know.
+    pub(crate) fn wire_id(&self, id: FrameworkId) -> String {
+        self.wire_ids.get(&id).cloned().unwrap_or_else(|| format!("unknown-{}", id.0))
+    }
 }

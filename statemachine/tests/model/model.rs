@@ -127,6 +127,8 @@ pub(crate) struct Filter {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
+    /// The frameworks' ids as text. They have a random tag after a failover, so they are copied from the state machine.
+    pub(crate) wire_ids: BTreeMap<FrameworkId, String>,
     pub(crate) now: u64,
     pub(crate) elected_at: u64,
     pub(crate) agents: BTreeMap<AgentId, Agent>,
@@ -137,6 +139,8 @@ pub(crate) struct Model {
     pub(crate) offers: BTreeMap<OfferId, Offer>,
     /// Number of the next offer.
     pub(crate) next_offer: u64,
+    /// Whether the leader has changed.
+    pub(crate) has_epoch: bool,
     pub(crate) tasks: BTreeMap<TaskName, Task>,
     pub(crate) executors: BTreeMap<ExecutorName, Executor>,
     /// The resources that removed frameworks still use on agents, with their roles.

@@ -1,4 +1,4 @@
-"""An agent keeps the anonymous volume of a running container whose service begins to keep its containers, also where it cannot rename it."""
+"""An agent keeps the anonymous volume of a running container whose service begins to keep its containers."""
 
 import contextlib
 import io

@@ -29,7 +29,7 @@ HEADERS = ("Content-Type", "WWW-Authenticate")
 READ_RETRIES = 30
 # The changelog lists these changes since the recording.
 MALFORMED_BODY = re.compile(r"^(cannot parse the request|invalid body|Invalid settings):")
-WRONG_METHOD = ("PATCH /api/auth/", "PATCH /api/tasks/", "PATCH /api/volumes/")
+WRONG_METHOD = ("PATCH /api/auth/", "PATCH /api/tasks/", "PATCH /api/volumes/", "PATCH /nodes/")
 UNKNOWN_ROUTE = "GET /api/auth/unknown"
 
 

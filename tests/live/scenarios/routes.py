@@ -25,6 +25,8 @@ SCHEDULER_APIS = ("/api/workloads/", "/v2/", "/scheduler/", "/v1/scheduler/")
 ACCESS = {"public": ("public",), "user": ("user", "admin"), "member": ("member", "viewer", "operator", "own", "absent", "admin")}
 # These would end or journal the sessions of the samples' callers, so `sessions` tries them.
 SESSION_ROUTES = ("POST /api/auth/sessions", "POST /api/auth/logout", "DELETE /api/auth/tokens/{token}")
+# The last is the response to every caller of the method with which outdated agents register.
+GRPC_REJECTIONS = "authentication failed|no%20session|the agent is older than release"
 POD = {"name": "main", "resources": {"cpus": 0.1, "mem": 32}, "image": {"kind": "DOCKER", "id": "plain"}}
 POD |= {"exec": {"command": {"shell": "exec sleep 1000"}}}
 NETWORKS = [{"mode": "container", "name": "mesolith-cluster"}]
@@ -178,7 +180,7 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
 
 def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
     """Calls every gRPC method with an empty message, and yields those that serve a member or, for the quorum, an agent."""
-    methods = ["agents.channel.Channel/Session", "agents.channel.Channel/Feed", "agents.Feed/Watch", "agents.Secrets/Fetch"]
+    methods = ["agents.channel.Channel/Session", "agents.channel.Channel/Feed", "agents.Secrets/Fetch"]
     for file in PROTOS.glob("*.proto"):
         for service, block in re.findall(r"^service (\w+) \{(.*?)^\}", file.read_text(), re.DOTALL | re.MULTILINE):
             methods += [f"{file.stem}.{service}/{it}" for it in re.findall(r"rpc (\w+)", block)]
@@ -192,7 +194,7 @@ def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
             with caller.open("POST", f"/mesolith.{method}", len(message).to_bytes(5, "big") + message) as response:
                 text = f"{response.getheaders()} {response.read()}"
                 # The codes are PERMISSION_DENIED and UNAUTHENTICATED.
-                if response.getheader("grpc-status") not in ("7", "16") and not re.search("authentication failed|no%20session", text):
+                if response.getheader("grpc-status") not in ("7", "16") and not re.search(GRPC_REJECTIONS, text):
                     yield f"{method} as {caller.name}: {text}"
 
 

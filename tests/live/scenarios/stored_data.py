@@ -67,7 +67,8 @@ def summary(cluster: Cluster) -> dict:
 
 
 def events(cluster: Cluster, master: str) -> list[dict]:
-    return [event for event in cluster.journal(master) if event["event"] != "JournalBlank"]
+    """Returns the stored events. The last ones before a power failure may not be known to be committed yet."""
+    return [event | {"committed": None} for event in cluster.journal(master) if event["event"] != "JournalBlank"]
 
 
 def wait_for_level(cluster: Cluster, level: int) -> None:

@@ -136,6 +136,9 @@ def check(hosts: Hosts, expected: dict) -> None:
         node["quorum"] = "any"
         if "release" in node:
             node["release"] = first.run(hosts.mesolith, "--version").stdout.split()[1]
+    if "contents" in expected:
+        # These jobs have become the project's records.
+        expected["summary"]["/api/workloads/namespaces"]["namespaces"][0]["jobs"] -= len(contents.RECORD_JOBS)
     lost = list(differences(summary(hosts), expected["summary"]))
     assert not lost and first.certificate[1].read_text() == key, lost
     if "history" in expected:

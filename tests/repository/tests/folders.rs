@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::tree::{cargo_tree, check, root};
 
 /// The folders that have crates, lowest first.
-const FOLDERS: &str = "statemachine protocol common journal platform scheduler replay agent master libmesos cli proptests tests";
+const FOLDERS: &str = "model statemachine protocol common journal platform scheduler replay agent master libmesos cli proptests tests";
 
 /// Returns the top-level folder of a package in the output of `cargo tree`, or `None` for a third party's.
 fn folder_of(line: &str) -> Option<&str> {

@@ -11,6 +11,7 @@ use super::timer::Latency;
 use super::{current_vote, release_leader};
 use crate::raft::idle::rest_while_alone;
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::lease::VOTE_GUARD;
 use crate::types::raft::{TypeConfig, Vote};
@@ -29,10 +30,10 @@ async fn send_heartbeats(
     core: &JournalContext,
     run: &RaftInstance,
 ) -> Result<(), Fatal<TypeConfig>> {
-    let (pace, mut server) = (&run.server.pace, run.raft.server_metrics());
+    let (pace, mut server) = (&run.server.pace, ServerWatch::new(&run.raft));
     loop {
-        if server.borrow_watched().state != ServerState::Leader {
-            server.changed().await.map_err(|_| Fatal::<TypeConfig>::Stopped)?;
+        if server.current().state != ServerState::Leader {
+            server.changed().await?;
             continue;
         }
         review_followers(core, run);
@@ -56,7 +57,7 @@ async fn send_heartbeats(
 
 /// Returns whether all other members watch this leader.
 fn is_watched(core: &JournalContext, run: &RaftInstance) -> bool {
-    let membership = run.raft.server_metrics().borrow_watched().membership_config.clone();
+    let membership = ServerWatch::new(&run.raft).current().membership_config;
     let members = membership.nodes().map(|(node, _)| *node);
     run.server.pace.is_watched_by(members.filter(|node| *node != core.config.node))
 }
@@ -76,14 +77,14 @@ fn review_followers(core: &JournalContext, run: &RaftInstance) {
 
 async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
     let mut vote = current_vote(&run.raft).await?;
-    let mut server = run.raft.server_metrics();
+    let mut server = ServerWatch::new(&run.raft);
     loop {
         let wait = check_timer(core, run, &mut vote).await?;
         let before = runtime::now();
         tokio::select! {
             biased;
             () = run.server.elections.leader_lost.notified() => {}
-            changed = server.changed() => changed.map_err(|_| Fatal::<TypeConfig>::Stopped)?,
+            changed = server.changed() => changed?,
             () = runtime::sleep(wait) => {}
         }
         if runtime::elapsed(before) > wait + VOTE_GUARD {

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
-
 use super::{Elections, probe};
 use crate::raft::Raft;
 use crate::raft::network::{Connection, Network, PeerRequest, PeerResponse};
 use crate::raft::pace::WATCH_DURATION;
+use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::config::Config;
 use crate::types::raft::Vote;
@@ -22,10 +21,10 @@ pub(super) async fn monitor_leaders(
     raft: &Raft,
     elections: &Elections,
 ) {
-    let mut server = raft.server_metrics();
+    let mut server = ServerWatch::new(raft);
     loop {
         let monitor = {
-            let now = server.borrow_watched();
+            let now = server.current();
             let (leader, node) = (now.vote, now.vote.leader_id.voted_for);
             let member = now.membership_config.membership().get_node(&node);
             member.filter(|_| leader.committed && node != config.node).map(|member| Monitor {

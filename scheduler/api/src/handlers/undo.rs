@@ -101,7 +101,8 @@ pub(super) fn roll_back_with_data(
     let Context { state, view, permissions, .. } = context;
     if view.cluster.cluster.feature_level < FeatureLevel::UNDO_RELEASES {
         return Err(Error::Conflict(format!(
-            "it has no releases, so a rollback with data requires feature level {}; finish upgrading the masters, or roll back without --with-data and use `mesolith compose restore --at TIME`",
+            "it has no releases, so a rollback with data requires feature level {}; finish upgrading the masters, \
+             or roll back without --with-data and use `mesolith compose restore --at TIME`",
             FeatureLevel::UNDO_RELEASES
         )));
     }

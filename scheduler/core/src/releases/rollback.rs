@@ -91,7 +91,7 @@ pub(super) fn history_of(state: &State, now: Time, project: &Path) -> Arc<Histor
 }
 
 /// Iterates over the releases since the last one that has succeeded, newest first.
-fn unfinished(history: &History) -> impl Iterator<Item = &Release> {
+pub(super) fn unfinished(history: &History) -> impl Iterator<Item = &Release> {
     history.all().rev().take_while(|release| release.stage != Stage::Succeeded)
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
-use super::rollback::{history_of, restoration, unfinished_attempt};
+use super::rollback::{history_of, restoration, unfinished, unfinished_attempt};
 use super::snapshot;
 use crate::model::releases::{Kind, Request};
 use crate::model::{Deployment, Path, State, Uuid, Version};
@@ -57,13 +57,16 @@ pub fn undo_with_data(
 
 /// Returns the deployment that an unsuccessful release has begun to undo. A repetition must not go one further back.
 pub fn unfinished_undo<'a>(state: &'a State, project: &Path) -> Option<&'a Arc<Deployment>> {
-    let attempt = unfinished_attempt(state.projects.get(project)?)?;
+    let history = state.projects.get(project)?;
+    unfinished_attempt(history).filter(|latest| latest.kind == Kind::Undo)?;
+    // A repetition that finds the services changed already starts no deployment of its own.
+    let attempt = unfinished(history).filter(|release| release.kind == Kind::Undo).last()?;
     let is_own = |deployment: &Deployment| {
         deployment.version >= attempt.at
             && deployment.actions().any(|action| action.service.parent().as_ref() == Some(project))
     };
     let all = state.finished.iter().chain(state.deployments.values());
     let reversals = all.filter(|it| it.rollback_of.is_some() && is_own(it));
-    let first = reversals.min_by_key(|it| it.version).filter(|_| attempt.kind == Kind::Undo)?;
+    let first = reversals.min_by_key(|it| it.version)?;
     state.deployment(first.rollback_of?)
 }

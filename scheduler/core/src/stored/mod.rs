@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::origin::imply_origin;
 pub(crate) use self::record_jobs::{record_in, record_jobs};
-pub(crate) use self::retranslation::{is_retranslated_as, without_docker_timing};
+pub(crate) use self::retranslation::is_retranslated_as;
 use crate::model::{AttemptEnd, Failure, Spec};
 
 /// Implements serde's traits for a type with `#[serde(remote = "Self")]`, so that `complete` sees each decoded value,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::model::{Origin, Spec};
-use crate::template::{HealthCheck, MountSource, Network, Probe, Seconds};
+use crate::template::{MountSource, Network};
 
 /// Returns whether `new` differs from `old` at most in what a later release derives from the same Compose file.
 pub(crate) fn is_retranslated_as(old: &Spec, new: &Spec) -> bool {
@@ -45,11 +45,4 @@ fn as_of_release_0_4(spec: &Spec) -> Spec {
         }
     }
     spec
-}
-
-/// Replaces Docker's timing with what release 0.3.0 stored for the same Compose file.
-pub(crate) fn without_docker_timing(check: &mut HealthCheck) {
-    if check.retries.take().is_some() && !matches!(check.probe, Probe::Image { .. }) {
-        check.start_interval.get_or_insert(Seconds::of(0.05));
-    }
 }

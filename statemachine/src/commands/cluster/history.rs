@@ -73,13 +73,14 @@ mod tests {
         let mut world = world();
         let framework = world.framework(&["*"]);
         finish(&mut world, framework, "a");
+        let id = world.state.frameworks[&framework].wire_id.clone();
         world.must(Teardown { framework });
         world.pass_ms(2 * HOUR_MS - 1);
         assert_eq!(world.state.completed_frameworks.len(), 1, "not early");
         assert_eq!(world.state.completed_frameworks[0].framework.completed.len(), 1);
         world.pass_ms(HOUR_MS / 16);
         assert!(world.state.completed_frameworks.is_empty());
-        let again = world.subscription(Some("c-0000"), &["*"]);
+        let again = world.subscription(Some(&id), &["*"]);
         world.ask(again).expect_err("the framework stays removed");
     }
 
@@ -105,15 +106,16 @@ mod tests {
         let mut world = world();
         let framework = world.framework(&["*"]);
         finish(&mut world, framework, "a");
+        let id = world.state.frameworks[&framework].wire_id.clone();
         world.settings.retention = Retention::default();
         world.lead(3);
-        let again = world.subscription(Some("c-0000"), &["*"]);
+        let again = world.subscription(Some(&id), &["*"]);
         world.subscribe(again);
         world.pass_ms(10 * HOUR_MS);
         assert_eq!(tasks(&world, framework), ["a"]);
         world.settings.retention.completed_task_age_ms = Some(HOUR_MS);
         world.lead(4);
-        let again = world.subscription(Some("c-0000"), &["*"]);
+        let again = world.subscription(Some(&id), &["*"]);
         world.subscribe(again);
         world.pass_ms(HOUR_MS / 16);
         assert_eq!(tasks(&world, framework), [""; 0]);

@@ -59,7 +59,8 @@ fn busy() -> World {
 /// Gives a framework tasks, an executor, an operation, offers and offer filters.
 fn work(world: &mut World, framework: crate::FrameworkId) {
     world.allocate();
-    let offers = world.offers(framework);
+    let mut offers = world.offers(framework);
+    offers.sort_by_key(|offer| world.state.offers[offer].agent);
     let agent = world.state.offers[&offers[0]].agent;
     let mut custom = command_task("custom", agent, "cpus:1;mem:64");
     let (id, needs, payload) = ("e".into(), resources("cpus:1;mem:32"), Bytes::new());
@@ -82,6 +83,7 @@ fn without_leader(state: &State) -> State {
     state.cluster.leader = 0;
     state.cluster.elected_at = crate::Time(0);
     state.cluster.events = crate::EventNumber(0);
+    (state.cluster.offers, state.cluster.epochs) = Default::default();
     let reachable = state.agents.values().filter(|agent| agent.unreachable_since.is_none());
     let reachable: Vec<_> = reachable.map(|agent| agent.id).collect();
     let frameworks: Vec<_> = state.frameworks.keys().copied().collect();
@@ -140,8 +142,9 @@ fn ids_remain_valid_and_unique_after_a_failover() {
     world.allocate();
     let later = world.offers(framework)[0];
     let text = |id| world.state.agent_text(id);
-    assert_eq!((text(first), text(second)), ("c-S0".to_owned(), "c-S1".to_owned()));
-    assert_eq!(&*world.state.frameworks[&framework].wire_id, "c-0001");
+    let tag = world.state.cluster.epochs.last().expect("an epoch").1.tag;
+    assert_eq!((text(first), text(second)), ("c-S0".to_owned(), format!("c-{tag:08x}-S1")));
+    assert_eq!(*world.state.frameworks[&framework].wire_id, format!("c-{tag:08x}-0001"));
     assert_eq!(world.state.parse_offer(&world.state.offer_text(offer)), Some(offer));
     assert!(later > offer, "no id is given twice");
 }

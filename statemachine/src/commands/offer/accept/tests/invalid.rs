@@ -125,10 +125,11 @@ fn check_invalid(named: impl Fn(&World) -> Vec<OfferReference>, fault: &str, lef
 
 #[test]
 fn invalid_offers_reject_all_operations() {
+    let text = |agent, role| of(&by_roles().0, agent, role).text;
     check_invalid(|_| Vec::new(), "No offers specified", 5);
     check_invalid(
         |world| vec![of(world, 0, "a"), of(world, 0, "a")],
-        "Duplicate offer c-O0 in offer list",
+        &format!("Duplicate offer {} in offer list", text(0, "a")),
         4,
     );
     let malformed = || OfferReference { id: None, text: "stranger".into() };
@@ -149,8 +150,11 @@ fn invalid_offers_reject_all_operations() {
         "Aggregated offers must be allocated to the same role. ",
         3,
     );
-    let foreign = "Offer c-O4 has invalid framework c-0001 while framework c-0000 is expected";
-    check_invalid(|world| vec![of(world, 2, "c")], foreign, 5);
+    let foreign = format!(
+        "Offer {} has invalid framework c-0001 while framework c-0000 is expected",
+        text(2, "c")
+    );
+    check_invalid(|world| vec![of(world, 2, "c")], &foreign, 5);
 }
 
 #[test]
