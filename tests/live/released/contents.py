@@ -152,11 +152,11 @@ def check_migrated(hosts: Hosts, recorded: dict) -> None:
     records = get(hosts, "/api/workloads/projects/team/shop")
     assert {key: records[key] for key in RECORDS} == RECORDS, records
 
-    # The definition without an origin is a Compose service: it waits for the host of its files, and keeps its anonymous volume.
+    # The definition without an origin is a Compose service: it waits for the host of its anonymous volume, and keeps that.
     agent = recorded["agents"]["older"]
     hosts.cli("agent", "deactivate", agent)
     hosts.cli("task", "kill", task(hosts, "older")["id"])
-    wait("the hold", lambda: "it has files on" in hosts.cli("service", "show", "older/app"))
+    wait("the hold", lambda: "its anonymous volumes on" in hosts.cli("service", "show", "older/app"))
     hosts.cli("agent", "reactivate", agent)
     wait("the restart", lambda: starts(hosts, "older") == 3)
 

@@ -16,7 +16,7 @@ from stateful import ROLE, Workload, get
 
 FIXTURES = Path(__file__).parent.parent / "fixtures"
 ROWS = f"agent/volumes/roles/{ROLE}/rows/table"
-MASTER_FLAGS = ["--hostname", "localhost", "--journal-segment-bytes", "2000", "--journal-snapshot-bytes", "2000"]
+MASTER_FLAGS = ["--journal-segment-bytes", "2000", "--journal-snapshot-bytes", "2000"]
 AGENT_FLAGS = ["--hostname", "localhost", "--resources", "cpus:2;mem:1024;disk:1024;ports:[31000-31010]", "--reconfiguration-policy", "any"]
 
 
@@ -25,7 +25,7 @@ class Pair(Cluster):
 
     def launch(self) -> None:
         port = free_ports(2)
-        self.define("master", port, *MASTER_FLAGS)
+        self.define("master", port, "--hostname", "localhost", *MASTER_FLAGS)
         self.define("agent", port + 1, "--master", f"127.0.0.1:{port}", *AGENT_FLAGS)
 
 
@@ -37,7 +37,7 @@ class Quorum(Cluster):
     def launch(self) -> None:
         masters = ",".join(f"{ip}:{self.PORT}" for ip in self.IPS)
         for number, ip in enumerate(self.IPS, 1):
-            self.define(f"master-{number}", self.PORT, "--masters", masters, *MASTER_FLAGS, ip=ip)
+            self.define(f"master-{number}", self.PORT, "--masters", masters, "--hostname", ip, *MASTER_FLAGS, ip=ip)
         self.define("agent", free_ports(1), "--master", masters, *AGENT_FLAGS)
 
 
@@ -152,8 +152,11 @@ def check_restore(cluster: Pair, fixture: str, directory: str) -> None:
     cluster.cli("backup", "restore", backup, "--work-dir", master["work_dir"], "--address", master["address"])
     cluster.start("master")
     wait_for_level(cluster, LATEST_LEVEL)
-    assert summary(cluster) == json.loads((root / "summary.json").read_text())
+    cluster.start("agent")
+    stored = json.loads((root / "summary.json").read_text())
+    wait("the stored agent with its volumes, and the stored tasks", lambda: summary(cluster) == stored)
     cluster.stop()
+    assert (root / ROWS).read_text() == "stored rows\n"
     cluster.verify("master")
 
 
@@ -163,6 +166,7 @@ def record(mesolith: str, archive: str) -> None:
         root = Path(cluster.directory)
         for name in cluster.masters | cluster.agents:
             cluster.start(name)
+        cluster.wait_leader()
         client = work.framework()
         work.start("rows", client, "agent")
         work.finish("rows")
