@@ -89,7 +89,7 @@ fn parse_reregistration(text: &str) -> Result<Duration, String> {
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let read = text.strip_prefix("file://").map(std::fs::read_to_string).transpose();
+    let read = text.strip_prefix("file://").map(protocol::text_file::read).transpose();
     let read = read.map_err(|error| format!("cannot read the value: {error}"))?;
     let variables: BTreeMap<String, String> =
         serde_json::from_str(read.as_deref().unwrap_or(text)).map_err(|error| error.to_string())?;

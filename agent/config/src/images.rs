@@ -129,7 +129,7 @@ fn parse_registry(text: &str) -> Result<String, String> {
 }
 
 pub fn parse_gc(text: &str) -> Result<ImageGc, String> {
-    let read = text.starts_with('/').then(|| fs::read_to_string(text)).transpose();
+    let read = text.starts_with('/').then(|| protocol::text_file::read(text)).transpose();
     let read = read.map_err(|error| format!("cannot read the value: {error}"))?;
     let text = read.as_deref().unwrap_or(text);
     let document: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;

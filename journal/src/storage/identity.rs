@@ -96,7 +96,11 @@ impl Identity {
         let identity = checked.identity;
         if !(FORMAT..=LATEST_FORMAT).contains(&identity.format) || identity.format == PACKED_FORMAT
         {
-            return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
+            return Err(OpenError::Format {
+                path,
+                found: identity.format,
+                expected: LATEST_FORMAT,
+            });
         }
         if checked.check != identity.check() {
             return Err(damaged("checksum mismatch".to_owned()));

@@ -87,7 +87,7 @@ pub enum OpenError {
         last: u64,
     },
     /// A file has a format that this version does not read.
-    #[error("{path} has journal format {found}; this version reads format {expected}")]
+    #[error("{path} has journal format {found}; this version reads formats up to {expected}")]
     Format {
         /// The file.
         path: PathBuf,

@@ -3,7 +3,7 @@
 use platform_state::nodes::Role;
 use scheduler_core::model::Spec;
 use scheduler_core::placement::capable_agents;
-use scheduler_core::template::{Backing, Failover};
+use scheduler_core::template::Failover;
 use scheduler_core::volumes::units::LABEL;
 use scheduler_core::{State, View};
 
@@ -37,11 +37,8 @@ fn obstacle(
         "cannot be used by a service that runs to completion"
     } else if lifecycle.homes.is_some() || template.written_host_paths().next().is_some() {
         "cannot be used with a writable path of the host, which no other host has; use a named volume"
-    } else if template
-        .mount_points()
-        .any(|point| matches!(point.backing, Backing::DockerVolume(..)))
-    {
-        "cannot be used with an external volume, which no backup has"
+    } else if template.writes_docker_volume() {
+        "cannot be used with a writable external volume, which no backup has"
     } else if template.volumes.is_empty() && template.written_volumes().next().is_none() {
         "requires a named or persistent volume that the service writes to"
     } else if labels.any(|own| own.get(LABEL).is_some_and(|value| value == "off")) {

@@ -42,7 +42,7 @@ pub(crate) use context::{
 pub use daemon_flags::{FlagsError, read_flags};
 pub(crate) use download::Download;
 pub(crate) use events::{EventStream, StreamError};
-pub(crate) use files::{read_ca, read_small, read_token};
+pub(crate) use files::{read_ca, read_pem, read_small, read_token};
 pub(crate) use leader::LOGIN_HINT;
 pub use leader::Leader;
 pub(crate) use login::discover;

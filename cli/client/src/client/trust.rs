@@ -117,6 +117,7 @@ struct TrustFlags {
 
     /// PEM private key of the client certificate
     #[arg(
+        id = "ssl_key_file",
         long = "ssl-key-file",
         global = true,
         help_heading = "Connection",

@@ -1,23 +1,17 @@
 //! Reads exported encryption keys.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use anyhow::Context;
 use keyring::Zeroizing;
 
-/// Exceeds the size of an export with the maximum number of keys.
-const BYTES_MAX: u64 = 1 << 20;
+use crate::client::read_small;
 
 /// Reads and validates an export, and returns it with the ids of its keys.
 pub fn read(path: &Path) -> anyhow::Result<(Zeroizing<String>, BTreeSet<u64>)> {
-    let (mut text, context) =
-        (Zeroizing::new(String::new()), || format!("cannot read keys from {}", path.display()));
-    File::open(path)
-        .and_then(|it| it.take(BYTES_MAX).read_to_string(&mut text))
-        .with_context(context)?;
+    let context = || format!("cannot read keys from {}", path.display());
+    let text = Zeroizing::new(read_small(path)?);
     let ids = keyring::ids_in(&text).with_context(context)?;
     Ok((text, ids))
 }

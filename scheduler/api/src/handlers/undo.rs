@@ -102,7 +102,7 @@ pub(super) fn roll_back_with_data(
     if view.cluster.cluster.feature_level < FeatureLevel::UNDO_RELEASES {
         return Err(Error::Conflict(format!(
             "it has no releases, so a rollback with data requires feature level {}; finish upgrading the masters, \
-             or roll back without --with-data and use `mesolith compose restore --at TIME`",
+             or use the CLI of the previous release",
             FeatureLevel::UNDO_RELEASES
         )));
     }

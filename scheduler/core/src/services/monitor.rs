@@ -13,7 +13,7 @@ use crate::model::{
     ActionKind, EndCause, FailedUpdate, Instance, Phase, Recovery, Scale, Service, Spec, State,
     Version,
 };
-use crate::template::{Milestone, MountSource, Restart, Template};
+use crate::template::{Milestone, Restart, Template};
 
 /// Swarm's default for `monitor`.
 pub const MONITOR_MS: u64 = 5000;
@@ -133,16 +133,15 @@ fn has_failed_to_launch(status: &Status) -> bool {
 }
 
 /// Returns whether a template has a volume or a host path to write to.
-pub(super) fn writes_data(template: &Template) -> bool {
+pub(crate) fn writes_data(template: &Template) -> bool {
     has_own_storage(template) || template.written_volumes().next().is_some()
 }
 
 /// Like [`writes_data`], without group volumes.
 fn has_own_storage(template: &Template) -> bool {
-    let mut mounts = template.containers.iter().flat_map(|container| &container.mounts);
     !template.volumes.is_empty()
         || template.written_host_paths().next().is_some()
-        || mounts.any(|mount| !mount.read_only && matches!(mount.source, MountSource::External(_)))
+        || template.writes_docker_volume()
 }
 
 /// Returns whether a version takes over data that the stable one stops for.

@@ -65,6 +65,11 @@ impl Template {
     pub fn written_storage(&self) -> impl Iterator<Item = Backing<'_>> {
         self.mount_points().filter(|point| !point.is_read_only).map(|point| point.backing)
     }
+
+    /// Returns whether its containers can write to a named Docker volume.
+    pub fn writes_docker_volume(&self) -> bool {
+        self.written_storage().any(|backing| matches!(backing, Backing::DockerVolume(..)))
+    }
 }
 
 impl Container {

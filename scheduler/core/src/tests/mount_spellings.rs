@@ -8,6 +8,7 @@ use statemachine::agent::{self, Disconnect};
 use super::data::assert_reason;
 use super::transfers::{add_host, request, running, serving_on};
 use crate::model::Spec;
+use crate::services::monitor::writes_data;
 use crate::template::{
     Backing, Container, ExternalVolume, Image, Medium, Mount, MountSource, Parameter, Runtime,
     Template,
@@ -98,6 +99,16 @@ fn every_spelling_of_a_host_path_waits_after_a_restore() {
         assert_eq!(serving_on(&mut harness), []);
         assert_reason(&harness, "a/db", "mesolith service restart");
     }
+}
+
+#[test]
+fn every_spelling_is_data_that_a_failed_update_may_have_changed() {
+    let volumes =
+        [external("db", "local"), with("volume=db:/data"), with("mount=src=db,dst=/data")];
+    for spec in host_paths().into_iter().chain(volumes) {
+        assert!(writes_data(&spec.template), "{:?}", spec.template);
+    }
+    assert!(!writes_data(&with("volume=db:/data:ro").template));
 }
 
 #[test]

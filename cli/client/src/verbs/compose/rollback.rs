@@ -56,12 +56,8 @@ impl Rollback {
         let route = || routes::ROLL_BACK_RELEASE.at(&group);
         let planned: ReleasePlan =
             leader.call_as(route().query("dryRun", &true).with(&body).request).await?;
-        if let Some(number) = planned.restores {
-            let data = planned
-                .snapshot_at
-                .map(|at| format!(", and to the data of {at}"))
-                .unwrap_or_default();
-            say(&format!("the rollback returns to release {number}{data}"));
+        if let Some(target) = target(planned.restores, planned.snapshot_at.as_deref()) {
+            say(&format!("the rollback returns to {target}"));
         }
         if self.dry_run {
             return print_prediction(&planned.plan).map(|()| ExitCode::SUCCESS);
@@ -75,5 +71,24 @@ impl Rollback {
                 .await?;
         }
         Ok(code)
+    }
+}
+
+/// Describes what a rollback restores. A project without releases has no number.
+fn target(release: Option<u64>, snapshot_at: Option<&str>) -> Option<String> {
+    let release = release.map(|number| format!("release {number}"));
+    let data = snapshot_at.map(|at| format!("the data of {at}"));
+    release.into_iter().chain(data).reduce(|release, data| format!("{release}, and to {data}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaced_data_is_named_with_or_without_a_release() {
+        assert_eq!(target(Some(2), Some("noon")).unwrap(), "release 2, and to the data of noon");
+        assert_eq!(target(None, Some("noon")).unwrap(), "the data of noon");
+        assert_eq!(target(None, None), None);
     }
 }

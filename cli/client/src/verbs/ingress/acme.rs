@@ -65,9 +65,9 @@ impl Acme {
             directory: it.directory,
             email: it.email,
             profile: it.profile,
-            roots: it.server_ca.as_deref().map(super::read).transpose()?,
+            roots: it.server_ca.as_deref().map(crate::client::read_pem).transpose()?,
             external_id: it.eab_id,
-            external_key: it.eab_key_file.as_deref().map(super::read).transpose()?,
+            external_key: it.eab_key_file.as_deref().map(crate::client::read_small).transpose()?,
         };
         leader.call(routes::ENABLE_ACME.with(&body)).await.context("cannot enable ACME")?;
         say(

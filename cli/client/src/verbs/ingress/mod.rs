@@ -6,7 +6,7 @@ pub(super) mod flags;
 pub(super) mod report;
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -17,6 +17,7 @@ use self::acme::Acme;
 use self::report::Report;
 use super::{Masters, block_on};
 use crate::client::Leader;
+use crate::client::read_pem;
 use crate::table;
 
 const EXAMPLES: &str = "\
@@ -143,10 +144,6 @@ enum Host {
     },
 }
 
-fn read(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
 impl Ingress {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = &self.masters.leader();
@@ -194,7 +191,7 @@ impl Certificate {
     async fn run(self, leader: &Leader) -> anyhow::Result<()> {
         let (verb, host, change) = match &self {
             Self::Upload { host, chain, key } => {
-                let body = Upload { chain: read(chain)?, key: read(key)? };
+                let body = Upload { chain: read_pem(chain)?, key: read_pem(key)? };
                 ("upload", host, routes::UPLOAD_CERTIFICATE.with(&body))
             }
             Self::Remove { host } => ("delete", host, routes::DELETE_CERTIFICATE),
