@@ -15,6 +15,7 @@ mod rules;
 mod ruleset;
 mod state;
 mod sweep;
+mod tag;
 #[cfg(test)]
 mod tests;
 mod tool;

@@ -1,6 +1,7 @@
 //! Derives the nftables rules of a host. A connection costs a few lookups in hash tables, however many services exist.
 //!
 //! The policy is enforced on the client's host, which knows a container's workload before the container starts.
+//! The target's host checks the [tag](super::tag), because the client's table may be outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,6 +10,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 use super::ruleset::{REJECTION, Ruleset, Term};
+use super::tag::{SYN, TTLS, Tag};
 use crate::directory::Directory;
 use crate::model::{DNS_PORT, Host, HostPort, Settings, VXLAN_PORT, Workload, gateway};
 use crate::policy;
@@ -27,6 +29,11 @@ pub(super) const DECLARATIONS: &str = "
     map public_ports { type inet_proto . inet_service : verdict; }
     map zones { type ipv4_addr : mark; }
     map intact { type ipv4_addr : verdict; }
+    map ttls { type ipv4_addr : verdict; }
+    map dscps { type ipv4_addr : verdict; }
+    map ids { typeof ip daddr : ip id; }
+    map recipients { type ipv4_addr : verdict; }
+    set disputed { type ipv4_addr; }
     set served { type ipv4_addr; }
     set allowed { type ipv4_addr . mark; }
     set sources { type ifname . ipv4_addr; }
@@ -44,6 +51,7 @@ pub(super) const DECLARATIONS: &str = "
     chain input { type filter hook input priority -2; }
     chain forward { type filter hook forward priority -2; }
     chain from_host { type filter hook output priority -2; }
+    chain tag { type filter hook postrouting priority 101; }
     chain stamp { }
 ";
 
@@ -93,11 +101,12 @@ impl Desired<'_> {
                 ruleset.add("internal", Term::Address(*address), None);
             }
         }
+        let disputed = self.add_tags(&mut ruleset);
         for workload in self.directory.workloads.values() {
             let is_reachable =
                 |it: &Ipv4Addr| !self.avoided.iter().any(|subnet| subnet.contains(it));
             let (mut endpoints, mut avoided): (Vec<_>, Vec<_>) =
-                workload.endpoints().partition(is_reachable);
+                workload.endpoints().filter(|it| !disputed.contains(it)).partition(is_reachable);
             // The test may be wrong, so it never takes a service's last endpoint.
             if endpoints.is_empty() {
                 std::mem::swap(&mut endpoints, &mut avoided);
@@ -112,7 +121,37 @@ impl Desired<'_> {
         ruleset
     }
 
-    fn translations(&self) -> [(&'static str, String); 3] {
+    /// Tags the packets to the instances of other hosts, and expects the tags of this host's containers.
+    ///
+    /// Returns the addresses that several workloads have, as in a table that lags behind a reboot. They get no connections.
+    fn add_tags(&self, ruleset: &mut Ruleset) -> BTreeSet<Ipv4Addr> {
+        let (mut owners, mut disputed) = (self.containers.clone(), BTreeSet::new());
+        for workload in self.directory.workloads.values() {
+            for instance in &workload.instances {
+                let owner = owners.entry(instance.address).or_insert(workload);
+                if (&owner.path, owner.address) != (&workload.path, workload.address) {
+                    ruleset.add("disputed", Term::Address(instance.address), None);
+                    disputed.insert(instance.address);
+                }
+            }
+        }
+        for (address, owner) in owners {
+            let tag @ Tag { ttl, dscp, id } = Tag::of(owner);
+            if self.containers.contains_key(&address) {
+                ruleset.dispatch(("recipients", address), Term::Expect(tag), || tag.check());
+            } else {
+                ruleset
+                    .dispatch(("ttls", address), Term::SetTtl(ttl), || format!("ip ttl set {ttl}"));
+                ruleset.dispatch(("dscps", address), Term::SetDscp(dscp), || {
+                    format!("ip dscp set {dscp}")
+                });
+                ruleset.add("ids", Term::Address(address), Some(Term::Number(id.into())));
+            }
+        }
+        disputed
+    }
+
+    fn translations(&self) -> [(&'static str, String); 4] {
         let (range, subnet, gateway) =
             (self.settings.range, self.own.subnet, gateway(self.own.subnet));
         // A host program may have a published port on another host, so a confined container is served from here.
@@ -133,7 +172,18 @@ impl Desired<'_> {
             oifname "msl-*" ip saddr != {range} snat to {gateway}
             ip saddr {subnet} ip daddr != {range} masquerade"#
         );
-        [("prerouting", prerouting), ("output", output.to_owned()), ("postrouting", postrouting)]
+        let tag = format!(
+            r#"oifname != "msl-*" accept
+            ip daddr vmap @ttls
+            ip daddr vmap @dscps
+            {SYN} ip id set ip daddr map @ids"#
+        );
+        [
+            ("prerouting", prerouting),
+            ("output", output.to_owned()),
+            ("postrouting", postrouting),
+            ("tag", tag),
+        ]
     }
 
     fn filters(&self) -> [(&'static str, String); 6] {
@@ -161,13 +211,19 @@ impl Desired<'_> {
             tcp dport {INGRESS_PORTS} goto approve
             goto refuse"#
         );
-        let forward = r#"ct state established,related accept
+        // A response needs no check: its client may be too new for the server's table.
+        let (first, last) = (TTLS.start() - 1, TTLS.end() - 1);
+        let forward = format!(
+            r#"iifname "msl-*" ip ttl {first}-{last} ct direction original ip daddr vmap @recipients
+            ip daddr @disputed iifname != "msl-*" ct direction original goto refuse
+            ct state established,related accept
             iifname "msl*" ct state invalid drop
             iifname "mslv*" goto from_container
             iifname "msl-*" oifname "mslv*" goto approve
             iifname "msl-*" drop
             oifname "msl*" ct status dnat goto approve
-            oifname "msl*" drop"#;
+            oifname "msl*" drop"#
+        );
         // A destination among the services' addresses means that the service has no endpoint, or that its rules arrived
         // after the packet had passed the NAT hook. In that case, the client's retransmission is translated.
         let from_container = format!(
@@ -190,7 +246,7 @@ impl Desired<'_> {
             ("verify", verify),
             ("untracked", super::reset::RULE.to_owned()),
             ("input", input),
-            ("forward", forward.to_owned()),
+            ("forward", forward),
             ("from_container", from_container),
             // The ingress tries another instance at once if its connection is refused.
             (
@@ -198,6 +254,7 @@ impl Desired<'_> {
                 format!(
                     "ip daddr @served ct state new drop
                     ip daddr {services} ct state new goto refuse
+                    ip daddr @disputed ct direction original goto refuse
                     ip daddr @avoided ct state new goto refuse"
                 ),
             ),
@@ -307,8 +364,7 @@ fn add_service(ruleset: &mut Ruleset, workload: &Workload, endpoints: &[Ipv4Addr
     }
     if count > 0 {
         let rule = || format!("dnat to ip daddr . numgen random mod {count} map @endpoints");
-        ruleset.chains.entry(Term::Pick(count).chain()).or_insert_with(rule);
+        ruleset.dispatch(("services", address), Term::Pick(count), rule);
         ruleset.add("served", Term::Address(address), None);
-        ruleset.add("services", Term::Address(address), Some(Term::Pick(count)));
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::net::Ipv4Addr;
 
+use super::tag::Tag;
 use super::veth;
 use crate::model::HostPort;
 
@@ -31,6 +32,11 @@ pub(super) enum Term {
     Forward(HostPort),
     /// The verdict that rejects a packet.
     Reject,
+    /// The verdicts that set one field of a tag, and return.
+    SetTtl(u8),
+    SetDscp(u8),
+    /// The verdict that returns only if a packet has this tag.
+    Expect(Tag),
 }
 
 impl Term {
@@ -40,6 +46,9 @@ impl Term {
             Self::Pick(count) => format!("pick_{count}"),
             Self::Forward(port) => format!("port_{}_{}", port.protocol(), port.number),
             Self::Reject => REJECTION.to_owned(),
+            Self::SetTtl(ttl) => format!("ttl_{ttl}"),
+            Self::SetDscp(dscp) => format!("dscp_{dscp}"),
+            Self::Expect(Tag { ttl, dscp, id }) => format!("expect_{ttl}_{dscp}_{id}"),
             _ => String::new(),
         }
     }
@@ -55,6 +64,9 @@ impl fmt::Display for Term {
             Self::Source(address) => write!(f, "\"{}\" . {address}", veth::name(address)),
             Self::Port(port) => write!(f, "{} . {}", port.protocol(), port.number),
             Self::Pick(_) | Self::Forward(_) | Self::Reject => write!(f, "goto {}", self.chain()),
+            Self::SetTtl(_) | Self::SetDscp(_) | Self::Expect(_) => {
+                write!(f, "jump {}", self.chain())
+            }
         }
     }
 }
@@ -73,6 +85,17 @@ pub(super) struct Ruleset {
 impl Ruleset {
     pub(super) fn add(&mut self, set: &'static str, key: Term, value: Option<Term>) {
         self.sets.entry(set).or_default().insert(key, value);
+    }
+
+    /// Maps an address to a verdict, whose chain has these rules.
+    pub(super) fn dispatch(
+        &mut self,
+        (map, address): (&'static str, Ipv4Addr),
+        verdict: Term,
+        rules: impl FnOnce() -> String,
+    ) {
+        self.chains.entry(verdict.chain()).or_insert_with(rules);
+        self.add(map, Term::Address(address), Some(verdict));
     }
 
     /// Returns the commands that turn `old` into this ruleset.

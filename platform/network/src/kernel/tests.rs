@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use tempfile::TempDir;
 
-use self::fixture::{Cluster, Namespace, Node, PORT, echo, wait_for};
+use self::fixture::{Cluster, Namespace, Node, PORT, TIMEOUT, echo, wait_for};
 use super::guard::Guard;
 use super::*;
 use crate::directory::Directory;
@@ -81,6 +81,92 @@ fn a_service_address_balances_over_the_ready_instances() {
 #[test]
 fn wireguard_carries_the_same_traffic() {
     check_balancing(true);
+}
+
+/// The ways in which a table can still have an address that its host has given to another workload.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Staleness {
+    /// The client's host receives no changes.
+    Partition,
+    /// The leader has the new instance, and still the former one.
+    BothListed,
+    /// The leader has only the former instance.
+    FormerListed,
+}
+
+fn check_reused_address(is_encrypted: bool, staleness: Staleness, holder: usize) {
+    let Some(mut cluster) = Cluster::new(is_encrypted) else { return };
+    let port = HostPort { number: 8080, is_udp: false };
+    let published = vec![Published { port, target: PORT, is_loopback: false }];
+    let red = cluster.define(Workload { published, ..workload("/red/web", Some("red")) });
+    // Not even the policy is in the way.
+    cluster.define(Workload { allow: texts(&["/"]), ..workload("/blue/web", Some("blue")) });
+    cluster.define(workload("/red/client", Some("red")));
+    let client = cluster.start("/red/client", 0, "client").0;
+    let (_red, address) = cluster.start("/red/web", holder, "red");
+    let responses = |cluster: &Cluster| {
+        let Node { namespace, host, .. } = &cluster.nodes[0];
+        [
+            client.reach(red, PORT),
+            client.reach(address, PORT),
+            namespace.reach(address, PORT),
+            cluster.outside.reach(host.address, port.number),
+        ]
+    };
+    assert_eq!(responses(&cluster), [(); 4].map(|()| Ok("red".into())));
+    let udp = client.run(|| UdpSocket::bind("0.0.0.0:0")).expect("a socket");
+    udp.connect((red, PORT)).and_then(|()| udp.set_read_timeout(Some(TIMEOUT))).expect("set");
+    // The datagram needs several fragments.
+    let exchange =
+        || udp.send(&[0; 4000]).and_then(|_| udp.recv(&mut [0; 8])).map_err(|it| it.kind());
+    assert_eq!(exchange(), Ok("red".len()));
+
+    cluster.lose_container(holder, address);
+    if staleness == Staleness::Partition {
+        cluster.nodes[0].is_cut_off = true;
+        cluster.service("/red/web").instances.clear();
+    }
+    let (_blue, reused) = cluster.start("/blue/web", holder, "blue");
+    assert_eq!(reused, address);
+    if staleness == Staleness::FormerListed {
+        cluster.service("/blue/web").instances.clear();
+        cluster.apply();
+    }
+    assert_eq!(responses(&cluster), [REFUSED; 4], "{staleness:?} {holder}");
+    if staleness == Staleness::Partition {
+        assert_eq!(exchange(), Err(ErrorKind::ConnectionRefused));
+    }
+
+    cluster.nodes[0].is_cut_off = false;
+    cluster.service("/red/web").instances.clear();
+    cluster.service("/blue/web").instances =
+        vec![Instance { address, is_ready: true, index: None }];
+    cluster.apply();
+    assert_eq!(client.reach(address, PORT), Ok("blue".into()));
+}
+
+#[test]
+fn a_stale_table_reaches_no_other_workload() {
+    check_reused_address(false, Staleness::Partition, 1);
+    check_reused_address(true, Staleness::Partition, 1);
+    for holder in [0, 1] {
+        check_reused_address(false, Staleness::BothListed, holder);
+        check_reused_address(false, Staleness::FormerListed, holder);
+    }
+}
+
+#[test]
+fn hosts_without_tags_send_and_receive() {
+    for node in [0, 1] {
+        let Some(mut cluster) = Cluster::new(false) else { return };
+        let db = cluster.define(workload("/db", None));
+        cluster.define(workload("/web", None));
+        let (_db, web) = (cluster.start("/db", 1, "db"), cluster.start("/web", 0, "web").0);
+        cluster.nodes[node]
+            .namespace
+            .sh("nft flush chain ip mesolith tag; nft flush map ip mesolith recipients");
+        echo(&web.connect(db, PORT).expect("a connection").0);
+    }
 }
 
 #[test]
@@ -210,7 +296,7 @@ fn connections_survive_a_flush_and_a_restart() {
     cluster.define(workload("/web", None));
     let (_db, web) = (cluster.start("/db", 1, "db"), cluster.start("/web", 0, "web").0);
     let services = cluster.directory.settings.expect("settings").services;
-    let Node { namespace, host, kernel, state } = &mut cluster.nodes[0];
+    let Node { namespace, host, kernel, state, .. } = &mut cluster.nodes[0];
     let _guard = namespace.run(|| Guard::start(gateway(host.subnet), services)).expect("a guard");
     wait_for(|| namespace.run(|| nft::list("tables")).expect("tables").contains("mesolith_guard"));
     let (session, _) = web.connect(db, PORT).expect("a connection");

@@ -73,6 +73,10 @@ pub(super) struct Node {
     pub(super) host: Host,
     pub(super) kernel: Kernel,
     pub(super) state: TempDir,
+    /// The workload of each of its containers.
+    pub(super) containers: BTreeMap<Ipv4Addr, String>,
+    /// Whether it receives no changes.
+    pub(super) is_cut_off: bool,
 }
 
 pub(super) struct Cluster {
@@ -122,7 +126,14 @@ impl Cluster {
                     .then(|| wireguard::public_key(state.path()).expect("a key")),
                 publishes: true,
             };
-            Node { namespace, host, kernel: Kernel::new(state.path()), state }
+            Node {
+                namespace,
+                host,
+                kernel: Kernel::new(state.path()),
+                state,
+                containers: BTreeMap::new(),
+                is_cut_off: false,
+            }
         };
         let nodes = vec![node(1), node(2)];
         directory.hosts.extend(nodes.iter().map(|it| (it.host.name.clone(), it.host.clone())));
@@ -135,13 +146,12 @@ impl Cluster {
         let directory = &self.directory;
         let published = directory.workloads.values().flat_map(|it| &it.published).map(|it| it.port);
         let ports = published.filter(|it| it.number != PORT).collect();
-        for Node { namespace, host, kernel, .. } in &mut self.nodes {
-            let all = directory
-                .workloads
-                .values()
-                .flat_map(|of| of.instances.iter().map(move |it| (it.address, of)));
-            let containers: BTreeMap<_, _> =
-                all.filter(|(it, _)| host.subnet.contains(it)).collect();
+        let connected = self.nodes.iter_mut().filter(|it| !it.is_cut_off);
+        for Node { namespace, host, kernel, containers, .. } in connected {
+            let containers = containers
+                .iter()
+                .map(|(address, path)| (*address, &directory.workloads[path]))
+                .collect();
             let settings = directory.settings.expect("settings");
             let desired = Desired {
                 directory,
@@ -184,9 +194,17 @@ impl Cluster {
             .run(|| veth::connect((&container.path(), "eth0"), place, None))
             .expect("an address");
         container.serve(name);
+        self.nodes[node].containers.insert(address, path.into());
         self.service(path).instances.push(Instance { address, is_ready: true, index: None });
         self.apply();
         (container, address)
+    }
+
+    /// Removes a container, and leaves its instance in the table.
+    pub(super) fn lose_container(&mut self, node: usize, address: Ipv4Addr) {
+        let Node { namespace, containers, .. } = &mut self.nodes[node];
+        containers.remove(&address);
+        namespace.run(|| veth::disconnect(address)).expect("disconnected");
     }
 }
 
