@@ -1,11 +1,13 @@
 //! Validates the settings of the cluster network, and makes that network the default.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use container_model::{Flag, Parameter, Setting};
 use scheduler_core::model::{Path, Spec};
 use scheduler_core::template::{
     CLUSTER_NETWORK, ClusterNetwork, Container, Labels, Network, PROBED_PORTS_MAX, Template,
+    Transport,
 };
 use serde::{Serialize, Serializer};
 use statemachine::resources::{Name, Value};
@@ -47,6 +49,14 @@ impl Context<'_> {
             || agents.any(|it| {
                 protocol::address::split(&it.description.address).is_some_and(|it| it.1 == port)
             })
+    }
+
+    /// Returns whether all agents have loopback addresses, as in `mesolith local`.
+    fn is_local(&self) -> bool {
+        let agents = &self.view.cluster.agents;
+        let is_loopback =
+            |address: &str| address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
+        !agents.is_empty() && agents.values().all(|it| is_loopback(&it.description.address))
     }
 
     /// Returns whether an agent offers a port to tasks.
@@ -149,6 +159,40 @@ pub(crate) fn check(
     check_settings(settings, &mut |field, cause| {
         error(&format!("template/network/cluster/{field}"), cause);
     });
+}
+
+/// Reports the ports at which other machines would reach a guarded route's server without the ingress.
+pub(crate) fn check_guards(
+    context: Context<'_>,
+    template: &Template,
+    error: &mut dyn FnMut(&str, &str),
+) {
+    const EFFECT: &str = "would bypass the password and address lists of the route";
+    let published = template.network.cluster().map_or(&[][..], |it| &it.published);
+    let routes = template.routes.iter().enumerate();
+    for (index, route) in routes.filter(|(_, it)| it.is_guarded() && it.redirect.is_none()) {
+        let Some((_, port)) = template.routed_port(route).and_then(|it| template.ports().nth(it))
+        else {
+            continue;
+        };
+        let name = format!("{}{}", route.host, route.prefix());
+        if port.host.is_some() && !context.is_local() {
+            let cause = format!("its host port {EFFECT} {name}; use the cluster network");
+            error(&format!("template/routes({index})"), &cause);
+        }
+        for (position, open) in published.iter().take(PUBLISHED_MAX).enumerate() {
+            if Some(open.target) == port.container
+                && open.protocol == Transport::Tcp
+                && !open.loopback
+            {
+                let cause = format!(
+                    "port {} {EFFECT} {name}; remove it, or publish it on 127.0.0.1",
+                    open.port
+                );
+                error(&format!("template/network/cluster/published({position})"), &cause);
+            }
+        }
+    }
 }
 
 fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) {

@@ -141,6 +141,7 @@ impl<'a> Reader<'a> {
         };
         if is_well_formed && stored.is_none_or(|spec| *spec.template != *template) {
             crate::launchable::check(template, is_service, &mut error);
+            crate::network::check_guards(self.context, template, &mut error);
         }
         // A format repeats a pod's variables in each container, and its document may be more compact.
         let allowed = if source.document.is_empty() { 1 } else { 2 } * template.containers.len();

@@ -257,8 +257,45 @@ fn files_with_metadata_must_form_a_tree() {
 }
 
 fn site(route: &Value) -> Value {
-    let container = json!({"command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32}, "ports": [{"name": "http"}]});
-    json!({"services": [{"id": "a/web", "template": {"containers": [container], "routes": [route]}}]})
+    let container = json!({"command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32}, "ports": [{"name": "http", "container": 80}]});
+    let template = json!({"containers": [container], "network": {"named": [{"name": "own"}]}, "routes": [route]});
+    json!({"services": [{"id": "a/web", "template": template}]})
+}
+
+#[test]
+fn no_port_bypasses_the_guard_of_a_route() {
+    let published = |port: Value| json!({"cluster": {"published": [port]}});
+    let (inner, mapped) = (json!({"container": 80}), json!({"container": 80, "host": 0}));
+    for (network, port, is_open) in [
+        (published(json!({"port": 8888, "target": 80})), &inner, true),
+        (published(json!({"port": 8888, "target": 80, "loopback": true})), &inner, false),
+        (published(json!({"port": 8888, "target": 80, "protocol": "udp"})), &inner, false),
+        (published(json!({"port": 2222, "target": 22})), &inner, false),
+        (json!({"bridge": {}}), &mapped, true),
+        (json!("host"), &json!({}), true),
+    ] {
+        for (key, value, is_guard) in [
+            ("password", json!(NAME), true),
+            ("allowFrom", json!(["10.0.0.1"]), true),
+            ("denyFrom", json!(["10.0.0.1"]), true),
+            ("compress", json!(true), false),
+        ] {
+            let (mut client, mut site) =
+                (Client::new(Api::Workloads), site(&json!({"host": "a.test", key: value})));
+            client.options.network = crate::NetworkMode::On;
+            client.set("one");
+            let template = &mut site["services"][0]["template"];
+            (template["network"], template["containers"][0]["ports"]) =
+                (network.clone(), json!([port]));
+            let (status, body) = client.send("PUT services", site);
+            let is_bypass = is_open && is_guard;
+            assert_eq!(
+                (status >= 300, body.to_string().contains("would bypass")),
+                (is_bypass, is_bypass),
+                "{network} {key}: {body}"
+            );
+        }
+    }
 }
 
 #[test]

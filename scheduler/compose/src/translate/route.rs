@@ -2,7 +2,7 @@
 
 use scheduler_core::template::{
     HealthCheck, Network, Port, PortReference, Probe, Route, RouteProtocol, Seconds, Sticky,
-    Transport, Vantage,
+    Vantage,
 };
 
 use super::application::Source;
@@ -82,35 +82,12 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, node: 
         (None, _) => {}
     }
     if let Some(port) = port {
-        if route.is_guarded() {
-            warn_of_bypass(context, draft, node, port);
-        }
         let is_host = draft.service.template.network == Network::Host;
         let (host, container) = (is_host.then_some(port), (!is_host).then_some(port));
         let name = route.port.clone();
         add(&mut draft.container.ports, Port { name, host, container, ..Port::default() });
     }
     add(&mut draft.service.template.routes, route);
-}
-
-/// Warns if clients can reach the port of a guarded route without the ingress.
-fn warn_of_bypass(context: &mut Context<'_>, draft: &Draft<'_>, route: &Node, port: u16) {
-    const EFFECT: &str = "reaches the service without the route's password and address lists";
-    let network = &draft.service.template.network;
-    if *network == Network::Host {
-        context.warn(route, format!("port {port} of the host {EFFECT}; remove `network_mode`"));
-    }
-    for published in network.cluster().into_iter().flat_map(|cluster| &cluster.published) {
-        if published.target == port && published.protocol == Transport::Tcp && !published.loopback {
-            let number = published.port.to_string();
-            let line =
-                draft.node.items_of("ports").iter().find(|item| item.str_of("published") == number);
-            context.warn(
-                line.unwrap_or(route),
-                format!("port {number} {EFFECT}; replace it with `expose: [{port}]`"),
-            );
-        }
-    }
 }
 
 /// Translates the keys that say how requests are handled.

@@ -18,23 +18,6 @@ fn translate(port: &str, route: &str, content: &str) -> Result<Application, Vec<
 }
 
 #[test]
-fn a_published_port_that_bypasses_a_guard_causes_a_warning() {
-    for (port, route, is_bypass) in [
-        ("8888:80", "password: staff", true),
-        ("8888:80", "allow_from: 10.0.0.1", true),
-        ("127.0.0.1:8888:80", "password: staff", false),
-        ("2222:22", "password: staff, port: 80", false),
-        ("8888:80", "compress: true", false),
-    ] {
-        let warnings = translate(port, route, "ann:a").expect("valid").warnings;
-        let warns = warnings
-            .iter()
-            .any(|warning| warning.line == 4 && warning.message.contains("`expose: [80]`"));
-        assert_eq!(warns, is_bypass, "{port} {route}");
-    }
-}
-
-#[test]
 fn unusable_logins_and_pages_are_rejected_with_their_line() {
     for (route, content, cause) in [
         ("password: staff", "# staff\nann:$2y$05$abc", "line 2 has a password hash"),
