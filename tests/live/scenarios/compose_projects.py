@@ -104,6 +104,37 @@ def has_records(hosts: Hosts, path: str) -> bool:
     return status == 200 and any(json.loads(text).values())
 
 
+def check_closing(hosts: Hosts, environment: dict[str, str]) -> Checkout:
+    """Returns a project with the service `open`, which is as open as those that release 0.5.0 has deployed."""
+
+    def definition(name: str) -> dict:
+        shown = json.loads(hosts.request("GET", f"/api/workloads/services/team/old/{name}")[1])
+        return {key: shown[key] for key in ("id", "template", "placement", "update", "backoff", "unreachable", "lifecycle") if key in shown}
+
+    def network(name: str) -> dict:
+        return definition(name)["template"]["network"]["cluster"]
+
+    old, services = Checkout(hosts, environment, "old"), {"api": {}, "open": {}}
+    old.define(services)
+    old.compose("up", "--wait")
+    assert network("api")["private"]
+    definitions = [definition(name) for name in services]
+    for each in definitions:
+        del each["template"]["network"]["cluster"]["private"]
+    status, body = hosts.request("PUT", "/api/workloads/groups/team/old?origin=compose", {"services": definitions})
+    assert status == 200, body
+    old.run("job", "run", "team.client.fetch", "--no-start", "--image=plain", "--", "wget api.old.team.cluster.internal")
+    old.compose("up", "--wait")
+    assert "private" not in network("api")
+    old.define(services | {"api": {"environment": {"VERSION": "2"}}})
+    assert "/team/client/fetch uses /team/old/api" in old.compose("up", "-d", status=1)
+    old.define(services | {"api": {"x-mesolith": {"allow": "/team/client"}}})
+    old.compose("up", "--wait", "api")
+    assert network("api")["private"] and "private" not in network("open")
+    old.run("job", "remove", "team.client.fetch")
+    return old
+
+
 def check_preview(hosts: Hosts, environment: dict[str, str]) -> Checkout:
     production, preview = site(hosts, environment, "prod"), site(hosts, environment, "pr-7")
     production.compose("up", "--wait")
@@ -112,14 +143,17 @@ def check_preview(hosts: Hosts, environment: dict[str, str]) -> Checkout:
     preview.compose("up", "--wait", "--build")
     assert "no changes" in production.compose("up", "-d")
     assert [checkout.shell("web", "echo $BRANCH") for checkout in (production, preview)] == [["prod"], ["pr-7"]]
-    preview.expect("web", {"pr-7/db": True, "prod/web": True, "prod/db": False})
+    preview.expect("web", {"pr-7/db": True, "prod/web": False, "prod/db": False})
     references = json.loads(preview.run("network", "references", "--json"))
     assert [(row["from"], row["to"], row["allowed"]) for row in references] == [("/team/pr-7/web", "/team/prod/db", False)], references
     assert "private networks of /team/prod" in preview.run("network", "explain", "team/pr-7/web", "/team/prod/db", status=1)
 
+    old = check_closing(hosts, environment)
+    preview.expect("web", {"old/open": True})
     preview.compose("up", "-d", "--isolate")
-    preview.expect("web", {"pr-7/db": True, "prod/web": False})
-    production.expect("web", {"prod/db": True, "pr-7/web": False})
+    preview.expect("web", {"pr-7/db": True, "prod/web": False, "old/open": False})
+    production.expect("web", {"prod/db": True, "pr-7/web": False, "old/open": True})
+    old.compose("down", "--purge")
 
     assert "name it with -p" in preview.run("compose", "down", "--purge", status=1)
     assert len(traces(hosts, "pr-7")) >= 12, traces(hosts, "pr-7")
@@ -139,7 +173,7 @@ def check_shared_networks(hosts: Hosts, environment: dict[str, str]) -> None:
     tools.compose("up", "--wait")
     for flags in ([], ["--off"]):
         hosts.cli("namespace", "isolate", "team", *flags)
-        tools.expect("apart", {"prod/web": bool(flags), "prod/db": False})
+        tools.expect("apart", {"prod/web": False, "prod/db": False})
         tools.expect("joined", {"prod/web": True, "prod/db": True})
     assert "no service is stopped" in tools.compose("rm", "-f")
     tools.compose("stop", "apart")

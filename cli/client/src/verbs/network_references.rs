@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use network::model::{Boundary, Workload};
 use network::names::full_name;
 use scheduler_core::template::{ClusterNetwork, Template};
 use serde::Serialize;
@@ -39,14 +40,17 @@ impl Row for Reference {
     }
 }
 
-/// Returns the group of a service's id, or of a job's name.
-fn group_of(workload: &str) -> String {
-    let path = if workload.starts_with('/') {
+/// Returns the path of a service's id, or of a job's name.
+fn path_of(workload: &str) -> String {
+    if workload.starts_with('/') {
         workload.into()
     } else {
         format!("/{}", workload.replace('.', "/"))
-    };
-    path.rsplit_once('/').map_or("", |(group, _)| group).into()
+    }
+}
+
+fn group_of(workload: &str) -> String {
+    path_of(workload).rsplit_once('/').map_or("", |(group, _)| group).into()
 }
 
 /// Collects everything in the texts of a value that can be a host name.
@@ -86,8 +90,36 @@ async fn templates(leader: &Leader) -> anyhow::Result<BTreeMap<String, Template>
 
 /// Lists the references in variables, commands and health checks, each with the verdict of the masters.
 pub(super) async fn list(leader: &Leader) -> anyhow::Result<Vec<Reference>> {
-    let (templates, mut targets, mut found) =
-        (templates(leader).await?, BTreeMap::<String, (&str, &ClusterNetwork)>::new(), Vec::new());
+    find(leader, &templates(leader).await?).await
+}
+
+/// Describes the allowed references that these settings of their targets would reject.
+pub(super) async fn rejected_by(
+    leader: &Leader,
+    closed: &BTreeMap<String, ClusterNetwork>,
+) -> anyhow::Result<Vec<String>> {
+    let workload = |id: &str, network: &ClusterNetwork| Workload {
+        path: path_of(id),
+        segments: network.segments.clone(),
+        shared: network.shared.clone(),
+        allow: network.allow.clone(),
+        boundary: network.private.then_some(Boundary::Private),
+        ..Workload::default()
+    };
+    let templates = templates(leader).await?;
+    let describe = |Reference { from, to, allowed, .. }: Reference| {
+        let (client, target) = (templates.get(&from)?.network.cluster()?, closed.get(&to)?);
+        let verdict = network::policy::check(&workload(&from, client), &workload(&to, target));
+        (allowed && verdict.is_err()).then(|| format!("{} uses {to}", path_of(&from)))
+    };
+    Ok(find(leader, &templates).await?.into_iter().filter_map(describe).collect())
+}
+
+async fn find(
+    leader: &Leader,
+    templates: &BTreeMap<String, Template>,
+) -> anyhow::Result<Vec<Reference>> {
+    let (mut targets, mut found) = (BTreeMap::<String, (&str, &ClusterNetwork)>::new(), Vec::new());
     for (id, template) in templates.iter().filter(|(id, _)| id.starts_with('/')) {
         let Some(network) = template.network.cluster() else { continue };
         let aliases = network
@@ -98,7 +130,7 @@ pub(super) async fn list(leader: &Leader) -> anyhow::Result<Vec<Reference>> {
             aliases.chain([id.clone()]).map(|path| (full_name(&path), (id.as_str(), network))),
         );
     }
-    for (from, template) in &templates {
+    for (from, template) in templates {
         let (group, mut words) = (group_of(from), BTreeSet::new());
         for container in &template.containers {
             collect_words(

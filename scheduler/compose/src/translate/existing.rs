@@ -40,6 +40,8 @@ pub(super) struct Deployed {
     pub(super) resources: Resources,
     /// The hostname of one of its instances.
     pub(super) host: Option<String>,
+    /// Its networks, if other projects can connect to it.
+    pub(super) open_segments: Option<Vec<String>>,
 }
 
 /// The storage that the source of a bind mount stands for.
@@ -64,7 +66,9 @@ impl Existing {
         let mounts = template.containers.iter().flat_map(|it| it.mounts.clone()).collect();
         let host = host.filter(|it| !it.is_empty()).map(str::to_owned);
         let resources = template.containers.first().map(|it| it.resources).unwrap_or_default();
-        self.workloads.insert(id.into(), Deployed { mounts, resources, host });
+        let open = template.network.cluster().filter(|it| !it.private && !it.internal);
+        let open_segments = open.map(|it| it.segments.clone());
+        self.workloads.insert(id.into(), Deployed { mounts, resources, host, open_segments });
     }
 
     /// Returns the deployed mount of a service or job at a path.

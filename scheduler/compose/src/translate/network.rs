@@ -58,7 +58,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let segments = segments.into_iter().map(Into::into).collect();
     let mut cluster =
         ClusterNetwork { segments, internal: is_internal, ..ClusterNetwork::default() };
-    close(context, &mut cluster);
+    close(context, draft, &mut cluster);
     if is_internal {
         let reason = "all networks of the service are internal; add one that is not";
         context.ignore(draft.node, &["ports"], reason);
@@ -107,15 +107,14 @@ fn shared_name<'a>(context: &Context<'a>, key: &str) -> Option<&'a str> {
     .then_some(name)
 }
 
-/// Closes a service to other projects if each of its networks is internal, or is the project's own and not `default`.
-fn close(context: &Context<'_>, cluster: &mut ClusterNetwork) {
-    let is_private = |key: &String| {
-        context
-            .resource("networks", key)
-            .is_some_and(|network| network.str_of("internal") == "true")
-            || key != "default" && shared_name(context, key).is_none()
-    };
-    cluster.private = !cluster.segments.is_empty() && cluster.segments.iter().all(is_private);
+/// Closes a service to the projects that share none of its networks. One that is deployed as open stays so, because an unchanged
+/// file must change nothing; `up` closes it with the project's next change.
+fn close(context: &Context<'_>, draft: &Draft<'_>, cluster: &mut ClusterNetwork) {
+    let names = &context.names;
+    let id =
+        if draft.kind.is_service() { names.service(draft.name) } else { names.job(draft.name) };
+    let open = context.target.existing.workloads.get(&id).and_then(|it| it.open_segments.as_ref());
+    cluster.private = cluster.internal || open != Some(&cluster.segments);
     let names = cluster.segments.iter().filter_map(|key| shared_name(context, key));
     cluster.shared = names.map(volume_name).collect();
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
-use scheduler_core::template::{Container, Mount, MountSource, Template};
+use scheduler_core::template::{ClusterNetwork, Container, Mount, MountSource, Network, Template};
 use serde::Serialize;
 
 use super::application::{Kind, Upload};
@@ -40,6 +40,21 @@ impl Workload {
         match &self.definition {
             Definition::Service(service) => &service.template,
             Definition::Job(job) => &job.template,
+        }
+    }
+
+    /// Closes it to other projects, and returns its settings if it was open.
+    pub fn close(&mut self) -> Option<&ClusterNetwork> {
+        let network = match &mut self.definition {
+            Definition::Service(service) => &mut service.template.network,
+            Definition::Job(job) => &mut job.template.network,
+        };
+        match network {
+            Network::Cluster(settings) if !settings.private && settings.joins.is_none() => {
+                settings.private = true;
+                Some(settings)
+            }
+            _ => None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! What keeps projects and their data apart: private networks, the kinds of volumes, and renamed or missing paths.
 
 use compose::{Project, Target, Workload};
-use scheduler_core::template::{MountSource, VolumeKind};
+use scheduler_core::template::{ClusterNetwork, MountSource, Network, VolumeKind};
 
 use crate::project;
 use crate::storage::having;
@@ -12,14 +12,14 @@ fn first(text: &str, target: &Target) -> Workload {
 }
 
 #[test]
-fn a_service_is_private_if_all_its_networks_are() {
+fn a_service_is_closed_except_on_its_named_networks() {
     let networks = [
-        ("default", "{}", false, None),
-        ("back", "{}", true, None),
-        ("inner", "{internal: true}", true, None),
-        ("proxy", "{external: true}", false, Some("proxy")),
-        ("queue", "{name: jobs}", false, Some("jobs")),
-        ("vault", "{name: keys, internal: true}", true, Some("keys")),
+        ("default", "{}", None),
+        ("back", "{}", None),
+        ("inner", "{internal: true}", None),
+        ("proxy", "{external: true}", Some("proxy")),
+        ("queue", "{name: jobs}", Some("jobs")),
+        ("vault", "{name: keys, internal: true}", Some("keys")),
     ];
     let declared = networks.map(|(key, entry, ..)| format!("{key}: {entry}")).join(", ");
     for subset in 1..1_u32 << networks.len() {
@@ -39,13 +39,34 @@ fn a_service_is_private_if_all_its_networks_are() {
             .cluster()
             .cloned()
             .expect("the cluster network");
-        assert_eq!(network.private, own.iter().all(|network| network.2), "{keys}");
+        assert!(network.private, "{keys}");
         assert_eq!(
             network.shared,
-            own.iter().filter_map(|network| network.3).collect::<Vec<_>>(),
+            own.iter().filter_map(|network| network.2).collect::<Vec<_>>(),
             "{keys}"
         );
     }
+}
+
+#[test]
+fn an_open_service_stays_open_until_it_is_closed_or_its_networks_change() {
+    let (text, mut target) = ("services: {a: {image: a}}", Target::default());
+    let closed = first(text, &target);
+    let mut open = closed.template().clone();
+    open.network = Network::Cluster(ClusterNetwork {
+        segments: vec!["default".into()],
+        ..ClusterNetwork::default()
+    });
+    target.existing.add(&closed.id, &open, None);
+    let mut unchanged = first(text, &target);
+    assert_eq!(unchanged.template(), &open);
+    assert!(unchanged.close().is_some() && unchanged.close().is_none());
+    assert_eq!(unchanged.template(), closed.template());
+    assert!(
+        first("services: {a: {image: a, networks: [b]}}\nnetworks: {b: }", &target)
+            .close()
+            .is_none()
+    );
 }
 
 #[test]

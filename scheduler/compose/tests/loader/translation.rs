@@ -75,7 +75,10 @@ fn names_networks_and_ports_reach_the_cluster_network() {
     let published = json!([{"port": 1, "target": 2, "protocol": "udp", "loopback": true}]);
     let expected = json!({"aliases": ["my_db", "sql", "store"], "segments": ["back"], "private": true, "published": published});
     assert_eq!(db["template"]["network"]["cluster"], expected);
-    assert_eq!(web["template"]["network"]["cluster"], json!({"segments": ["default"]}));
+    assert_eq!(
+        web["template"]["network"]["cluster"],
+        json!({"segments": ["default"], "private": true})
+    );
     let route = &web["template"]["routes"][0];
     assert_eq!([&route["host"], &route["path"], &route["port"]], ["a.org", "/b", "port-3000"]);
     assert_eq!(

@@ -1,6 +1,7 @@
 //! `mesolith compose`: runs a Compose file on the cluster.
 
 mod attach;
+mod closing;
 mod config;
 mod control;
 mod copy;

@@ -146,11 +146,10 @@ impl Up {
         // The masters have responded, so their restart must not make the command fail, least of all after its release.
         let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
-        let stack = self.recreate.apply(stack, &self.services);
+        let mut stack = self.recreate.apply(stack, &self.services);
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (remove, remove_jobs) = self.obsolete(&stack, &deployed);
-        let (group, services) = (deployed.names.group(), stack.services());
         // The files can select nothing, for example through their profiles.
         let is_release = stack.workloads.len() + remove.len() + remove_jobs.len() > 0;
         let mut request = DefineRelease {
@@ -161,10 +160,11 @@ impl Up {
             ..DefineRelease::default()
         };
         let (plan, changes) = if is_release {
-            releases::validate(leader, &stack, &deployed.names, &mut request).await?
+            Box::pin(plan(leader, &mut stack, &deployed.names, &mut request)).await?
         } else {
             (Plan::default(), JobChanges::default())
         };
+        let (group, services) = (deployed.names.group(), stack.services());
         ensure_allowed(&plan.services, &changes.jobs)?;
         self.scope.apply(leader, &deployed.names, self.dry_run).await?;
         if self.dry_run {
@@ -262,6 +262,20 @@ impl Up {
             deployed.jobs.iter().map(|it| it.name.clone()).filter(is_obsolete).collect(),
         )
     }
+}
+
+/// Validates a release, and closes the project to others if the release changes it.
+async fn plan(
+    leader: &Leader,
+    stack: &mut Stack,
+    names: &Names,
+    request: &mut DefineRelease,
+) -> anyhow::Result<(Plan, JobChanges)> {
+    let planned = releases::validate(leader, stack, names, request).await?;
+    if super::closing::close(leader, stack, &planned).await? {
+        return releases::validate(leader, stack, names, request).await;
+    }
+    Ok(planned)
 }
 
 fn print_plan(
