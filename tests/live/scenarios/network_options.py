@@ -110,6 +110,7 @@ def check_compose(hosts: Hosts) -> None:
     compose("up", "--wait")
     wait("the link", lambda: inside("web", "wget -qO- store/seed primary/seed || true").split() == ["seed"] * 2)
     wait("the way back", lambda: inside("db", "wget -qO- web/seed || true") == "seed")
+    assert "Address: 10.208." in inside("web", "nslookup -type=a db. 127.0.0.11")
     assert inside("db", "hostname") == "primary"
     shown = inside("web", "nslookup -type=a a.test; cat /etc/hosts")
     assert FROM_GATEWAY in shown and "192.0.2.7\tlegacy" in shown and ".1\thost.docker.internal" in shown, shown

@@ -171,6 +171,24 @@ impl Links {
         self.change(REPLACE, Message::NewRoute(message))
     }
 
+    /// Routes one loopback address through a gateway, whose interface needs `route_localnet`.
+    pub(super) fn export_loopback_address(
+        &self,
+        destination: Ipv4Addr,
+        gateway: Ipv4Addr,
+        source: Ipv4Addr,
+    ) -> io::Result<()> {
+        // That table has the route to 127.0.0.0/8, and comes first.
+        let mut message = route(nix::libc::RT_TABLE_LOCAL, RouteType::Unicast);
+        message.header.destination_prefix_length = 32;
+        message.attributes = vec![
+            RouteAttribute::Destination(RouteAddress::Inet(destination)),
+            RouteAttribute::Gateway(RouteAddress::Inet(gateway)),
+            RouteAttribute::PrefSource(RouteAddress::Inet(source)),
+        ];
+        self.change(REPLACE, Message::NewRoute(message))
+    }
+
     /// Adds a default route unless there is one.
     pub fn add_default_route(&self, gateway: Ipv4Addr, source: Ipv4Addr) -> io::Result<()> {
         let mut message = route(nix::libc::RT_TABLE_MAIN, RouteType::Unicast);

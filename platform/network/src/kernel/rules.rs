@@ -11,6 +11,7 @@ use ipnet::Ipv4Net;
 
 use super::ruleset::{REJECTION, Ruleset, Term};
 use super::tag::{SYN, TTLS, Tag};
+use super::veth::DOCKER_RESOLVER;
 use crate::directory::Directory;
 use crate::model::{DNS_PORT, Host, HostPort, Settings, VXLAN_PORT, Workload, gateway};
 use crate::policy;
@@ -195,6 +196,7 @@ impl Desired<'_> {
             ip daddr {range} ip saddr {range} iifname "msl-*" accept
             ip daddr {range} iifname . ip saddr @sources accept
             iifname "mslv*" iifname . ip saddr != @sources drop
+            iifname "mslv*" ip daddr {DOCKER_RESOLVER} meta l4proto {{ tcp, udp }} th dport 53 accept
             iifname "msl*" ip daddr 127.0.0.0/8 drop
             iifname "msl-*" ip saddr != {range} drop
             iifname != "msl*" iifname != "lo" ip daddr {range} drop
@@ -350,7 +352,7 @@ fn verdicts() -> [(&'static str, String); 3] {
 /// Returns the rule that leads to the name server. It leaves port 53 to the host's programs.
 pub(super) fn redirect_dns(gateway: Ipv4Addr) -> String {
     format!(
-        r#"iifname "mslv*" ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 dnat to {gateway}:{DNS_PORT}"#
+        r#"iifname "mslv*" ip daddr {{ {gateway}, {DOCKER_RESOLVER} }} meta l4proto {{ tcp, udp }} th dport 53 dnat to {gateway}:{DNS_PORT}"#
     )
 }
 

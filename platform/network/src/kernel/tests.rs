@@ -253,6 +253,34 @@ fn an_internal_workload_connects_only_to_other_workloads() {
 }
 
 #[test]
+fn dockers_resolver_address_leads_only_to_the_name_server() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    cluster.define(Workload { is_internal: true, ..workload("/shop/web", Some("shop")) });
+    let (web, address) = cluster.start("/shop/web", 0, "web");
+    let Node { namespace, host, .. } = &cluster.nodes[0];
+    let (server, resolver) =
+        ((gateway(host.subnet), crate::model::DNS_PORT), (veth::DOCKER_RESOLVER, 53));
+    let (tcp, udp) = namespace.run(|| {
+        (TcpListener::bind(server).expect("a port"), UdpSocket::bind(server).expect("a port"))
+    });
+    let _stream =
+        web.run(|| TcpStream::connect_timeout(&resolver.into(), TIMEOUT)).expect("a connection");
+    assert_eq!(tcp.accept().expect("a connection").1.ip(), address);
+    let client = web.run(|| UdpSocket::bind("0.0.0.0:0")).expect("a socket");
+    for socket in [&client, &udp] {
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    }
+    client.connect(resolver).and_then(|()| client.send(b"?")).expect("sent");
+    udp.recv_from(&mut [0]).and_then(|(_, peer)| udp.send_to(b"!", peer)).expect("a query");
+    client.recv(&mut [0]).expect("a response");
+
+    namespace.serve("host");
+    assert_eq!(web.reach(Ipv4Addr::LOCALHOST, PORT), Ok("web".into()));
+    let other = (veth::DOCKER_RESOLVER, PORT).into();
+    assert!(web.run(|| TcpStream::connect_timeout(&other, Duration::from_millis(200))).is_err());
+}
+
+#[test]
 fn a_published_port_answers_on_every_host() {
     let Some(mut cluster) = Cluster::new(false) else { return };
     let port = |number, is_loopback| Published {

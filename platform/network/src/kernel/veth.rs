@@ -12,6 +12,8 @@ use super::{in_network, sysctl};
 use crate::model::gateway;
 
 const PREFIX: &str = "mslv";
+/// The address of Docker's name server, which many configurations of nginx name. A container routes it to its host.
+pub(super) const DOCKER_RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// Returns the name of the host's end for a container's address.
 pub(crate) fn name(address: Ipv4Addr) -> String {
@@ -43,11 +45,13 @@ pub(crate) fn connect(
     let container = in_network(namespace, || {
         // The kernel may lack IPv6.
         let _ = sysctl(&format!("ipv6/conf/{interface}/disable_ipv6"), "1");
+        sysctl(&format!("ipv4/conf/{interface}/route_localnet"), "1")?;
         Links::of_host()
     })?;
     container.set_up(interface)?;
     container.add_address(interface, address, gateway.into())?;
     container.add_default_route(gateway, address)?;
+    container.export_loopback_address(DOCKER_RESOLVER, gateway, address)?;
     Ok(address)
 }
 
