@@ -20,6 +20,8 @@ use crate::policy;
 pub(super) const APPROVED: &str = "0x00100000";
 /// The ports of the ingress, which every container may connect to.
 const INGRESS_PORTS: &str = "{ 80, 443 }";
+/// The addresses at which clouds serve a host's metadata and credentials. The second is Azure's.
+const CLOUD_SERVICES: &str = "{ 169.254.0.0/16, 168.63.129.16 }";
 
 /// The sets, maps and base chains. They come before those of iptables, so that their verdict on a rejection counts.
 pub(super) const DECLARATIONS: &str = "
@@ -238,7 +240,7 @@ impl Desired<'_> {
             ip daddr {range} goto refuse
             udp dport {VXLAN_PORT} ip daddr @hosts drop
             ip saddr != @confined goto approve
-            ip daddr 169.254.0.0/16 goto refuse
+            ip daddr {CLOUD_SERVICES} goto refuse
             ct status dnat goto refuse
             ip daddr != @hosts goto approve
             tcp dport {INGRESS_PORTS} goto approve

@@ -199,6 +199,19 @@ fn the_policy_isolates_namespaces_segments_and_hosts() {
     }
 }
 
+/// It only reads the rules.
+#[test]
+fn the_rules_refuse_the_addresses_of_clouds_to_namespaces() {
+    let Some(cluster) = Cluster::new(false) else { return };
+    let chain = cluster.nodes[0]
+        .namespace
+        .run(|| nft::list("chain ip mesolith from_container"))
+        .expect("rules");
+    let mut confined =
+        chain.lines().map(str::trim).skip_while(|it| *it != "ip saddr != @confined goto approve");
+    assert_eq!(confined.nth(1), Some("ip daddr { 168.63.129.16, 169.254.0.0/16 } goto refuse"));
+}
+
 #[test]
 fn a_private_network_is_closed_to_other_projects_except_for_published_ports() {
     let Some(mut cluster) = Cluster::new(false) else { return };
