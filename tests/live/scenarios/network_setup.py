@@ -1,9 +1,11 @@
 """Clusters that `init` did not make: bridge addresses stay on their host, and the cluster network is turned on later."""
 
 import json
+import os
 import random
 import shutil
 import subprocess
+from pathlib import Path
 from typing import Any
 from unittest import SkipTest
 
@@ -21,9 +23,23 @@ def run(mesolith: str, rng: random.Random) -> None:
     with Hosts(mesolith, 3) as hosts:
         a, b, c = hosts
         save_all(hosts.registry)
+        calls = imitate_firewalld(c)
         local = start(c, "local")
         check_existing_cluster(a, b)
         check_local(c, local)
+        changes = [it for it in calls.read_text().splitlines() if "10.208." in it]
+        assert [changes[0], changes[-1]] == [f"--zone=trusted --{it}-source=10.208.0.0/12" for it in ("add", "remove")], changes
+
+
+def imitate_firewalld(host: Host) -> Path:
+    """Returns the file in which a stand-in for `firewall-cmd` records its arguments."""
+    program, calls = host.hosts.directory / "bin/firewall-cmd", host.hosts.directory / "firewall-cmd.log"
+    program.parent.mkdir()
+    program.write_text(f'#!/bin/sh\necho "$@" >> {calls}\n')
+    program.chmod(0o755)
+    host.enter += ["env", f"PATH={program.parent}:{os.environ['PATH']}"]
+    host.run("nft", "table inet firewalld { chain filter { }; }")
+    return calls
 
 
 def start(host: Host, verb: str, *flags: str) -> subprocess.Popen:

@@ -38,9 +38,7 @@ pub(super) fn open(range: Ipv4Net) -> Vec<String> {
         }
     }
     let chains = nft::list("chains").unwrap_or_default();
-    let is_firewalld_running = chains.contains("table inet firewalld")
-        || std::path::Path::new("/run/firewalld.pid").exists();
-    if let Some(firewalld) = tool::find("firewall-cmd").filter(|_| is_firewalld_running) {
+    if let Some(firewalld) = firewalld(&chains) {
         // Adding a source twice is only a warning.
         let added = run(&firewalld, &format!("--zone=trusted --add-source={range}"));
         warnings
@@ -56,6 +54,23 @@ pub(super) fn open(range: Ipv4Net) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Finds the client of firewalld, if that runs. `chains` is the output of `nft list chains`.
+fn firewalld(chains: &str) -> Option<std::path::PathBuf> {
+    let is_running = chains.contains("table inet firewalld")
+        || std::path::Path::new("/run/firewalld.pid").exists();
+    tool::find("firewall-cmd").filter(|_| is_running)
+}
+
+/// Makes firewalld stop trusting a range, which is safe only while the network's table drops it from outside.
+pub(super) fn distrust(range: Ipv4Net) {
+    // Removing an absent source is only a warning.
+    if let Some(firewalld) = firewalld(&nft::list("chains").unwrap_or_default())
+        && let Err(error) = run(&firewalld, &format!("--zone=trusted --remove-source={range}"))
+    {
+        tracing::warn!(%error, "cannot remove {range} from firewalld's zone trusted; run `firewall-cmd --reload`");
+    }
 }
 
 /// Returns whether legacy iptables is in use, whose changes the generation of nftables does not count.

@@ -187,6 +187,9 @@ impl Kernel {
     /// Removes the tunnel and all rules.
     pub fn clear(&mut self) -> io::Result<()> {
         *self = Self::new(&self.directory);
+        if let Some(tunnel) = Tunnel::load(&self.directory) {
+            firewalls::distrust(tunnel.settings.range);
+        }
         tunnel::remove(&self.directory)?;
         firewalls::close();
         forwarding::disable()?;
