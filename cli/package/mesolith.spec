@@ -15,7 +15,7 @@ Summary: Cluster manager compatible with Apache Mesos
 License: Apache-2.0
 Provides: mesos
 Conflicts: mesos
-Recommends: ca-certificates, containernetworking-plugins, iptables, nftables, restic, rsync
+Recommends: ca-certificates, containernetworking-plugins, iptables, nftables, restic, rsync, wireguard-tools
 
 %description
 The master, agent, command-line client and libmesos.so. The services read the

@@ -12,7 +12,7 @@ PACKAGES = [
     *("systemd-sysv", "udev", "kmod", "ifupdown", "iproute2", "procps", "openssh-server"),
     # The kernel depends on an initramfs tool, and this one takes no time. The guest boots without an initramfs.
     *("linux-image-cloud-amd64", "tiny-initramfs"),
-    *("iptables", "nftables", "restic", "rsync"),
+    *("iptables", "nftables", "restic", "rsync", "wireguard-tools"),
 ]
 # These slow down the build, so only a disk for Ansible has them.
 ANSIBLE_PACKAGES = ["apt", "ca-certificates", "python3-apt"]

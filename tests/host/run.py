@@ -87,7 +87,7 @@ def main() -> None:
         return
     for each in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(each, lambda number, _: sys.exit(128 + number))
-    install_missing(TOOLS | (ANSIBLE_TOOLS if "ansible" in names else {}) | ({"wg": "wireguard-tools"} if "wireguard" in names else {}))
+    install_missing(TOOLS | (ANSIBLE_TOOLS if "ansible" in names else {}))
     cache = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parents[2] / "target")).resolve() / "host"
     cache.mkdir(parents=True, exist_ok=True)
     # The path must be short enough for Unix sockets, and so is not below the cache.

@@ -32,7 +32,7 @@ from daemons import TIMEOUT, wait, workspace
 
 CLONE_NEWNET = 0x40000000
 GATEWAY = "10.77.0.254"
-TOOLS = {"ip": "iproute2", "unshare": "util-linux", "nsenter": "util-linux"}
+TOOLS = {"ip": "iproute2", "unshare": "util-linux", "nsenter": "util-linux", "wg": "wireguard-tools"}
 
 
 def ip(line: str, *prefix: str) -> None:

@@ -162,7 +162,7 @@ def main() -> None:
     with Hosts(arguments.mesolith, 5) as hosts:
         a, b, c, *plain = hosts
         save_all(hosts.registry)
-        token, _ = a.init()
+        token, _ = a.init("--no-encryption")
         b.join(token)
         c.join(token)
         wait_joined(hosts)

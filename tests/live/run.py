@@ -97,6 +97,7 @@ from scenarios import (
     moves,
     namespaces,
     network,
+    network_encryption,
     network_options,
     network_setup,
     node_add,
@@ -234,6 +235,7 @@ SCENARIOS = {
     "dns": dns.run,
     "dns-api": dns_api.run,
     "network": network.run,
+    "network-encryption": network_encryption.run,
     "network-options": network_options.run,
     "network-setup": network_setup.run,
     "stale-tables": stale_tables.run,
@@ -338,7 +340,7 @@ SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-
 SHORT += ["rollouts", "stored_data"]
 # These are slow, or need root or software that CI does not install. They run only when named, as in the qualification.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
-ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
+ON_REQUEST |= {"network-long": network.run_long, "network-vxlan": network.run_unencrypted}
 ON_REQUEST |= {"shared-hosts": shared_hosts.run, "volume-disk": volume_disk.run}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"eviction-long": eviction.run_long, "protection-long": protection.run_long}

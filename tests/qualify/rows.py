@@ -97,7 +97,7 @@ def rows(seed: int) -> list[Row]:
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("repository", "backups-repository", "backups-owner", "backups-append-only"),
         live("failover", "volume-failover", "volume-failover-partitions", "lost-failover"),
-        live("traffic", "network-long", "network-wireguard", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
+        live("traffic", "network-long", "network-vxlan", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "volume-disk", "why"),
         live("notifications", "outages", "alertmanager"),

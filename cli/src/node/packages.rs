@@ -22,11 +22,34 @@ pub(crate) fn install_missing() -> anyhow::Result<()> {
             "cannot install nftables, which the cluster network needs; install it, and run this again",
         )?;
     }
+    // A cluster can do without, and an agent reports it if its cluster cannot.
+    if let Err(error) = provide_wireguard(true) {
+        say(&format!(
+            "warning: cannot install WireGuard, which encrypts the cluster network: {}",
+            chain(&error)
+        ));
+    }
     if !CA_BUNDLES.iter().any(|it| Path::new(it).exists())
         && let Err(error) = install("ca-certificates")
     {
         let cause = chain(&error);
         say(&format!("warning: cannot install ca-certificates, which image pulls need: {cause}"));
+    }
+    Ok(())
+}
+
+/// Fails unless the host has what encrypted tunnels need, or `may_install` it.
+pub(crate) fn provide_wireguard(may_install: bool) -> anyhow::Result<()> {
+    let provide = |program: &str, package: &str| {
+        if network::kernel::find_tool(program).is_some() {
+            return Ok(());
+        }
+        ensure!(may_install, "the package {package} is missing");
+        install(package).with_context(|| format!("cannot install {package}"))
+    };
+    provide("wg", "wireguard-tools")?;
+    if network::kernel::has_wireguard() == Some(false) {
+        provide("wireguard-go", "wireguard-go")?;
     }
     Ok(())
 }

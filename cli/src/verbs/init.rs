@@ -16,7 +16,7 @@ use super::init_restore::{self, RecoveryFlags};
 use super::init_unused::LateSnapshots;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
-use crate::node::{login, start};
+use crate::node::{login, packages, start};
 
 /// The validity of the first join tokens.
 const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
@@ -26,7 +26,7 @@ const CERTIFICATE_LIFETIME_MS: u64 = 90 * 24 * 3_600_000;
 const RESTORED: &str = "node/restored-from";
 
 const EXAMPLES: &str = "\
-The cluster has TLS, authentication and authorization. Running this again changes nothing.
+The cluster has TLS, authentication, authorization and an encrypted network. Running this again changes nothing.
 
 Examples:
   sudo mesolith init                  # prints the commands for the other hosts
@@ -54,6 +54,10 @@ pub(crate) struct Init {
         requires = "no_start"
     )]
     authority: Option<PathBuf>,
+
+    /// Send the containers' traffic between hosts in plaintext, through VXLAN instead of `WireGuard`
+    #[arg(long, conflicts_with_all = ["repository", "no_start"])]
+    no_encryption: bool,
 
     #[command(flatten)]
     recovery: RecoveryFlags,
@@ -106,13 +110,26 @@ impl Init {
                     "--certificate-lifetime is ignored; to change it, use `mesolith node rotate-ca`",
                 );
             }
+            if self.no_encryption {
+                say(
+                    "--no-encryption is ignored; to change it, use `mesolith network configure --encryption`",
+                );
+            }
             return self.host.update(&host, Role::Master, None).await;
         }
-        let (host, now) = (self.host.plan(Role::Master, None)?, pki::now());
+        let (mut host, now) = (self.host.plan(Role::Master, None)?, pki::now());
+        let runs_agent = host.profile.agent_port.is_some() && mode != start::Mode::None;
+        if self.no_encryption {
+            host.profile.master_flags.push("--no-network-encryption".into());
+        } else if runs_agent && self.recovery.repository.is_none() {
+            packages::provide_wireguard(mode == start::Mode::Systemd).context(
+                "cannot encrypt the cluster network; install WireGuard, or pass --no-encryption",
+            )?;
+        }
         let authority = match (&self.recovery.repository, &self.authority) {
             (Some(location), _) => {
                 if mode == start::Mode::Systemd {
-                    crate::node::packages::install_missing()?;
+                    packages::install_missing()?;
                 }
                 let authority = Box::pin(self.recovery.download(location, &host))
                     .await

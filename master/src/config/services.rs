@@ -36,6 +36,10 @@ pub struct ServiceFlags {
     /// Turn the cluster network on once a definition names it, and do not make it the default
     #[arg(long, help_heading = HEADING, env = "MESOLITH_CLUSTER_NETWORK_ON_DEMAND")]
     pub cluster_network_on_demand: bool,
+
+    /// Do not turn on the encryption of the cluster network, as a cluster made by `init` otherwise does
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_NO_NETWORK_ENCRYPTION")]
+    pub no_network_encryption: bool,
 }
 
 fn role(text: &str) -> Result<String, protocol::role::RoleError> {

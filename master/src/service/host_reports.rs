@@ -28,11 +28,14 @@ pub(super) fn gather(master: &Master, state: &State, view: View<'_>) -> HostRepo
     };
     for &id in view.cluster.agents.keys() {
         let network = feed.report(id, |all| &all.network);
+        let encrypted_links =
+            network.as_ref().map(|it| it.encrypted_links.clone()).unwrap_or_default();
         let (network_error, warnings) =
             network.map(|status| (status.error.unwrap_or_default(), status.warnings)).unzip();
         let report = AgentReport {
             network_error,
             network_warnings: warnings.unwrap_or_default(),
+            encrypted_links,
             memory_shortage: feed.report(id, |all| &all.memory_shortage),
             disk_shortage: feed.report(id, |all| &all.disk_shortage),
             record: feed.report(id, |all| &all.host),

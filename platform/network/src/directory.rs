@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use crate::feed::Table;
-use crate::model::{HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, WORKLOADS, Workload};
+use crate::model::{HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, TRIAL, WORKLOADS, Workload};
 
 /// The hosts and workloads of the network.
 #[derive(Debug, Default)]
 pub struct Directory {
     /// `None` while the network is off.
     pub settings: Option<Settings>,
+    /// Whether the hosts test encrypted links.
+    pub is_on_trial: bool,
     /// The addresses of the masters, and of the agents that have not joined.
     pub masters: Vec<Ipv4Addr>,
     /// By the numbers of their agents.
@@ -35,6 +37,8 @@ impl Directory {
                 replace(&mut self.hosts, agent, table.get(key));
             } else if key == SETTINGS {
                 self.settings = table.get(key);
+            } else if key == TRIAL {
+                self.is_on_trial = table.get(key).unwrap_or_default();
             } else if key == MASTERS {
                 self.masters = table.get(key).unwrap_or_default();
             }

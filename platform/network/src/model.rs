@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub const PREFIX: &str = "network/";
 /// The key of the [`Settings`].
 pub const SETTINGS: &str = "network/settings";
+/// The key of whether the hosts test encrypted links beside their VXLAN tunnels.
+pub const TRIAL: &str = "network/trial";
 /// The key of the addresses of the masters, and of the agents that have not joined.
 pub const MASTERS: &str = "network/masters";
 /// The prefix of each [`Host`], before its agent's number.
@@ -199,7 +201,7 @@ pub struct Status {
     pub subnet: Option<Ipv4Net>,
     /// The address at which its tunnel ends, if it can join.
     pub address: Option<Ipv4Addr>,
-    /// Its `WireGuard` key, if the network is encrypted.
+    /// Its `WireGuard` key, if the network is encrypted or on trial.
     pub public_key: Option<String>,
     /// The MTU of its containers, once its kernel is configured.
     pub mtu: Option<u32>,
@@ -215,6 +217,9 @@ pub struct Status {
     /// Whether a policy route takes its packets away from the tunnel, which a warning then describes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_diverted: bool,
+    /// During a [trial](TRIAL), its own address and those of the hosts with which it has a `WireGuard` session.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub encrypted_links: Vec<Ipv4Addr>,
 }
 
 /// A request that an agent tests connections.

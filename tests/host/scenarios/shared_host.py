@@ -92,7 +92,7 @@ def prepare(guest: Guest) -> None:
 
 def check_init(guest: Guest) -> None:
     """`init` avoids the route and names the missing program. The record agrees with the host's own tools."""
-    text = guest.run(f"mesolith init --ip {ADDRESS} --agent-flag=--docker-registry=/mnt/payload 2>&1")
+    text = guest.run(f"mesolith init --no-encryption --ip {ADDRESS} --agent-flag=--docker-registry=/mnt/payload 2>&1")
     assert "cannot install restic" in text, text
     guest.log_in()
     assert report(guest, "network show")["range"] == "172.24.0.0/14"
@@ -170,6 +170,8 @@ def check_vpn(guest: Guest) -> None:
 
 def check_tools(guest: Guest) -> None:
     """A missing program prevents the change that needs it, and the agent notices an installation."""
+    guest.run("mv /usr/bin/wg /opt")
+    wait("the missing program", lambda: "wg" not in record(guest)["tools"])
     result = guest.attempt("mesolith network configure --encryption on")
     assert result.returncode == 1 and "On node1, `wg` is missing" in result.stderr, result
     assert "through VXLAN" in guest.run("mesolith network show")

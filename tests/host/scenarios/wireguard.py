@@ -1,8 +1,6 @@
 """The encrypted cluster network uses the kernel's WireGuard. The second host is a network namespace of the guest."""
 
 import json
-import shutil
-import subprocess
 from pathlib import Path
 
 from guest import Guest, wait
@@ -20,15 +18,11 @@ def run(testbed: Testbed) -> None:
 
 
 def create_cluster(guest: Guest) -> None:
-    # The guest has the host's release of Debian, and no `wireguard-go` to fall back on.
-    copy = ["ssh", "-F", guest.ssh_config, guest.name, "cat >/usr/bin/wg; chmod +x /usr/bin/wg"]
-    subprocess.run(copy, input=Path(shutil.which("wg") or "wg").read_bytes(), check=True)
     guest.run(f"""
         ip netns add second; ip link add lan type veth peer name lan netns second
         ip address add 10.0.3.1/24 dev lan; ip link set lan up
         {SECOND} sh -ec 'ip link set lo up; ip address add 10.0.3.2/24 dev lan; ip link set lan up'""")
     [join, _] = [line for line in guest.run("mesolith init --ip 10.0.3.1").splitlines() if line.startswith("mesolith join ")]
-    guest.run("mesolith network configure --encryption on")
     flags = f"--foreground --name node2 --work-dir {WORK_DIRS[1]}"
     guest.run(f"systemd-run --unit mesolith-second --setenv MESOLITH_CGROUPS_ROOT=second {SECOND} {join} {flags}")
 

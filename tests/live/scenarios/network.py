@@ -24,7 +24,7 @@ POSTGRES = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 CHECK = {"delay": 0, "interval": 0.2, "timeout": 20, "gracePeriod": 300, "maxFailures": 0}
 
 
-def run(mesolith: str, rng: random.Random, outage_seconds: float = 0, encryption: bool = False) -> None:
+def run(mesolith: str, rng: random.Random, outage_seconds: float = 0, flags: tuple[str, ...] = ()) -> None:
     missing = [it for it in ("nft", "busybox", "go", "javac", "musl-gcc") if not shutil.which(it)]
     if missing or not POSTGRES:
         raise SkipTest(f"needs {', '.join(missing) or 'PostgreSQL'}")
@@ -32,14 +32,10 @@ def run(mesolith: str, rng: random.Random, outage_seconds: float = 0, encryption
         a, b, c = hosts
         save_all(hosts.registry)
         compilers = start_compilers(shared(hosts))
-        _, token = a.init()
-        if encryption:
-            hosts.cli("network", "configure", "--encryption=on")
+        _, token = a.init(*flags)
         b.join(token)
         c.join(token)
         wait_joined(hosts)
-        # The first handshakes of wireguard-go can cross, and it repeats them only after some seconds.
-        wait("the tunnels", lambda: not encryption or all(it["isCurrent"] and not it["problems"] for it in overview(hosts)["hosts"]))
         hosts.cli("namespace", "create", "shop")
         hosts.cli("namespace", "create", "pay")
         with occupied(b, 8081):
@@ -55,10 +51,8 @@ def run_long(mesolith: str, rng: random.Random) -> None:
     run(mesolith, rng, outage_seconds=60)
 
 
-def run_encrypted(mesolith: str, rng: random.Random) -> None:
-    if not shutil.which("wg"):
-        raise SkipTest("needs wireguard-tools")
-    run(mesolith, rng, encryption=True)
+def run_unencrypted(mesolith: str, rng: random.Random) -> None:
+    run(mesolith, rng, flags=("--no-encryption",))
 
 
 def start_compilers(output: Path) -> list[subprocess.Popen]:

@@ -93,9 +93,9 @@ def check_clone(hosts: Hosts, original: Host, copy: Host) -> None:
 
 
 def check_broken_link(hosts: Hosts, site: Site, host: Host) -> None:
-    rules = "add table inet wall; add chain inet wall in { type filter hook input priority 5; }; add rule inet wall in udp dport 8473 drop"
+    rules = "add table inet wall; add chain inet wall in { type filter hook input priority 5; }; add rule inet wall in udp dport 51873 drop"
     host.run("nft", rules)
-    wait("the report", lambda: f"host1 cannot reach {host.name} through the tunnel; open UDP port 8473" in problems(hosts))
+    wait("the report", lambda: f"host1 cannot reach {host.name} through the tunnel; open UDP port 51873" in problems(hosts))
     first = hosts.all[0]
     wait("the avoidance", lambda: "elements" in first.run("nft", "list set ip mesolith avoided").stdout)
     assert {site.get()[0] for _ in range(20)} == {200}

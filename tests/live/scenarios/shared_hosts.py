@@ -33,7 +33,7 @@ def run(mesolith: str, _: random.Random) -> None:
         volumes.mkdir(parents=True)
         b.run("sh", "-ec", f"mount -t tmpfs -o size=8m,nr_inodes=200 disk {volumes}; mkdir {volumes}/lost+found")
         set_memory(c, 4000)
-        agents, masters = a.init()
+        agents, masters = a.init("--no-encryption")
         b.join(masters)
         c.join(agents)
         wait_joined(hosts)

@@ -42,7 +42,8 @@ enum Verb {
         #[arg(long, value_name = "BITS")]
         subnet_prefix: Option<u8>,
 
-        /// Encrypt the traffic between hosts with `WireGuard`. Every agent then needs `wg` [default: unchanged, or off]
+        /// Encrypt the traffic between hosts with `WireGuard`. Every agent then needs `wg`. After `off`, the cluster does not
+        /// switch by itself [default: unchanged]
         #[arg(long, value_parser = ["on", "off"])]
         encryption: Option<String>,
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use controllers::network::encryption::can_record_choice;
 use http::Response;
 use network::directory::Directory;
 use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
@@ -169,8 +170,11 @@ fn configuration(master: &Master, given: &Configuration) -> Result<Settings, Api
         )));
     }
     let is_encrypted = encryption.unwrap_or(current.is_encrypted);
+    let can_record = can_record_choice(&master.committed.state());
+    let allows_plaintext =
+        encryption.map_or(current.allows_plaintext, |is_on| !is_on && can_record);
     let mtu = mtu.or(current.mtu).filter(|it| *it != 0);
-    Ok(Settings { range, subnet_prefix, is_encrypted, mtu })
+    Ok(Settings { range, subnet_prefix, is_encrypted, allows_plaintext, mtu })
 }
 
 /// Checks everything that the masters know, and returns the probes for the rest.

@@ -43,11 +43,21 @@ impl Adapter<Subnets> for SubnetAdapter {
             .reports(|all| &all.network)
             .into_iter()
             .filter(|(agent, _)| !is_movable || records.iter().any(|(id, _)| id == agent));
-        let tunnels =
-            statuses.filter_map(|(agent, Status { range, address, public_key, subnet, .. })| {
-                Some(Tunnel { agent, range: range?, address: address?, public_key, subnet })
-            });
-        Reports { activation, tunnels: tunnels.collect(), routes }
+        let silent = feed.silent.borrow().clone();
+        let tunnels = statuses.filter_map(|(agent, status)| {
+            let Status { range, address, public_key, subnet, mut encrypted_links, .. } = status;
+            encrypted_links.retain(|_| !silent.contains(&agent));
+            Some(Tunnel {
+                agent,
+                range: range?,
+                address: address?,
+                public_key,
+                subnet,
+                encrypted_links,
+            })
+        });
+        let allows_plaintext = self.0.config.services.no_network_encryption;
+        Reports { activation, allows_plaintext, tunnels: tunnels.collect(), routes }
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {

@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use controllers::network::changed;
+use controllers::network::{changed, encryption};
 use network::feed::Table;
-use network::model::{HOSTS, Host, MASTERS, SETTINGS, Settings, WORKLOADS};
+use network::model::{HOSTS, Host, MASTERS, SETTINGS, Settings, TRIAL, WORKLOADS};
 use scheduler_core::model::{JobName, Path};
 use scheduler_core::{State, ingress};
 
@@ -42,6 +42,11 @@ impl Source for NetworkSource {
         let (range, services, is_encrypted) =
             (settings.range, settings.services(), settings.is_encrypted);
         table.set(SETTINGS, &Settings { range, services, is_encrypted, mtu: settings.mtu });
+        if encryption::is_on_trial(states.scheduler, states.cluster) {
+            table.set(TRIAL, &true);
+        } else {
+            table.remove(TRIAL);
+        }
         let has_other_hosts = !network.hosts.ptr_eq(&self.state.platform.network.hosts);
         if has_other_hosts || self.hosts_at.is_none_or(|it| it.elapsed() >= HOSTS_INTERVAL) {
             update_hosts(master, states, table);

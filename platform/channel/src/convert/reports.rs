@@ -44,7 +44,7 @@ fn limited<P: prost::Message>(kind: &str, report: Option<P>) -> Option<P> {
 }
 
 fields!(network::model::Status => NetworkStatus {
-    range, subnet, address, public_key, mtu, error, warnings, blocked, tunnel, is_diverted
+    range, subnet, address, public_key, mtu, error, warnings, blocked, tunnel, is_diverted, encrypted_links
 });
 fields!(network::model::Settings => NetworkSettings { range, services, is_encrypted, mtu });
 fields!(network::model::HostPort => HostPort { number, is_udp });

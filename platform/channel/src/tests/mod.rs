@@ -161,7 +161,11 @@ fn the_record_of_the_host_and_its_tunnel_arrive_unchanged() {
         let tunnel = any.maybe(Generator::tunnel);
         let reports = Reports {
             host: Some(any.host()),
-            network: Some(network::model::Status { tunnel, ..network::model::Status::default() }),
+            network: Some(network::model::Status {
+                tunnel,
+                encrypted_links: vec![[192, 0, 2, 1].into()],
+                ..network::model::Status::default()
+            }),
             links: Some(network::links::Report { tunnel, ..network::links::Report::default() }),
             ..Reports::default()
         };

@@ -18,7 +18,7 @@ use super::{DIRECTORY, lock};
 use crate::directory::Directory;
 use crate::feed::View;
 use crate::kernel::tunnel::{Tunnel, overlapping_route};
-use crate::kernel::{Desired, Kernel, routing, wireguard};
+use crate::kernel::{Desired, Kernel, find_tool, routing, wireguard};
 use crate::model::{Host, Settings, Status, gateway};
 
 /// How often failed steps and blocked ports are tried again, and the host's routes are checked.
@@ -127,6 +127,8 @@ impl Plane {
         if self.retried_at.elapsed() >= RETRY_INTERVAL {
             self.retried_at = Instant::now();
             self.is_stale |= self.ports.retry() || self.status.error.is_some();
+            self.is_stale |=
+                self.own().is_some() && self.lacks_trial_key() && find_tool("wg").is_some();
             if self.route_changes.take() {
                 let diversion =
                     self.status.tunnel.and_then(|tunnel| self.find_diversion(tunnel.range));
@@ -135,6 +137,10 @@ impl Plane {
                 self.is_stale |= overlap(settings, &self.directory) != self.overlap;
             }
         }
+    }
+
+    fn lacks_trial_key(&self) -> bool {
+        self.directory.is_on_trial && self.status.public_key.is_none()
     }
 
     /// Checks the routes to the services and to a few other hosts.
@@ -186,6 +192,7 @@ impl Plane {
         (self.status.warnings, self.status.mtu) = (warnings, self.kernel.mtu());
         (self.status.blocked, self.status.is_diverted) =
             (self.ports.blocked(), self.diversion.is_some());
+        self.status.encrypted_links = self.kernel.encrypted_links().to_vec();
         let known =
             |it: &&String| before.warnings.contains(it) || before.error.as_ref() == Some(*it);
         for problem in self.status.error.iter().chain(&self.status.warnings).filter(|it| !known(it))
@@ -241,6 +248,9 @@ impl Plane {
             let key = wireguard::public_key(&self.path);
             self.status.public_key =
                 Some(key.map_err(|error| format!("cannot create a WireGuard key: {error}"))?);
+        } else if self.lacks_trial_key() {
+            // Without one, the host stays on the network, and the cluster has a condition.
+            self.status.public_key = wireguard::public_key(&self.path).ok();
         }
         Ok(address)
     }

@@ -205,6 +205,12 @@ pub fn mac_address(address: Ipv4Addr) -> LinkAttribute {
     LinkAttribute::Address([[0x02, 0x6d].as_slice(), &address.octets()].concat())
 }
 
+/// Lists the names of the interfaces in the calling thread's network namespace.
+pub(super) fn names() -> io::Result<Vec<String>> {
+    let listed = fs::read_to_string("/proc/thread-self/net/dev")?;
+    Ok(listed.lines().filter_map(|it| Some(it.split_once(':')?.0.trim().to_owned())).collect())
+}
+
 /// Lists the destinations and interfaces of the host's main IPv4 routing table.
 pub fn routes() -> Vec<(Ipv4Net, String)> {
     let table = fs::read_to_string("/proc/thread-self/net/route").unwrap_or_default();

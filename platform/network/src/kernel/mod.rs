@@ -5,6 +5,7 @@ pub mod conntrack;
 mod firewalls;
 pub mod forwarding;
 pub mod guard;
+mod handshakes;
 pub mod links;
 pub mod listeners;
 pub mod netlink;

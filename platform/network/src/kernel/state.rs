@@ -1,10 +1,12 @@
 //! Brings the kernel to a desired state, and keeps it there.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
+use super::handshakes::Handshakes;
 use super::rules::{DECLARATIONS, Desired};
 use super::ruleset::{Ruleset, TABLE};
 use super::sweep::Flows;
@@ -24,6 +26,9 @@ const FIREWALLS_INTERVAL_MAX: Duration = Duration::from_secs(300);
 pub struct Kernel {
     directory: PathBuf,
     tunnel: Option<(Tunnel, Vec<Host>)>,
+    /// Whether encrypted links are tested beside the tunnel.
+    is_trial: bool,
+    handshakes: Handshakes,
     mtu: Option<u32>,
     /// `None` if the table must be replaced as a whole.
     ruleset: Option<Ruleset>,
@@ -46,6 +51,8 @@ impl Kernel {
         Self {
             directory: directory.to_owned(),
             tunnel: None,
+            is_trial: false,
+            handshakes: Handshakes::new(),
             mtu: None,
             ruleset: None,
             stamp: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos(),
@@ -70,6 +77,11 @@ impl Kernel {
         self.mtu
     }
 
+    /// Returns the addresses of the hosts whose links have passed the trial of encryption, including this host's.
+    pub fn encrypted_links(&self) -> &[Ipv4Addr] {
+        if self.is_trial { &self.handshakes.linked } else { &[] }
+    }
+
     /// Returns what other firewalls prevent.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
@@ -82,9 +94,12 @@ impl Kernel {
         let Desired { settings, own, .. } = *desired;
         let tunnel = Tunnel { settings, subnet: own.subnet, address: own.address };
         let wanted = (tunnel, desired.peers().cloned().collect::<Vec<_>>());
-        if self.tunnel.as_ref() != Some(&wanted) {
-            self.tunnel = None;
-            let configured = tunnel.configure(&self.directory, &wanted.1);
+        let is_trial =
+            desired.directory.is_on_trial && !settings.is_encrypted && own.public_key.is_some();
+        if self.tunnel.as_ref() != Some(&wanted) || self.is_trial != is_trial {
+            (self.tunnel, self.is_trial) = (None, is_trial);
+            let configured = tunnel.configure(&self.directory, &wanted.1, is_trial);
+            self.handshakes = Handshakes::new();
             let context = |error| io::Error::other(format!("cannot set up the tunnel: {error}"));
             (self.mtu, self.tunnel) = (Some(configured.map_err(context)?), Some(wanted));
         }
@@ -145,10 +160,15 @@ impl Kernel {
         }
         self.open_firewalls();
         self.sweep_flows();
+        if let Some((tunnel, peers)) = &self.tunnel
+            && (tunnel.settings.is_encrypted || self.is_trial)
+        {
+            self.handshakes.check(&self.directory, tunnel.address, peers, self.is_trial);
+        }
         if is_due {
             self.repaired_at = Instant::now();
             if let Some((tunnel, peers)) = &self.tunnel {
-                self.mtu = tunnel.configure(&self.directory, peers).ok();
+                self.mtu = tunnel.configure(&self.directory, peers, self.is_trial).ok();
             }
             if self.mtu.is_none() {
                 self.tunnel = None;

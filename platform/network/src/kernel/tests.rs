@@ -83,6 +83,57 @@ fn wireguard_carries_the_same_traffic() {
     check_balancing(true);
 }
 
+/// Drops the responses to handshakes, as both ends do after theirs have crossed.
+const DROP_RESPONSES: &str = "nft 'table ip wall { chain in { type filter hook input priority 0; \
+    udp dport 51873 @th,64,8 2 drop; }; }'";
+
+#[test]
+fn the_host_with_the_lower_address_restarts_an_incomplete_handshake() {
+    let Some(mut cluster) = Cluster::with(true, true, DROP_RESPONSES) else { return };
+    let sent = |node: &Node| {
+        let show =
+            || tool::run(Command::new("wg").args(["show", &wireguard::name()?, "transfer"]), "");
+        let listed = node.namespace.run(show).expect("a peer");
+        listed.split_whitespace().nth(2).and_then(|it| it.parse::<u32>().ok()).expect("bytes")
+    };
+    // The first host sends an initiation of 148 bytes, and a response to the second. Only a restart lowers the count.
+    wait_for(|| sent(&cluster.nodes[0]) > 148);
+    wait_for(|| {
+        let before = sent(&cluster.nodes[0]);
+        cluster.apply();
+        sent(&cluster.nodes[0]) < before
+    });
+    cluster.nodes.iter().for_each(|it| it.namespace.sh("nft delete table ip wall"));
+    wait_for(|| {
+        cluster.apply();
+        cluster.nodes[1].namespace.run(wireguard::sessions).expect("sessions").len() == 1
+    });
+}
+
+#[test]
+fn a_trial_tests_the_encrypted_links_beside_the_tunnel() {
+    let Some(mut cluster) = Cluster::with(false, true, DROP_RESPONSES) else { return };
+    let db = cluster.define(workload("/db", None));
+    cluster.define(workload("/web", None));
+    let (_db, web) = (cluster.start("/db", 1, "db"), cluster.start("/web", 0, "web").0);
+    let (session, _) = web.connect(db, PORT).expect("a connection");
+    cluster.directory.is_on_trial = true;
+    for count in [1, 2] {
+        wait_for(|| {
+            cluster.apply();
+            cluster.nodes.iter().all(|it| it.kernel.encrypted_links().len() == count)
+        });
+        echo(&session);
+        cluster.nodes.iter().for_each(|it| it.namespace.sh("nft flush table ip wall"));
+    }
+    cluster.directory.settings.as_mut().expect("settings").is_encrypted = true;
+    cluster.apply();
+    for node in &cluster.nodes {
+        node.namespace.sh("! ip link show msl-vxlan");
+    }
+    echo(&session);
+}
+
 /// The ways in which a table can still have an address that its host has given to another workload.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Staleness {

@@ -45,45 +45,53 @@ impl Tunnel {
         serde_json::from_slice(&fs::read(directory.join(FILE)).ok()?).ok()
     }
 
-    /// The sockets of `wireguard-go` are named after the interface, and shared by all network namespaces.
-    fn name(&self) -> String {
-        if self.settings.is_encrypted {
-            format!("msl-wg{:08x}", self.subnet.network().to_bits())
-        } else {
-            VXLAN.to_owned()
-        }
+    fn name(&self) -> io::Result<String> {
+        if self.settings.is_encrypted { wireguard::name() } else { Ok(VXLAN.to_owned()) }
     }
 
-    /// Creates or repairs the interface and its routes, and returns its MTU.
-    pub(super) fn configure(&self, directory: &Path, peers: &[Host]) -> io::Result<u32> {
-        let (links, name) = (Links::of_host()?, self.name());
+    /// Creates or repairs the interface and its routes, and returns its MTU. A trial adds a `WireGuard` interface without routes.
+    pub(super) fn configure(
+        &self,
+        directory: &Path,
+        peers: &[Host],
+        is_trial: bool,
+    ) -> io::Result<u32> {
+        let links = Links::of_host()?;
         let uplink = interface_with(&links, self.address)?;
         let overhead = if self.settings.is_encrypted { WIREGUARD_BYTES } else { VXLAN_BYTES };
         let mtu = underlay_mtu(&links, uplink.filter(|_| !self.address.is_loopback()))
             .min(self.settings.mtu.unwrap_or(u32::MAX))
             .saturating_sub(overhead);
-        if Self::load(directory) != Some(*self) || links.index(&name).is_err() {
-            remove(directory)?;
+        let plain = Self { settings: Settings { is_encrypted: false, ..self.settings }, ..*self };
+        let configured = Self::load(directory);
+        if configured != Some(*self) || links.index(&self.name()?).is_err() {
+            // The sessions of a trial continue.
+            if configured == Some(plain) { links.delete(VXLAN) } else { remove(directory) }?;
             fs::write(directory.join(FILE), serde_json::to_vec(self)?)?;
-            self.create(&links, mtu, uplink.is_some())?;
+            if !self.settings.is_encrypted {
+                self.create_vxlan(&links, uplink.is_some())?;
+            }
         }
+        if self.settings.is_encrypted {
+            wireguard::ensure(&links, directory, mtu, peers)?;
+        } else if !is_trial {
+            links.delete(&wireguard::name()?)?;
+        } else if let Err(error) = wireguard::ensure(&links, directory, mtu, peers) {
+            // The cluster has a condition for it.
+            tracing::debug!(%error, "cannot test the encrypted links");
+        }
+        let name = self.name()?;
         links.change(0, Message::SetLink(link(&name, [LinkAttribute::Mtu(mtu)])))?;
         veth::prepare(&name)?;
         let own = gateway(self.subnet);
         links.add_address(&name, own, own.into())?;
         links.set_up(&name)?;
         forwarding::enable(uplink)?;
-        if self.settings.is_encrypted {
-            wireguard::configure(directory, &name, peers)?;
-        }
         self.route(&links, peers)?;
         Ok(mtu)
     }
 
-    fn create(&self, links: &Links, mtu: u32, is_local: bool) -> io::Result<()> {
-        if self.settings.is_encrypted {
-            return wireguard::create(links, &self.name(), mtu);
-        }
+    fn create_vxlan(&self, links: &Links, is_local: bool) -> io::Result<()> {
         let mut options =
             vec![InfoVxlan::Id(VXLAN_ID), InfoVxlan::Port(VXLAN_PORT), InfoVxlan::Learning(false)];
         // The checksum lets the receiver merge segments. A NAT in the same kernel corrupts it while the inner one is offloaded.
@@ -95,7 +103,7 @@ impl Tunnel {
     }
 
     fn route(&self, links: &Links, peers: &[Host]) -> io::Result<()> {
-        let (name, range) = (self.name(), self.settings.range);
+        let (name, range) = (self.name()?, self.settings.range);
         let index = links.index(&name)?;
         let to = |destination: Ipv4Net| {
             let mut message = route(nix::libc::RT_TABLE_MAIN, RouteType::Unicast);
@@ -143,9 +151,10 @@ impl Tunnel {
 /// Deletes the tunnel, including one that was created with another state directory.
 pub(super) fn remove(directory: &Path) -> io::Result<()> {
     let links = Links::of_host()?;
-    let listed = fs::read_to_string("/proc/thread-self/net/dev")?;
-    let names = listed.lines().filter_map(|it| Some(it.split_once(':')?.0.trim()));
-    names.filter(|it| it.starts_with("msl-")).try_for_each(|it| links.delete(it))?;
+    links::names()?
+        .iter()
+        .filter(|it| it.starts_with("msl-"))
+        .try_for_each(|it| links.delete(it))?;
     match fs::remove_file(directory.join(FILE)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

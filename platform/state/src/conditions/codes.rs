@@ -74,6 +74,7 @@ codes! {
     MASTER_UNREACHABLE = "master-unreachable", "master", Everyone, Report;
     VOTER_BEHIND = "voter-behind", "master", Everyone, Report;
     MASTERS_CONFLICTING = "masters-conflicting", "cluster", Everyone, Report;
+    NETWORK_UNENCRYPTED = "network-unencrypted", "cluster", Members, Report;
     RESTORE_UNCONFIRMED = "restore-unconfirmed", "cluster", Everyone, State;
     CERTIFICATE_FAILING = "certificate-failing", "certificate", Viewers, State;
     CERTIFICATE_EXPIRED = "certificate-expired", "certificate", Viewers, State;

@@ -21,6 +21,9 @@ pub struct Settings {
     pub subnet_prefix: u8,
     /// Selects `WireGuard` instead of VXLAN.
     pub is_encrypted: bool,
+    /// Whether an operator has turned encryption off, so that the cluster does not switch by itself. It needs feature level 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_plaintext: bool,
     /// The MTU of the path between the hosts, if it is lower than that of their interfaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mtu: Option<u32>,
@@ -29,7 +32,13 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         let range = Ipv4Net::new_assert(Ipv4Addr::new(10, 208, 0, 0), 12);
-        Self { range, subnet_prefix: Self::default_prefix(range), is_encrypted: false, mtu: None }
+        Self {
+            range,
+            subnet_prefix: Self::default_prefix(range),
+            is_encrypted: false,
+            allows_plaintext: false,
+            mtu: None,
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds the problems that only the leader knows, because their reports are not in the journal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use host_record::Record;
 use platform_state::conditions::{Code, Problem};
@@ -11,6 +12,7 @@ use scheduler_core::{State, View};
 use statemachine::AgentId;
 
 use super::findings::Findings;
+use crate::network::encryption;
 
 /// The time in which a new leader receives the agents' inventories of images.
 const INVENTORY_MS: u64 = 30_000;
@@ -31,6 +33,8 @@ pub struct HostReports {
 pub struct AgentReport {
     pub network_error: Option<String>,
     pub network_warnings: Vec<String>,
+    /// The hosts whose links have passed the trial of encryption.
+    pub encrypted_links: Vec<Ipv4Addr>,
     pub memory_shortage: Option<String>,
     pub disk_shortage: Option<String>,
     pub record: Option<Record>,
@@ -68,9 +72,37 @@ pub struct ClusterReports {
 }
 
 impl HostReports {
+    /// Returns what keeps a cluster of several hosts from switching to `WireGuard`.
+    fn encryption_obstacle(&self, state: &State, view: View<'_>) -> Option<String> {
+        if state.platform.network.hosts.len() < 2 || !encryption::is_on_trial(state, view.cluster) {
+            return None;
+        }
+        let linked = |agent| self.agents.get(&agent).map_or(&[][..], |it| &it.encrypted_links);
+        let (from, to) = encryption::untested_link(state, linked)?;
+        let name = |agent| view.cluster.agents.get(&agent).map(|it| &it.description.hostname);
+        if from != to {
+            return Some(format!(
+                "{} has no WireGuard handshake with {}; open UDP port 51873 on both hosts",
+                name(from)?,
+                name(to)?
+            ));
+        }
+        let record = self.agents.get(&from).and_then(|it| it.record.as_ref());
+        let unknown = "no WireGuard interface is reported; start or upgrade the agent";
+        Some(format!(
+            "on {}, {}",
+            name(from)?,
+            record.and_then(Record::encryption_obstacle).unwrap_or(unknown)
+        ))
+    }
+
     /// Adds the problems of the hosts.
     pub fn check(self, state: &State, view: View<'_>, findings: &mut Findings) {
         let platform = &state.platform;
+        if let Some(obstacle) = self.encryption_obstacle(state, view) {
+            let cause = format!("the traffic between hosts is not encrypted yet: {obstacle}");
+            findings.add(Code::NETWORK_UNENCRYPTED.of("cluster", &cause));
+        }
         for (id, report) in self.agents {
             // The condition of an unreachable agent replaces those of its reports.
             let agent =

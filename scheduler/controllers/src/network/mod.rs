@@ -1,6 +1,7 @@
 //! Turns the cluster network on, and assigns and releases the subnets of agents and the addresses of services.
 
 mod addresses;
+pub mod encryption;
 mod subnets;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
-//! Turns the network on, gives a subnet to each agent that can join, and releases those of the agents that are gone.
+//! Turns the network and its encryption on, gives a subnet to each agent that can join, and releases those of the agents that are gone.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use scheduler_core::State;
 use scheduler_core::services::{self, Rejection};
 use statemachine::AgentId;
 
-use super::{Backoff, Round, settings_of};
+use super::{Backoff, Round, encryption, settings_of};
 use crate::Controller;
 
 /// The length of a `WireGuard` key in base64.
@@ -29,10 +30,12 @@ pub struct Subnets {
     backoff: Backoff,
 }
 
-/// The leader's flag, and the agents that can join.
+/// The leader's flags, and the agents that can join.
 #[derive(Debug, Default)]
 pub struct Reports {
     pub activation: Activation,
+    /// The value of `--no-network-encryption`.
+    pub allows_plaintext: bool,
     pub tunnels: Vec<Tunnel>,
     /// The destinations of the hosts' own routes, while the range [is movable](Subnets::is_movable).
     pub routes: Vec<Ipv4Net>,
@@ -58,6 +61,8 @@ pub struct Tunnel {
     pub public_key: Option<String>,
     /// The subnet that its kernel is configured with.
     pub subnet: Option<Ipv4Net>,
+    /// The hosts whose links have passed the trial of encryption.
+    pub encrypted_links: Vec<Ipv4Addr>,
 }
 
 impl Controller for Subnets {
@@ -76,7 +81,11 @@ impl Controller for Subnets {
         let (network, agents) = (&round.state.platform.network, &round.view.cluster.agents);
         let Some(settings) = network.settings else {
             if Self::is_wanted(round.state, reports.activation) {
-                round.commit(Command::Configure { settings: Settings::default() });
+                let is_encrypted =
+                    round.state.platform.nodes.is_managed() && !reports.allows_plaintext;
+                round.commit(Command::Configure {
+                    settings: Settings { is_encrypted, ..Settings::default() },
+                });
             }
             return None;
         };
@@ -86,6 +95,22 @@ impl Controller for Subnets {
                 settings: Settings { range, subnet_prefix, ..settings },
             });
             return None;
+        }
+        if encryption::is_on_trial(round.state, round.view.cluster) {
+            let links: BTreeMap<_, _> =
+                reports.tunnels.iter().map(|it| (it.agent, &it.encrypted_links[..])).collect();
+            let linked = |agent| links.get(&agent).copied().unwrap_or_default();
+            if reports.allows_plaintext {
+                round.commit(Command::Configure {
+                    settings: Settings { allows_plaintext: true, ..settings },
+                });
+            } else if !network.hosts.is_empty()
+                && encryption::untested_link(round.state, linked).is_none()
+            {
+                round.commit(Command::Configure {
+                    settings: Settings { is_encrypted: true, ..settings },
+                });
+            }
         }
         for agent in network.hosts.keys().filter(|agent| !agents.contains_key(*agent)) {
             round.commit(Command::ReleaseSubnet { agent: *agent });

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use platform_state::network::{Command, Settings};
+use platform_state::nodes;
 use scheduler_core::model::{Scale, Spec};
 use scheduler_core::template::{Container, Network, Template};
 use scheduler_core::testing::{Harness, spec};
@@ -23,11 +24,18 @@ fn deploy(harness: &mut Harness) {
 
 fn tunnel(agent: u8) -> Tunnel {
     let (range, address) = (Settings::default().range, [192, 0, 2, agent].into());
-    Tunnel { agent: AgentId(agent.into()), range, address, public_key: None, subnet: None }
+    Tunnel {
+        agent: AgentId(agent.into()),
+        range,
+        address,
+        public_key: None,
+        subnet: None,
+        encrypted_links: Vec::new(),
+    }
 }
 
 fn joined(rig: &mut Rig<Subnets>, tunnels: Vec<Tunnel>) -> Vec<u32> {
-    rig.settle(&Reports { activation: Activation::AtOnce, tunnels, routes: Vec::new() });
+    rig.settle(&Reports { activation: Activation::AtOnce, tunnels, ..Reports::default() });
     rig.harness.state().platform.network.hosts.keys().map(|agent| agent.0).collect()
 }
 
@@ -53,6 +61,56 @@ fn the_flag_decides_when_the_network_is_turned_on() {
     }
 }
 
+fn manage(rig: &mut Rig<Subnets>) {
+    let key = platform_state::Sealed { key: "key".into(), bytes: vec![0; 40].into() };
+    let (certificate, chain) = ("ca".into(), "".into());
+    let authority =
+        nodes::Authority { generation: 1, certificate, chain, key, lifetime_ms: 86_400_000 };
+    rig.request(nodes::Command::InstallAuthority { authority });
+}
+
+fn settings(rig: &Rig<Subnets>) -> Settings {
+    rig.harness.state().platform.network.settings.expect("on")
+}
+
+#[test]
+fn a_new_managed_cluster_is_encrypted_unless_its_flag_allows_plaintext() {
+    for allows_plaintext in [false, true] {
+        let mut rig = Rig::<Subnets>::new(Harness::new(&[]));
+        manage(&mut rig);
+        rig.settle(&Reports { allows_plaintext, ..Reports::default() });
+        assert_eq!(
+            settings(&rig),
+            Settings { is_encrypted: !allows_plaintext, allows_plaintext, ..Settings::default() }
+        );
+    }
+}
+
+#[test]
+fn a_cluster_switches_once_all_its_encrypted_links_have_passed() {
+    let linked = |agent: u8, peers: &[u8]| Tunnel {
+        public_key: Some("k".repeat(44)),
+        encrypted_links: peers.iter().map(|it| tunnel(*it).address).collect(),
+        ..tunnel(agent)
+    };
+    for (is_managed, allows_plaintext) in [(true, false), (true, true), (false, false)] {
+        let mut rig = Rig::<Subnets>::new(Harness::new(&[AGENT; 2]));
+        rig.request(Command::Configure {
+            settings: Settings { allows_plaintext, ..Settings::default() },
+        });
+        joined(&mut rig, vec![tunnel(0), tunnel(1)]);
+        if is_managed {
+            manage(&mut rig);
+        }
+        for second in [None, Some(tunnel(1)), Some(linked(1, &[])), Some(linked(1, &[1]))] {
+            joined(&mut rig, [linked(0, &[0, 1])].into_iter().chain(second).collect());
+            assert!(!settings(&rig).is_encrypted);
+        }
+        joined(&mut rig, vec![linked(0, &[0, 1]), linked(1, &[0, 1])]);
+        assert_eq!(settings(&rig).is_encrypted, is_managed && !allows_plaintext);
+    }
+}
+
 #[test]
 fn the_default_range_gives_way_to_routes_until_a_host_has_joined() {
     for (has_joined, routes, expected) in [
@@ -65,7 +123,12 @@ fn the_default_range_gives_way_to_routes_until_a_host_has_joined() {
         let mut rig = Rig::<Subnets>::new(Harness::new(&[AGENT]));
         joined(&mut rig, Vec::from_iter(has_joined.then(|| tunnel(0))));
         let routes = routes.iter().map(|it| it.parse().expect("a network")).collect();
-        rig.settle(&Reports { activation: Activation::AtOnce, tunnels: vec![tunnel(0)], routes });
+        rig.settle(&Reports {
+            activation: Activation::AtOnce,
+            tunnels: vec![tunnel(0)],
+            routes,
+            ..Reports::default()
+        });
         let settings = rig.harness.state().platform.network.settings.expect("on");
         assert_eq!(settings.range.to_string(), expected);
     }

@@ -88,7 +88,12 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Returns `None` without the privileges or the tools.
     pub(super) fn new(is_encrypted: bool) -> Option<Self> {
-        let tools = if is_encrypted {
+        Self::with(is_encrypted, is_encrypted, "true")
+    }
+
+    /// Runs `script` on each host before its tunnel exists.
+    pub(super) fn with(is_encrypted: bool, has_keys: bool, script: &str) -> Option<Self> {
+        let tools = if has_keys {
             &["nft", "iptables", "wg", "wireguard-go"][..]
         } else {
             &["nft", "iptables"]
@@ -98,11 +103,8 @@ impl Cluster {
             return None;
         }
         let (outside, mut directory) = (Namespace::new(), Directory::default());
-        // The name of a WireGuard interface, and so of its socket, follows from the subnet.
-        let octet = if is_encrypted { std::process::id() % 200 + 20 } else { 9 };
         let net = |text: String| text.parse().expect("a network");
-        let (range, services) =
-            (net(format!("10.{octet}.0.0/16")), net(format!("10.{octet}.0.0/20")));
+        let (range, services) = (net("10.9.0.0/16".into()), net("10.9.0.0/20".into()));
         directory.settings = Some(Settings { range, services, is_encrypted, mtu: None });
         outside.sh(
             "ip link add lan type bridge; ip address add 192.0.2.254/24 dev lan; ip link set lan up",
@@ -118,12 +120,12 @@ impl Cluster {
             namespace.sh(&format!(
                 "ip address add 192.0.2.{number}/24 dev eth0; ip link set eth0 up; iptables -P FORWARD DROP"
             ));
+            namespace.sh(script);
             let host = Host {
                 name: number.to_string(),
                 address: [192, 0, 2, number].into(),
-                subnet: net(format!("10.{octet}.{}.0/24", 16 + number)),
-                public_key: is_encrypted
-                    .then(|| wireguard::public_key(state.path()).expect("a key")),
+                subnet: net(format!("10.9.{}.0/24", 16 + number)),
+                public_key: has_keys.then(|| wireguard::public_key(state.path()).expect("a key")),
                 publishes: true,
             };
             Node {
