@@ -113,6 +113,8 @@ fn existing(context: Context<'_>, names: &Names) -> Existing {
     });
     let mut existing =
         Existing::new(kept.clone().map(|it| (it.name.clone(), it.origin.clone())).collect());
+    existing.sends_plaintext =
+        context.state.platform.network.settings.is_none_or(|it| !it.is_encrypted);
     existing.kinds = kept.filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
     for it in context.state.services.values() {
         if !it.is_removed

@@ -1,4 +1,4 @@
-//! The storage that a project already has on the cluster.
+//! What a project already has on the cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,6 +16,8 @@ pub struct Existing {
     pub homes: Vec<Home>,
     /// The hostname of each group volume's agent, as far as it is known.
     pub hosts: BTreeMap<String, String>,
+    /// Whether the cluster network is known to be unencrypted.
+    pub sends_plaintext: bool,
     /// By the id of the service, or the name of the job.
     pub(super) workloads: BTreeMap<String, Deployed>,
 }

@@ -177,7 +177,8 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
     if let Some(it) = network.get("ipam").filter(|it| it.entries().next().is_some()) {
         context.warn(it, "ignored: the cluster assigns the addresses; remove it");
     }
-    let unused = ["driver_opts", "enable_ipv4", "enable_ipv6", "labels"];
+    check_driver_options(context, network);
+    let unused = ["enable_ipv4", "enable_ipv6", "labels"];
     context.ignore(network, &unused, "all services are on the cluster's IPv4 network; remove it");
     if let Some(it) = network
         .get("external")
@@ -186,6 +187,28 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
     {
         let own = context.names.group().rsplit('/').collect::<Vec<_>>().join(".");
         context.warn(it, format!("other projects on the network need full names, such as SERVICE.{own}cluster.internal"));
+    }
+}
+
+/// Rejects the options that would protect a network, unless the cluster honors them.
+fn check_driver_options(context: &mut Context<'_>, network: &Node) {
+    for (key, option) in network.entries_of("driver_opts") {
+        let is_off = ["false", "f", "0"].contains(&&*option.as_str().to_ascii_lowercase());
+        match key.trim_start_matches("com.docker.network.bridge.") {
+            "encrypted" if context.target.existing.sends_plaintext && !is_off => context.error(
+                option,
+                "the cluster network is not encrypted; an administrator can run `mesolith network configure --encryption on`",
+            ),
+            "encrypted" => {}
+            "enable_icc" if is_off => context.error(option, "not supported; give the services separate networks"),
+            "enable_ip_masquerade" if is_off && network.str_of("internal") != "true" => {
+                context.error(option, "not supported; use `internal: true`");
+            }
+            "host_binding_ipv4" if option.as_str() != "0.0.0.0" => {
+                context.error(option, "not supported; write the address in `ports`");
+            }
+            _ => context.warn(option, "ignored: all services are on the cluster's IPv4 network; remove it"),
+        }
     }
 }
 

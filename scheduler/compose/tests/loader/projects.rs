@@ -70,6 +70,32 @@ fn an_open_service_stays_open_until_it_is_closed_or_its_networks_change() {
 }
 
 #[test]
+fn a_networks_protective_options_are_honored_or_rejected() {
+    for (option, sends_plaintext, warnings) in [
+        ("encrypted: 'true'", false, Some(0)),
+        ("encrypted: 'true'", true, None),
+        ("encrypted: ''", true, None),
+        ("encrypted: 'false'", true, Some(0)),
+        ("com.docker.network.bridge.enable_icc: 'false'", false, None),
+        ("com.docker.network.bridge.enable_icc: 'true'", false, Some(1)),
+        ("com.docker.network.bridge.enable_ip_masquerade: 'false'", false, None),
+        ("com.docker.network.bridge.host_binding_ipv4: 127.0.0.1", false, None),
+        ("com.docker.network.driver.mtu: 1400", true, Some(1)),
+    ] {
+        let mut target = Target::default();
+        target.existing.sends_plaintext = sends_plaintext;
+        let text = format!(
+            "services: {{a: {{image: a}}}}\nnetworks: {{default: {{driver_opts: {{{option}}}}}}}"
+        );
+        assert_eq!(
+            translate(&text, &target).ok().map(|it| it.warnings.len()),
+            warnings,
+            "{option}"
+        );
+    }
+}
+
+#[test]
 fn single_tcp_ports_of_expose_are_probed() {
     let text = "services: {a: {image: a, expose: [80, 81/udp, 82/tcp, 90-91]}}";
     let probed = first(text, &Target::default()).template().probed_ports();

@@ -39,6 +39,8 @@ pub(super) fn volumes_of(all: &Volumes, group: &str) -> Existing {
 pub(super) async fn read_existing(leader: &Leader, names: Names) -> anyhow::Result<Existing> {
     let volumes: Volumes = leader.call(routes::VOLUMES).await?;
     let mut existing = volumes_of(&volumes, &names.group());
+    let network = leader.call(routes::NETWORK.query("brief", &true)).await?;
+    existing.sends_plaintext = network.is_encryption_on != Some(true);
     let mut deployed = Deployed::read(leader, names, None).await?;
     deployed.services.retain(|it| it.state != ServiceState::Removing);
     let (services, jobs) = details(leader, &deployed).await?;
