@@ -41,6 +41,7 @@ mod orphans;
 mod pid_namespaces;
 mod pod_port_mappings;
 mod port_mapping;
+mod private_directories;
 mod privileges;
 mod protobuf;
 mod pulls;

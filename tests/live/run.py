@@ -153,6 +153,7 @@ from scenarios import (
     team_acls,
     team_arrays,
     team_batch,
+    team_data,
     tokens,
     tutorial,
     tutorials,
@@ -278,6 +279,7 @@ SCENARIOS = {
     "compose-preview": compose_projects.run_preview,
     "compose-projects": compose_projects.run,
     "compose-viewers": compose_viewers.run,
+    "team-data": team_data.run,
     "compose-mounts": compose_mounts.run,
     "jobs": jobs.run,
     "job-runs": job_runs.run,
@@ -335,7 +337,7 @@ SCENARIOS = {
 # The main paths, the access tests, and the released APIs and data.
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
-SHORT += ["lending"]
+SHORT += ["lending", "team-data"]
 SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
 SHORT += ["rollouts", "stored_data"]
 # These are slow, or need root or software that CI does not install. They run only when named, as in the qualification.

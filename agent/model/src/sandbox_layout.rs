@@ -65,3 +65,13 @@ pub fn is_in_one(work_dir: &Path, path: &Path) -> bool {
     // <agent>/frameworks/<framework>/executors/<executor>/runs/<container>
     is_below("slaves", 7) || is_below(STANDALONE, 1)
 }
+
+/// Returns the ancestor of a sandbox that is closed to other users: the directory of its executor, or that of all
+/// standalone containers.
+pub fn private_parent<'a>(work_dir: &Path, sandbox: &'a Path) -> Option<&'a Path> {
+    sandbox.ancestors().find(|ancestor| {
+        let Ok(rest) = ancestor.strip_prefix(work_dir) else { return false };
+        // slaves/<agent>/frameworks/<framework>/executors/<executor>
+        rest == Path::new(STANDALONE) || rest.starts_with("slaves") && rest.iter().count() == 6
+    })
+}

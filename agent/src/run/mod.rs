@@ -85,7 +85,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let _held = startup::lock_directories(&config, cgroups.as_deref().ok())?;
     config.images.image_provisioner_backend = Some(startup::backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
-    let volumes = startup::volume_directories(&config, &state);
+    let volumes = startup::storage(&config, &state);
     let (feed, saving_feed) = agent_channel::Feed::open(config.work_dir.join(network::feed::FILE));
     let leases = crate::leases::Leases::load(&config.work_dir, config.runtime_dir(), tls.clone());
     let _renewals = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&leases).run(feed.clone())));

@@ -17,6 +17,7 @@ use agent_containers::isolators::module;
 use agent_containers::isolators::registry::{Isolation, IsolationError};
 use agent_containers::launcher::orphans;
 use agent_containers::launcher::shim::ShimLauncher;
+use agent_containers::storage::access::Admissions;
 use agent_containers::storage::secret_resolver::{self, SecretResolver};
 use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_core::decide::{Settings, UuidSource};
@@ -162,8 +163,11 @@ pub(super) fn cgroups(config: &Flags) -> Result<Arc<Cgroups>, String> {
     Cgroups::find(&flags.cgroups_hierarchy, &flags.cgroups_root, &config.work_dir).map(Arc::new)
 }
 
-pub(super) fn volume_directories(config: &Flags, state: &State) -> Arc<VolumeDirectories> {
-    let volumes = VolumeDirectories::new(&config.work_dir);
+/// Closes the existing sandboxes and volumes to other users, and returns the volumes.
+pub(super) fn storage(config: &Flags, state: &State) -> Arc<VolumeDirectories> {
+    let running = Admissions::of_running(&config.work_dir, &config.runtime_dir());
+    running.close_sandboxes(&config.work_dir);
+    let volumes = VolumeDirectories::new(&config.work_dir).closed_except(running);
     Arc::new(volumes.checkpointed_through(state.last_directive_index))
 }
 

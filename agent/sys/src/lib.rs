@@ -17,6 +17,7 @@ pub mod mount_id;
 pub mod mountinfo;
 pub mod open_files;
 pub mod passwd;
+pub mod private_directory;
 pub mod process;
 pub mod remove;
 pub mod resolve;

@@ -25,7 +25,7 @@ use super::content::open;
 use super::download::{RateMonitor, SIZE_LIMIT_BYTES};
 use crate::download::DownloadError;
 use crate::launcher::Launcher;
-use crate::storage::sandbox;
+use crate::storage::{access, sandbox};
 
 /// The variable with Hadoop's installation directory.
 const HOME: &str = "HADOOP_HOME";
@@ -102,12 +102,13 @@ impl Hadoop {
         reader: Option<&Credentials>,
         cancelled: &CancellationToken,
     ) -> Result<fs::File, ContentError> {
-        sandbox::create_with_output_files(scratch, reader, reader).map_err(ContentError::Write)?;
         let file = scratch.join("fetched");
-        let launched = self
-            .launcher
-            .launch(id, self.spec(scratch, uri, &file, reader), None, CancellationToken::new())
-            .await;
+        let spec = self.spec(scratch, uri, &file, reader);
+        access::create_parent(&self.work_dir, scratch)
+            .and_then(|()| sandbox::create_with_output_files(scratch, reader, reader))
+            .and_then(|()| access::admit_to_sandbox(&self.work_dir, &spec))
+            .map_err(ContentError::Write)?;
+        let launched = self.launcher.launch(id, spec, None, CancellationToken::new()).await;
         launched.map_err(|error| {
             let why = format!("cannot be started (check --hadoop-home): {}", error_chain(&error));
             ContentError::Client(why)

@@ -277,9 +277,6 @@ impl Isolation {
                 }
             }
         }
-        if config.isolation.is_named(IsolatorKind::FileSystem) {
-            context.volumes.close();
-        }
         complete(&mut isolators, config)?;
         let has_mounts = context.enabled.contains(&IsolatorKind::FileSystem);
         let docker = has_mounts.then(|| DockerSupport::new(config, context.volumes.clone()));

@@ -1,5 +1,6 @@
 //! Sandboxes, persistent volumes and secrets on the host filesystem.
 
+pub mod access;
 pub(crate) mod agent_directories;
 pub(crate) mod confined_path;
 pub mod host_data;

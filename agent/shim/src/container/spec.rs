@@ -182,6 +182,27 @@ impl Spec {
         self.file_system.as_ref().is_some_and(FileSystem::is_sealed)
     }
 
+    /// Returns the id of its user, unless that is root or the agent's.
+    pub fn other_user(&self) -> Option<u32> {
+        let user = self.user.as_ref()?.user;
+        (user != 0 && user != nix::unistd::geteuid().as_raw()).then_some(user)
+    }
+
+    /// Returns whether it has no mount namespace.
+    pub fn uses_host_mounts(&self) -> bool {
+        self.file_system.is_none()
+    }
+
+    /// Returns whether the path of its sandbox leads through the agent's directories, instead of through mount points.
+    pub fn traverses_sandbox_parents(&self) -> bool {
+        let shows_others = |own: &FileSystem| {
+            let mut parents = own.written().filter(|path| own.hides(path));
+            !own.is_image()
+                && parents.any(|path| path != self.directory && self.directory.starts_with(path))
+        };
+        self.uses_host_mounts() || self.file_system.as_ref().is_some_and(shows_others)
+    }
+
     /// Returns the sandbox path inside the container.
     pub fn sandbox(&self) -> &Path {
         let is_image = self.file_system.as_ref().is_some_and(FileSystem::is_image);

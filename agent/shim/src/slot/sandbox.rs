@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use agent_model::sandbox_layout::LATEST;
 use agent_sys::impersonate::Credentials;
+use agent_sys::private_directory;
 use agent_sys::{disk_space, file, remove};
 use nix::fcntl::{OFlag, openat, renameat};
 use nix::sys::stat::{Mode, mkdirat};
@@ -39,6 +40,8 @@ pub(super) struct Sandboxes {
     archive: Writer,
     /// The user and group of the sandboxes.
     owner: (u32, u32),
+    /// The user that traverses the private directory of each task.
+    admitted: Option<u32>,
     /// The sandbox of `task`, unless it stays in any case.
     current: Option<Sandbox>,
 }
@@ -83,6 +86,7 @@ impl Sandboxes {
             variables: variables.map(|(position, _)| position).collect(),
             archive: Writer::new(archive),
             owner: spec.user.as_ref().map_or_else(of_agent, |it| (it.user, it.group)),
+            admitted: spec.other_user().filter(|_| spec.traverses_sandbox_parents()),
             current: is_alone.then_some(first),
         })
     }
@@ -169,8 +173,13 @@ impl Sandboxes {
     fn create(&self, index: u32, task: &str, owner: Option<&Credentials>) -> io::Result<Sandbox> {
         let (executors, runs) = (&self.executors, format!("{task}/runs"));
         let own = format!("{runs}/{}", self.container);
-        for (directory, mode) in [(task, 0o777), (runs.as_str(), 0o777), (own.as_str(), 0o755)] {
+        for (directory, mode) in
+            [(task, private_directory::MODE), (runs.as_str(), 0o777), (own.as_str(), 0o755)]
+        {
             mkdirat(executors, directory, Mode::from_bits_truncate(mode))?;
+        }
+        if let Some(user) = self.admitted {
+            private_directory::admit(&Path::new(&self.executors_path).join(task), user)?;
         }
         symlinkat(self.container.as_str(), executors, format!("{runs}/{LATEST}").as_str())?;
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;

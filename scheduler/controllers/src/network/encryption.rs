@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use scheduler_core::State;
-use statemachine::{AgentId, FeatureLevel};
+use statemachine::AgentId;
+use statemachine::cluster::FeatureLevel;
 
 /// Returns whether the journal can record that an operator has chosen plaintext.
 pub fn can_record_choice(cluster: &statemachine::State) -> bool {

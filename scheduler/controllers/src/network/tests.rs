@@ -62,7 +62,7 @@ fn the_flag_decides_when_the_network_is_turned_on() {
 }
 
 fn manage(rig: &mut Rig<Subnets>) {
-    let key = platform_state::Sealed { key: "key".into(), bytes: vec![0; 40].into() };
+    let key = platform_state::Sealed { key: 1, bytes: vec![0; 40].into() };
     let (certificate, chain) = ("ca".into(), "".into());
     let authority =
         nodes::Authority { generation: 1, certificate, chain, key, lifetime_ms: 86_400_000 };

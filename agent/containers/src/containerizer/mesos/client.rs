@@ -12,7 +12,7 @@ use super::{Components, MesosContainerizer};
 use crate::container::{LaunchError, secrets};
 use crate::containerizer::nested_isolated::{self, NestedPlan};
 use crate::containerizer::{Containerizer, nested};
-use crate::storage::sandbox;
+use crate::storage::{access, sandbox};
 
 impl MesosContainerizer {
     pub(super) fn start_client(
@@ -56,6 +56,9 @@ impl Components {
                 .isolators
                 .iter()
                 .try_for_each(|isolator| isolator.prepare_joined(spec))?;
+            access::admit_to_sandbox(self.images.work_dir(), spec).map_err(|source| {
+                IsolateError::Io { doing: "cannot admit the user to the sandbox".into(), source }
+            })?;
         }
         Ok(plan)
     }

@@ -11,7 +11,7 @@ use crate::container::base_spec::{DEFAULT_OOM_SCORE, specify};
 use crate::container::{Container, LaunchError, login};
 use crate::containerizer::nested_isolated;
 use crate::containerizer::unsupported::reject_unsupported;
-use crate::storage::sandbox;
+use crate::storage::{access, sandbox};
 
 impl Components {
     pub(super) async fn wait_until_ready(&self, container: &Container) {
@@ -42,6 +42,7 @@ impl Components {
         let mut spec = Spec { user, ..specify(&container).map_err(reject)? };
         login::add_variables(&container, &mut spec);
         self.for_each_isolator(|isolator| isolator.prepare(&container, &mut spec))?;
+        access::admit_to_sandbox(self.images.work_dir(), &spec).map_err(LaunchError::Sandbox)?;
         spec.oom_score = spec.oom_score.or(*DEFAULT_OOM_SCORE);
         self.catch_up(&container);
         Ok((container, spec))
@@ -53,6 +54,7 @@ impl Components {
         owner: Option<&Credentials>,
     ) -> Result<(), LaunchError> {
         let sandbox = &container.sandbox;
+        access::create_parent(self.images.work_dir(), sandbox).map_err(LaunchError::Sandbox)?;
         let created = match &container.parent {
             None if container.is_standalone => {
                 let link = |host| nested_isolated::link(host, &container.id, sandbox);

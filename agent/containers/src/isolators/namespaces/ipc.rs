@@ -5,8 +5,9 @@
 //! `<work_dir>/ipc/<container>`.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, DirBuilder};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -56,7 +57,7 @@ impl IpcNamespace {
         if !namespaces::is_persisted(&namespace) {
             // A killed agent may have left them incomplete.
             remove(&path)?;
-            fs::create_dir_all(&memory)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(&memory)?;
             let size = size_bytes.map(|size| format!(",size={size}")).unwrap_or_default();
             let (flags, options) =
                 (MsFlags::MS_NOSUID | MsFlags::MS_NODEV, format!("mode=1777{size}"));

@@ -1,5 +1,6 @@
 //! One volume disk: the agent's directory on it, its identity and its trash.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
@@ -10,14 +11,15 @@ use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::{open, proc_fd_path};
 use agent_sys::kernel;
 use agent_sys::mount_id::mount_of;
+use agent_sys::private_directory;
 use agent_sys::remove::remove;
 use nix::mount::{MntFlags, umount2};
 use nix::unistd::geteuid;
 use uuid::Uuid;
 
 use crate::storage::host_data::HostData;
-use crate::storage::root_volumes;
 use crate::storage::volume_paths::DiskPath;
+use crate::storage::{access, root_volumes};
 
 /// Entries in a disk's `volumes` directory: the trash, and the disk's id.
 const TRASH: &str = ".trash";
@@ -64,13 +66,31 @@ impl Disk {
         Ok(Self { volumes, id: id? })
     }
 
-    /// Sets whether other users are denied access to all volumes.
-    pub(super) fn set_closed(&self, is_closed: bool) -> io::Result<()> {
+    /// Closes the directories of the roles and then `volumes`, unless that is closed.
+    pub(super) fn close(
+        &self,
+        users_of: impl Fn(&Path) -> Option<BTreeSet<u32>>,
+    ) -> io::Result<()> {
         let place = proc_fd_path(&self.volumes);
-        if (place.metadata()?.mode() & 0o011 == 0) == is_closed {
+        if !private_directory::is_open(&place)? {
             return Ok(());
         }
-        fs::set_permissions(place, Permissions::from_mode(if is_closed { 0o700 } else { 0o755 }))
+        for directory in access::entries(&place.join("roles")).chain([place.clone()]) {
+            let relative = directory.strip_prefix(&place).unwrap_or(&directory);
+            if let Some(users) = users_of(relative) {
+                private_directory::close(&directory, &users)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates a volume's directory, unless it exists. A new directory of its role is private.
+    pub(super) fn create(&self, volume: &Volume) -> io::Result<()> {
+        let directory = self.path_of(volume);
+        fs::create_dir_all(proc_fd_path(&self.volumes).join("roles"))?;
+        let role = directory.parent().unwrap_or(&directory);
+        DirBuilder::new().recursive(true).mode(private_directory::MODE).create(role)?;
+        fs::create_dir_all(directory)
     }
 
     pub(super) fn path_of(&self, volume: &Volume) -> PathBuf {

@@ -14,11 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_model::volume::{DiskSource, Volume, VolumeGenerations};
+use agent_shim::container::spec::Spec;
 use agent_sys::disk_queue::run_queued;
+use agent_sys::private_directory;
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use serde::{Deserialize, Serialize};
 use task_preparation::replica::is_anonymous;
@@ -27,6 +28,7 @@ use tokio::sync::Semaphore;
 use self::disk::Disk;
 pub use self::disk::{check_mounted, clear_trash};
 pub use self::missing_data::{ARRIVAL_ROLES, ARRIVALS, INCOMPLETE};
+use super::access::Admissions;
 use super::root_volumes;
 use super::volume_paths::{DiskPath, VolumePath};
 
@@ -60,8 +62,7 @@ pub struct VolumeDirectories {
     desired: Mutex<Option<Arc<VolumeGenerations>>>,
     disks: Mutex<BTreeMap<DiskSource, Arc<DiskState>>>,
     volume_list: Mutex<VolumeList>,
-    /// See [`VolumeDirectories::close`].
-    is_closed: AtomicBool,
+    admissions: Mutex<Admissions>,
     /// See [`VolumeDirectories::checkpointed_through`].
     checkpointed: u64,
 }
@@ -103,7 +104,7 @@ impl VolumeDirectories {
             desired,
             disks,
             volume_list,
-            is_closed: AtomicBool::new(false),
+            admissions: Mutex::default(),
             checkpointed: u64::MAX,
         }
     }
@@ -113,6 +114,20 @@ impl VolumeDirectories {
     #[must_use]
     pub fn checkpointed_through(self, directive: u64) -> Self {
         Self { checkpointed: directive, ..self }
+    }
+
+    /// Sets the users of the running containers, and closes the volumes in the work directory to all others. Another disk may
+    /// be unresponsive, and is closed when it is reconciled.
+    #[must_use]
+    pub fn closed_except(self, running: Admissions) -> Self {
+        *lock(&self.admissions) = running;
+        let own = DiskSource::Shared(PathBuf::new());
+        if own.volumes(&self.work_dir).exists()
+            && let Err(error) = self.open(&own)
+        {
+            tracing::warn!(%error, "cannot close the volumes to other users");
+        }
+        self
     }
 
     /// Returns the path of the record of the uploaded files that a volume has received.
@@ -151,17 +166,18 @@ impl VolumeDirectories {
         run_queued(queue, move || self.reconcile(&disk)).await;
     }
 
-    /// Denies other users access to the agent's directories on other disks. Containers have their volumes mounted, and
-    /// a mount that hides a disk is lost if the disk is remounted.
-    pub(crate) fn close(&self) {
-        self.is_closed.store(true, Ordering::Relaxed);
+    /// Lets a container's user reach a volume's directory, unless a mount does that.
+    pub(crate) fn admit(&self, volume: &Path, spec: &Spec) -> io::Result<()> {
+        let Some(user) = spec.other_user().filter(|_| spec.uses_host_mounts()) else {
+            return Ok(());
+        };
+        let parents = lock(&self.admissions).add_volume(volume, user);
+        parents.into_iter().try_for_each(|parent| private_directory::admit(parent, user))
     }
 
     fn open(&self, source: &DiskSource) -> io::Result<Disk> {
-        let disk = Disk::open(source, &self.work_dir)?;
-        if !source.is_work_dirs() {
-            disk.set_closed(self.is_closed.load(Ordering::Relaxed))?;
-        }
+        let (disk, path) = (Disk::open(source, &self.work_dir)?, source.volumes(&self.work_dir));
+        disk.close(|relative| lock(&self.admissions).users_of(&path.join(relative)))?;
         Ok(disk)
     }
 
@@ -361,7 +377,7 @@ impl VolumeDirectories {
         if !directory.exists() && (has_existed || self.is_expected(volume)) {
             self.mark(volume, since)?;
         }
-        fs::create_dir_all(&directory)?;
+        disk.create(volume)?;
         let opened = File::open(&directory)?;
         if since != 0 {
             // Some filesystems have no extended attributes.

@@ -69,6 +69,7 @@ impl PersistentVolumes {
         }
         check_attachable(executor, &new, &mounted)?;
         let (_, opened) = self.directories.find(&volume).map_err(failed)?;
+        self.directories.admit(&new.directory, &executor.spec).map_err(failed)?;
         let user = executor.spec.user.as_ref();
         // Follows no symlinks: an executor that runs as root can create ones that look like the agent's.
         let parent = Path::new(&new.inside).parent().unwrap_or(Path::new(""));

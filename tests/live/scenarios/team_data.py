@@ -1,0 +1,63 @@
+"""Plants a marker in each kind of a team's data, and searches for it as each kind of outsider."""
+
+import re
+import subprocess
+from pathlib import Path
+from random import Random
+
+from daemons import require, wait
+from managed import Host, Hosts
+
+from .compose import TOOLS
+from .compose_projects import Checkout, start
+
+MARKER = "marker-of-team"
+NOBODY = 65534
+# The container writes these without naming them in its definition.
+WRITTEN = {"volume": "/rows/file", "sandbox": "$MESOS_SANDBOX/file", "layer": "/tmp/file", "output": "/dev/stdout"}
+DEFINED = ["variable", "upload", "secret"]
+
+
+def markers(user: int, *paths: Path) -> set[str]:
+    """Returns the kinds of data whose markers a user of the host finds in these directories."""
+    command = ["grep", "--recursive", "--only-matching", "--no-filename", "--text", "--devices=skip", f"{MARKER}-[a-z]*-end", *paths]
+    found = subprocess.run(command, check=False, capture_output=True, text=True, user=user, group=user, extra_groups=[]).stdout
+    return set(re.findall(f"{MARKER}-([a-z]*)-end", found))
+
+
+def plant(hosts: Hosts, operator: Checkout) -> None:
+    script = "; ".join(f"echo {MARKER}-$(echo {kind})-end >{path}" for kind, path in WRITTEN.items())
+    web = {"command": ["sh", "-ec", script.replace("$", "$$") + "; exec sleep 1000"], "secrets": ["password"]}
+    web |= {"environment": {"KEY": f"{MARKER}-variable-end"}, "volumes": ["rows:/rows", "./settings:/settings:ro"]}
+    operator.define({"web": web}, volumes={"rows": {}}, secrets={"password": {"file": "password"}})
+    operator.write({"password": f"{MARKER}-secret-end", "settings": f"{MARKER}-upload-end"})
+    operator.compose("up", "--wait")
+    # A task without an image reaches its own sandbox by its absolute path, whatever its user is.
+    script = f"echo {MARKER}-$(echo result)-end >$MESOS_SANDBOX/result; cat $MESOS_SANDBOX/result"
+    assert "result-end" in hosts.cli("job", "run", "plain", "--user", "nobody", "--", script)
+
+
+def check_files(hosts: Hosts, host: Host) -> None:
+    backup, agent = hosts.directory / "backup", host.work_dir / "agent"
+    backup.mkdir(mode=0o755)
+    hosts.cli("backup", "create", backup)
+    assert "variable" in markers(0, backup)
+    places = [host.work_dir, (host.work_dir / "run").resolve(), backup]
+    wait("all markers", lambda: markers(0, *places) >= {*WRITTEN, *DEFINED, "result"})
+    assert not (found := markers(NOBODY, *places)), found
+
+    host.stop()
+    for directory in [agent / "volumes", *agent.glob("volumes/roles/*"), *agent.glob("slaves/*/frameworks/*/executors/*")]:
+        directory.chmod(0o755)
+    assert markers(NOBODY, *places) >= {"volume", "sandbox", "result"}
+    host.start()
+    assert not (found := markers(NOBODY, *places)), found
+
+
+def run(mesolith: str, _: Random) -> None:
+    require(**TOOLS)
+    with Hosts(mesolith, 1) as hosts:
+        operator = Checkout(hosts, start(hosts), "shop")
+        plant(hosts, operator)
+        check_files(hosts, hosts.all[0])
+        assert operator.shell("web", "cat /rows/file") == [f"{MARKER}-volume-end"]
