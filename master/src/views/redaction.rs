@@ -184,7 +184,7 @@ impl Permissions {
         if self.is_operator_of(namespace) || self.can_view_as(Action::ViewTasks, framework, user) {
             return None;
         }
-        masking::masked(task).map(Arc::new)
+        Some(Arc::new(masking::masked(task)))
     }
 
     fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {

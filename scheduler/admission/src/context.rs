@@ -134,10 +134,7 @@ impl<'a> Context<'a> {
 
     /// Returns a version of a service as the principal may read it.
     pub fn shown<'s>(&self, id: &Path, spec: &'s Spec) -> Cow<'s, Spec> {
-        self.masks(id, spec)
-            .then(|| spec.masked())
-            .flatten()
-            .map_or(Cow::Borrowed(spec), Cow::Owned)
+        if self.masks(id, spec) { Cow::Owned(spec.masked()) } else { Cow::Borrowed(spec) }
     }
 
     /// Returns whether the principal may view a job only as a viewer of its namespace.
@@ -147,8 +144,7 @@ impl<'a> Context<'a> {
 
     /// Like [`Self::shown`], for a job.
     pub fn shown_job<'s>(&self, name: &str, spec: &'s JobSpec) -> Cow<'s, JobSpec> {
-        let masked = self.masks_job(name, spec).then(|| spec.masked()).flatten();
-        masked.map_or(Cow::Borrowed(spec), Cow::Owned)
+        if self.masks_job(name, spec) { Cow::Owned(spec.masked()) } else { Cow::Borrowed(spec) }
     }
 
     /// Returns whether the principal may view a service.

@@ -97,12 +97,8 @@ impl<'a> Definition<'a> {
 
     fn with_mask<R>(self, read: impl FnOnce(Definition<'_>) -> R) -> R {
         match self {
-            Self::Service(id, spec, scale) => {
-                read(Definition::Service(id, spec.masked().as_ref().unwrap_or(spec), scale))
-            }
-            Self::Job(name, spec) => {
-                read(Definition::Job(name, spec.masked().as_ref().unwrap_or(spec)))
-            }
+            Self::Service(id, spec, scale) => read(Definition::Service(id, &spec.masked(), scale)),
+            Self::Job(name, spec) => read(Definition::Job(name, &spec.masked())),
         }
     }
 

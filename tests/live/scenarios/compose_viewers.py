@@ -1,4 +1,4 @@
-"""A viewer finds no value of `.env` in any view of an application, its tasks, their sandboxes or its history."""
+"""A viewer finds no value of a definition, whatever its format, in any view of it, its tasks, their sandboxes or its history."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -23,7 +23,8 @@ REPORT = SHARED | {"command": "false $KEY", "x-mesolith": {"schedule": "0 0 1 1 
 # The routes that show an operator a value, and those that show none to any member.
 REVEALING = """/api/workloads/services/team/shop/web /api/workloads/jobs/team.shop.report /api/workloads/runs/team.shop.report/1
     /ui/api/workloads/services/team/shop/web /ui/api/workloads/services/team/shop/web?history=true /ui/api/incidents
-    /v2/apps /v2/groups /v1/scheduler/jobs /state /tasks /frameworks"""
+    /v2/apps /v2/groups /v1/scheduler/jobs /state /tasks /frameworks /v2/pods /v2/pods/::status /v2/apps/team/app
+    /api/workloads/services/team/typed /api/workloads/services/team/pod /api/workloads/jobs/team.chronos /api/workloads/runs/team.typed/1"""
 OTHERS = """/api/workloads/services /api/workloads/jobs /api/workloads/deployments /api/workloads/releases/team/shop
     /api/workloads/compose/team/shop /api/workloads/projects/team/shop /api/conditions /v2/tasks /v2/queue /ui/api/tasks /ui/api/timeline
     /ui/api/state?workloads=true /ui/api/diff?from=1&workloads=true /ui/api/log?limit=10000&workloads=true"""
@@ -60,6 +61,23 @@ def read_all(member: Checkout) -> dict[str, str]:
     return {path: text for path, (_, text) in responses.items()} | files | {line: member.run(*line.split()) for line in COMMANDS}
 
 
+def define_other_formats(operator: Checkout) -> None:
+    """Defines a service and a job in the typed API, an app and a pod in Marathon's, and a job in Chronos's."""
+    hosts, token = operator.hosts, operator.environment["MESOLITH_TOKEN"]
+    values, script, size = {"KEY": PRIVATE}, f"sleep 1000 # {PRIVATE}", {"cpus": 0.1, "mem": 32}
+    operator.run("service", "run", "team/typed", "--image", "plain", "-e", f"KEY={PRIVATE}", "--", script)
+    operator.run("job", "run", "team.typed", "--image", "plain", "-e", f"KEY={PRIVATE}", "--", f"true {PRIVATE}")
+    docker = {"type": "DOCKER", "docker": {"image": "plain"}}
+    app = size | {"id": "/team/app", "cmd": script, "env": values, "labels": values, "container": docker}
+    container = {"name": "c", "resources": size, "image": {"kind": "DOCKER", "id": "plain"}, "labels": values}
+    pod = {"id": "/team/pod", "labels": values, "environment": values, "containers": [container | {"exec": {"command": {"shell": script}}}]}
+    job = size | {"name": "team.chronos", "command": script, "schedule": "R/2099-01-01T00:00:00Z/P1D"}
+    job |= {"environmentVariables": [{"name": "KEY", "value": PRIVATE}], "container": {"type": "DOCKER", "image": "plain"}}
+    for path, body in [("/v2/apps", app), ("/v2/pods", pod), ("/v1/scheduler/iso8601", job)]:
+        assert (response := hosts.request("POST", path, body, token=token))[0] < 300, response
+    wait("their tasks", lambda: sum(it["state"] == "TASK_RUNNING" for it in json.loads(hosts.request("GET", "/tasks")[1])["tasks"]) == 4)
+
+
 def run(mesolith: str, _: Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 1) as hosts:
@@ -71,6 +89,7 @@ def run(mesolith: str, _: Random) -> None:
         for version in (1, 2):
             operator.write(dict.fromkeys([".env", "data/.env"], f"KEY={PRIVATE}{version}"))
             operator.compose("up", "--wait")
+        define_other_formats(operator)
         assert (started := hosts.request("POST", "/api/workloads/jobs/team.shop.report/start", {}))[0] < 300, started
         operator.shell("web", "echo >/sick")
         wait("the failed task", lambda: "TASK_FAILED" in hosts.request("GET", "/tasks")[1])

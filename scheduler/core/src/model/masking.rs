@@ -1,11 +1,11 @@
-//! Masks the free text of a Compose definition for viewers. Compose copies the values of `.env` into any of it.
+//! Masks the free text of a definition for viewers. Any of it can hold a password.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::{JobSpec, Origin, Spec};
-use crate::template::{Command, Container, MountSource, Probe, Variable};
+use crate::template::{Command, Container, MountSource, Network, Probe, Template, Variable};
 
 fn mask<'a>(texts: impl IntoIterator<Item = &'a mut String>) {
     for text in texts {
@@ -17,23 +17,31 @@ impl Spec {
     /// The replacement for a masked text.
     pub const MASK: &str = "***";
 
-    /// Returns what a viewer may read, unless that is all of it. An edit in another format keeps a Compose service's values, so
-    /// the template counts as well as the origin.
-    pub fn masked(&self) -> Option<Self> {
-        if !self.is_compose() && !self.template.fits_compose() {
-            return None;
-        }
-        let origin = self.origin.or(Some(Origin::Compose));
+    /// Returns what a viewer may read.
+    #[must_use]
+    pub fn masked(&self) -> Self {
+        // The masked values no longer show that a template has come from a Compose file.
+        let is_compose = self.is_compose() || self.template.fits_compose();
+        let origin = self.origin.or(is_compose.then_some(Origin::Compose));
         let mut masked = Self { definition: Bytes::new(), origin, ..self.clone() };
-        Arc::make_mut(&mut masked.template).containers.iter_mut().for_each(mask_container);
-        Some(masked)
+        let Template { containers, pod, network, volumes: _, routes: _ } =
+            Arc::make_mut(&mut masked.template);
+        containers.iter_mut().for_each(mask_container);
+        mask(pod.iter_mut().flat_map(|pod| pod.labels.values_mut()));
+        match network {
+            Network::Bridge { labels } => mask(labels.values_mut()),
+            Network::Named(all) => mask(all.iter_mut().flat_map(|it| it.labels.values_mut())),
+            Network::Host | Network::Cluster(_) => {}
+        }
+        masked
     }
 }
 
 impl JobSpec {
-    /// Like [`Spec::masked`].
-    pub fn masked(&self) -> Option<Self> {
-        Some(Self { task: Arc::new(self.task.masked()?), definition: Bytes::new(), ..self.clone() })
+    /// Returns what a viewer may read.
+    #[must_use]
+    pub fn masked(&self) -> Self {
+        Self { task: Arc::new(self.task.masked()), definition: Bytes::new(), ..self.clone() }
     }
 }
 
@@ -59,13 +67,13 @@ fn mask_container(container: &mut Container) {
         health_checks,
         post_start,
         pre_stop,
+        ports,
+        artifacts,
+        readiness_checks,
         name: _,
         user: _,
         resources: _,
         limits: _,
-        ports: _,
-        artifacts: _,
-        readiness_checks: _,
         kill_grace_period: _,
         tty: _,
         linux: _,
@@ -75,6 +83,9 @@ fn mask_container(container: &mut Container) {
     } = container;
     mask_command(command);
     mask(labels.values_mut().chain(default_arguments));
+    mask(ports.iter_mut().flat_map(|port| port.labels.values_mut()));
+    mask(artifacts.iter_mut().map(|artifact| &mut artifact.uri));
+    mask(readiness_checks.iter_mut().map(|check| &mut check.path));
     for parameter in image.iter_mut().flat_map(|image| &mut image.parameters) {
         parameter.set_value(Spec::MASK);
     }
