@@ -138,7 +138,13 @@ fn check_secrets(
         if !known.contains(name) {
             check_use(context.permissions, name)?;
         }
+        let is_newly_delivered =
+            spec.template.delivers(name) && !current.is_some_and(|it| it.template.delivers(name));
         let cause = match spec.secrets.get(name) {
+            _ if is_newly_delivered && is_pull_secret(context, spec, name) => format!(
+                "the secret '{name}' is a login to a registry, which no task may receive; store the task's value \
+                 under another name"
+            ),
             Some(version) if store.value(name, *version).is_none() => format!(
                 "the value of the secret '{name}' in this version was removed; set the secret, and apply the \
                  definition again"
@@ -158,6 +164,14 @@ fn check_secrets(
         return Err(Error::invalid("/secrets", cause));
     }
     Ok(())
+}
+
+/// Returns whether a secret is a stored login, or any definition pulls its image with it.
+fn is_pull_secret(context: Context<'_>, spec: &Spec, name: &str) -> bool {
+    let services = context.state.services.values().map(|it| &*it.current.spec);
+    let jobs = context.state.jobs.values().map(|it| &*it.spec.task);
+    secrets::is_login(name)
+        || services.chain(jobs).chain([spec]).any(|it| it.template.pulls_with(name))
 }
 
 fn check_files<'a>(

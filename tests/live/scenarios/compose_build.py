@@ -108,7 +108,7 @@ def check_first_deployment(project: Project) -> None:
     assert "shop-web would be built" in project.run("compose", "up", "--dry-run").stderr
     assert "compose build" in project.run("compose", "up", "--no-build", status=1).stderr
     assert project.changes() == []
-    first = project.run("compose", "up", "--wait")
+    first = project.run("compose", "up", "--wait", "--with-registry-auth")
     assert "sent 2 of 2 layers" in first.stderr and "stored your login" in first.stderr, first
     assert "the image's VOLUME" not in first.stderr, first
     # The client has started only after the server, although that takes its time.
@@ -135,8 +135,9 @@ def check_update(project: Project) -> None:
     helper = """#!/bin/sh\necho '{"Username": "bob", "Secret": "hushhush"}'\n"""
     project.write({"docker-credential-test": helper, "../login/config.json": json.dumps({"credsStore": "test"})})
     (project.directory / "docker-credential-test").chmod(0o755)
-    project.run("compose", "run", "--no-deps", "client", "true")
-    assert sum(it["event"] == "SecretSet" for it in project.changes()) == 2
+    for flags, count in [([], 1), (["--with-registry-auth"], 2)]:
+        project.run("compose", "run", *flags, "--no-deps", "client", "true")
+        assert sum(it["event"] == "SecretSet" for it in project.changes()) == count
     project.run("compose", "up", "-d")
     assert project.instances("client") == client
 

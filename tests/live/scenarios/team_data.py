@@ -1,5 +1,6 @@
 """Plants a marker in each kind of a team's data, and searches for it as each kind of outsider."""
 
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -54,10 +55,23 @@ def check_files(hosts: Hosts, host: Host) -> None:
     assert not (found := markers(NOBODY, *places)), found
 
 
+def check_registry_login(hosts: Hosts, environment: dict[str, str]) -> None:
+    own = Checkout(hosts, environment | {"DOCKER_CONFIG": str(hosts.directory / "blog")}, "blog")
+    own.define({"web": {}})
+    own.write({"config.json": json.dumps({"auths": {"docker.io": {"username": "ann", "password": "personal"}}})})
+    name = "team/blog/registry.docker.io"
+    for flags, is_stored in [([], False), (["--with-registry-auth"], True), ([], True)]:
+        own.compose("up", "--wait", *flags)
+        assert (name in own.run("secret", "list")) == is_stored, flags
+    own.compose("down")
+
+
 def run(mesolith: str, _: Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 1) as hosts:
-        operator = Checkout(hosts, start(hosts), "shop")
+        environment = start(hosts)
+        operator = Checkout(hosts, environment, "shop")
         plant(hosts, operator)
         check_files(hosts, hosts.all[0])
         assert operator.shell("web", "cat /rows/file") == [f"{MARKER}-volume-end"]
+        check_registry_login(hosts, environment)

@@ -23,7 +23,7 @@ pub use self::decide::{
     STORED_FILE_BYTES_MAX, UPLOADER_BYTES_MAX, VALUE_BYTES_MAX,
 };
 pub use self::event::Event;
-pub use self::name::{check_name, context, folder, is_digest, normalize};
+pub use self::name::{check_name, context, folder, is_digest, is_login, login_name, normalize};
 pub use self::reseal::Replacement;
 use crate::Sealed;
 

@@ -2,6 +2,7 @@
 
 /// The maximum length of a secret's name.
 const NAME_BYTES_MAX: usize = 255;
+const LOGIN_PREFIX: &str = "registry.";
 
 /// Returns the name that a reference stands for. Marathon's sources may start with a slash.
 pub fn normalize(reference: &str) -> &str {
@@ -16,6 +17,21 @@ pub fn folder(name: &str) -> &str {
 /// Returns the context that a secret's values are sealed for, so that none can stand in for another secret's.
 pub fn context(name: &str) -> String {
     format!("secret:{name}")
+}
+
+/// Returns the name of a project's login to a registry, such as `shop/registry.ghcr.io`.
+pub fn login_name(project: &str, registry: &str) -> String {
+    let host = registry.replace(|it: char| it != '.' && !it.is_ascii_alphanumeric(), "-");
+    format!("{project}/{LOGIN_PREFIX}{host}")
+}
+
+/// Returns whether [`login_name`] can return a name. The name of a registry has a dot or a port, or is `localhost`.
+pub fn is_login(name: &str) -> bool {
+    let host = name.rsplit_once('/').and_then(|(_, last)| last.strip_prefix(LOGIN_PREFIX));
+    host.is_some_and(|host| {
+        let has_port = host.rsplit_once('-').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        host.contains('.') || has_port || host == "localhost"
+    })
 }
 
 /// Checks the name of a secret to store.

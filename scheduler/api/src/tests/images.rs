@@ -148,3 +148,36 @@ fn a_new_login_restarts_no_instance() {
         "mesolith:secret/shop/login"
     );
 }
+
+#[test]
+fn no_task_receives_a_pull_secret() {
+    use platform_state::secrets::Command::SetSecret;
+    let mut client = shop();
+    let names = [
+        ("shop/login", false),
+        ("shop/app/registry.ghcr.io", false),
+        ("shop/app/registry.host-5000", false),
+        ("shop/app/registry.htpasswd", true),
+    ];
+    for (name, _) in names {
+        let (name, value) = (name.into(), platform_state::Sealed { key: 1, bytes: "v".into() });
+        let set = SetSecret { name, value, same_as: None, deploys: false, force: true };
+        assert!(client.platform(set));
+    }
+    let mut body = service("r.example/web");
+    body["services"][0]["template"]["containers"][0]["image"]["pullSecret"] = "shop/login".into();
+    client.apply("PUT /services", body);
+    for (name, is_accepted) in names {
+        for (field, value) in [
+            ("environment", json!({"LOGIN": {"secret": name}})),
+            ("mounts", json!([{"path": "/login", "source": {"secret": name}}])),
+        ] {
+            let mut body = service("nginx");
+            body["services"][0]["id"] = "shop/reader".into();
+            body["services"][0]["template"]["containers"][0][field] = value;
+            let (status, response) = client.send("PUT /services?dryRun=true", body);
+            let is_rejected = response.to_string().contains("is a login to a registry");
+            assert_eq!((status < 300, is_rejected), (is_accepted, !is_accepted), "{response}");
+        }
+    }
+}

@@ -22,6 +22,12 @@ impl Template {
         self.containers.iter().flat_map(Container::delivered).any(|it| it == secret)
     }
 
+    /// Returns whether agents pull one of its images with a secret.
+    pub fn pulls_with(&self, secret: &str) -> bool {
+        let images = self.containers.iter().filter_map(|it| it.image.as_ref());
+        images.filter_map(|it| it.pull_secret.as_deref()).any(|it| normalize(it) == secret)
+    }
+
     /// Iterates over the digests of its files, with repetitions.
     pub fn files(&self) -> impl Iterator<Item = &str> {
         let mounts = self.containers.iter().flat_map(|it| &it.mounts);

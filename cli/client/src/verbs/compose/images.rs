@@ -54,7 +54,6 @@ pub(super) struct Build {
 ///
 /// No service changes until the next `up`, which replaces those whose tag has moved.
 #[derive(Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Pull {
     /// Only these services
     #[arg(value_name = "SERVICE")]
@@ -72,9 +71,8 @@ pub(super) struct Pull {
     #[arg(long)]
     ignore_buildable: bool,
 
-    /// Do not store your Docker logins for the registries of the project's images
-    #[arg(long, env = "MESOLITH_NO_REGISTRY_LOGIN", value_parser = clap::builder::FalseyValueParser::new())]
-    no_registry_login: bool,
+    #[command(flatten)]
+    login: logins::LoginFlags,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -107,9 +105,8 @@ pub(super) struct BuildFlags {
     #[arg(long)]
     quiet_pull: bool,
 
-    /// Do not store your Docker logins for the registries of the project's images
-    #[arg(long, env = "MESOLITH_NO_REGISTRY_LOGIN", value_parser = clap::builder::FalseyValueParser::new())]
-    no_registry_login: bool,
+    #[command(flatten)]
+    login: logins::LoginFlags,
 
     #[command(flatten)]
     builder: BuilderFlag,
@@ -212,7 +209,7 @@ impl Pull {
                 continue;
             }
             let mut image = template::Image { name: name.into(), ..template::Image::default() };
-            logins::add(leader, &names, vec![&mut image], !self.no_registry_login).await?;
+            logins::add(leader, &names, vec![&mut image], self.login.with_registry_auth).await?;
             match pulled.pull(&image, self.quiet).await {
                 Err(error) if has_build || self.ignore_pull_failures => {
                     say(&format!("warning: {error:#}"));
@@ -297,7 +294,7 @@ pub(super) async fn resolve(
         image.name = reference;
         image.force_pull = false;
     }
-    let stores = !policy.is_dry_run && !policy.flags.no_registry_login;
+    let stores = !policy.is_dry_run && policy.flags.login.with_registry_auth;
     let names = Names::new(namespace, &project.name);
     logins::add(leader, &names, others, stores).await?;
     follow_tags(leader, &names, workloads, policy).await?;

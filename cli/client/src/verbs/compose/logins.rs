@@ -1,4 +1,4 @@
-//! Stores the user's Docker logins as secrets, for the agents that pull a project's images.
+//! Stores the user's Docker logins as secrets on request, for the agents that pull a project's images.
 
 use std::collections::BTreeMap;
 use std::env::var_os;
@@ -13,6 +13,7 @@ use compose::Names;
 use container_model::image_reference::Reference;
 use images::registry_auth::{Login, Logins};
 use platform_state::images::REGISTRY;
+use platform_state::secrets::login_name;
 use routes::types::Secrets;
 use scheduler_core::template::Image;
 use serde_json::{Value, json};
@@ -21,6 +22,18 @@ use crate::client::Leader;
 use crate::say::say;
 
 const DOCKER_HUB: &str = "docker.io";
+
+/// Whether a command stores the user's logins.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(super) struct LoginFlags {
+    /// Store your Docker logins for the registries of the project's images, so that agents can pull them
+    #[arg(long, env = "MESOLITH_WITH_REGISTRY_AUTH", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(super) with_registry_auth: bool,
+
+    /// Has no effect, because it is the default
+    #[arg(long = "no-registry-login", hide = true)]
+    _no_registry_login: bool,
+}
 
 /// Gives each image the project's secret for its registry, if there is one. With `stores`, it first sets those secrets
 /// to the user's logins.
@@ -42,8 +55,7 @@ pub(super) async fn add(
     let Secrets { secrets } = leader.call(routes::SECRETS).await?;
     let configs = if stores { configs() } else { Vec::new() };
     for (registry, images) in registries {
-        let host = registry.replace(|it: char| it != '.' && !it.is_ascii_alphanumeric(), "-");
-        let name = format!("{}/registry.{host}", names.group().trim_start_matches('/'));
+        let name = login_name(names.group().trim_start_matches('/'), &registry);
         let exists = secrets.iter().any(|it| it.name == name);
         match configs.iter().find_map(|it| login(it, &registry)) {
             Some(login) => {
