@@ -190,6 +190,7 @@ mod tests {
             presented,
             has_password: false,
             is_administrator: true,
+            records_issuers: true,
         };
         run(&mut state, 0, create);
         let error = |state: &platform_state::State, bearer: &Bearer, now| {

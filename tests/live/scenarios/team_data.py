@@ -66,6 +66,20 @@ def check_registry_login(hosts: Hosts, environment: dict[str, str]) -> None:
     own.compose("down")
 
 
+def create_token(hosts: Hosts, principal: str, token: str | None = None) -> str:
+    status, text = hosts.request("POST", "/api/auth/tokens", {"principal": principal}, token=token)
+    assert status < 300, text
+    return json.loads(text)["token"]
+
+
+def check_removal(hosts: Hosts) -> None:
+    hosts.cli("admin", "add", "eve")
+    first = create_token(hosts, "admin", create_token(hosts, "eve"))
+    tokens = [first, create_token(hosts, "admin", first), create_token(hosts, "admin")]
+    assert hosts.cli("admin", "remove", "eve", check=False).stderr.count("revoked the token") == 2
+    assert [hosts.request("GET", "/flags", token=token)[0] for token in tokens] == [401, 401, 200]
+
+
 def run(mesolith: str, _: Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 1) as hosts:
@@ -75,3 +89,4 @@ def run(mesolith: str, _: Random) -> None:
         check_files(hosts, hosts.all[0])
         assert operator.shell("web", "cat /rows/file") == [f"{MARKER}-volume-end"]
         check_registry_login(hosts, environment)
+        check_removal(hosts)

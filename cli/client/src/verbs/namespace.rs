@@ -1,5 +1,6 @@
 //! `mesolith namespace` and `mesolith admin`: the namespaces that teams own, their members, and administrators.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::process::ExitCode;
 
@@ -325,16 +326,28 @@ impl Admin {
                     say(&format!("{member} is now an administrator"));
                 }
                 AdminVerb::Remove { member } => {
+                    let before = valid_tokens(leader).await.unwrap_or_default();
                     leader
                         .call(routes::REMOVE_ADMINISTRATOR.at(&member))
                         .await
                         .context("cannot remove the administrator")?;
                     say(&format!("{member} is no longer an administrator"));
+                    if let Some(after) = valid_tokens(leader).await {
+                        for (id, principal) in before.difference(&after) {
+                            say(&format!("revoked the token {id} of {principal}"));
+                        }
+                    }
                 }
             }
             Ok(ExitCode::SUCCESS)
         }))
     }
+}
+
+/// Returns the id and the principal of each valid token, unless the masters have none or the client may not list them.
+async fn valid_tokens(leader: &Leader) -> Option<BTreeSet<(String, String)>> {
+    let all = leader.call(routes::TOKENS).await.ok()?.tokens.into_iter();
+    Some(all.filter(|it| it.state == "valid").map(|it| (it.id, it.principal)).collect())
 }
 
 #[derive(Serialize)]

@@ -7,7 +7,7 @@ use platform_state::people::{self, Command, Kind, Token};
 use protocol::access::authorization;
 use routes::types::Empty;
 use scheduler_api::permissions::{check_administrator, is_administrator};
-use statemachine::Principal;
+use statemachine::{FeatureLevel, Principal};
 
 use super::request::{Sender, generate};
 use crate::frontends::http::body::{ApiError, Body};
@@ -51,6 +51,7 @@ pub(super) async fn issue(
     if principal != sender.principal {
         sender.check_covers(call.master, &principal)?;
     }
+    let level = call.master.committed.load().state.cluster.feature_level;
     let mut bearer = generate()?;
     if let Some(identity) = call.identity(Some(&sender.principal)) {
         bearer = bearer.with_id(&identity);
@@ -74,6 +75,7 @@ pub(super) async fn issue(
             .find(authorization(&call.parts.headers))
             .is_some(),
         is_administrator: is_administrator(&sender.permissions),
+        records_issuers: level >= FeatureLevel::UNDO_RELEASES,
     };
     match call.commit_as(&sender.principal, command).await {
         Err(_) if call.created(&bearer).is_ok() => {

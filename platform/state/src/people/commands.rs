@@ -55,6 +55,8 @@ named! {
             has_password: bool,
             /// Whether the creator may administer the token's principal. The token then does not depend on the creator's.
             is_administrator: bool,
+            /// Whether the feature level allows [`Token::issuers`].
+            records_issuers: bool,
         },
         /// Creates a session for a user whom the provider of `sso` has confirmed.
         SignIn { id: TokenId, hash: Bytes, sso: Arc<Sso>, user: User },
@@ -74,9 +76,19 @@ pub(crate) fn decide(
 ) -> Result<Vec<Event>, Rejection> {
     let state = &platform.people;
     match command {
-        Command::CreateToken { token, creator, presented, has_password, is_administrator } => {
+        Command::CreateToken {
+            token,
+            creator,
+            presented,
+            has_password,
+            is_administrator,
+            records_issuers,
+        } => {
             let presented = presented.as_ref().map(|id| valid(state, now, id)).transpose()?;
             let mut stored = token.stored(creator, now)?;
+            if let Some((_, presented)) = presented.filter(|_| *records_issuers) {
+                stored.issuers = presented.holders().filter(|it| *it != creator).cloned().collect();
+            }
             let is_own = token.principal == *creator;
             // The provider must confirm its principals and their groups again when a session ends.
             let is_independent =
@@ -176,6 +188,7 @@ impl NewToken {
             kind: self.kind,
             description: self.description.clone(),
             creator: creator.clone(),
+            issuers: BTreeSet::new(),
             parent: None,
             needs_credential: false,
             created: now,
@@ -310,7 +323,7 @@ fn add(
 }
 
 /// Revokes the valid ones among `ids` and their descendants.
-fn revoke(state: &State, now: Time, mut ids: BTreeSet<TokenId>) -> Option<Event> {
+pub(super) fn revoke(state: &State, now: Time, mut ids: BTreeSet<TokenId>) -> Option<Event> {
     let valid: Vec<_> = state.tokens().filter(|(_, it)| it.is_valid(now)).collect();
     loop {
         let is_orphan = |token: &Token| token.parent.as_ref().is_some_and(|it| ids.contains(it));

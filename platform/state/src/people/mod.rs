@@ -2,6 +2,7 @@
 
 mod commands;
 mod model;
+mod removal;
 mod subjects;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ pub use self::model::{
     Addresses, CLIENT_SECRET_CONTEXT, GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, SSO_PREFIX,
     Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_sso,
 };
+pub(crate) use self::removal::revocation;
 pub use self::subjects::{Binding, SUBJECTS_MAX, User};
 use crate::{Facts, Sealed};
 

@@ -1,6 +1,7 @@
 //! The stored form of a token and of the settings of single sign-on, with their limits.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -42,6 +43,9 @@ pub struct Token {
     pub description: String,
     /// The principal that created it.
     pub creator: Principal,
+    /// The other principals that have created the token with which it was created, or an earlier one of that chain.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub issuers: BTreeSet<Principal>,
     /// The token that it was created with, if it depends on that one.
     pub parent: Option<TokenId>,
     /// Whether it is valid only while `--credentials` lists the principal.
@@ -123,6 +127,11 @@ pub(crate) fn normalized(principal: &str) -> Cow<'_, str> {
 }
 
 impl Token {
+    /// Iterates over the principals that may have received its secret from the masters.
+    pub(super) fn holders(&self) -> impl Iterator<Item = &Principal> {
+        self.issuers.iter().chain([&self.creator])
+    }
+
     /// Returns when it stops or stopped being valid.
     pub fn end(&self) -> Time {
         self.revoked.map_or(self.expires, |it| it.min(self.expires))

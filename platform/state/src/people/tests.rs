@@ -48,6 +48,7 @@ impl Cluster {
             presented,
             has_password,
             is_administrator,
+            records_issuers: true,
         })?;
         Ok(id)
     }
@@ -112,6 +113,50 @@ fn a_token_gives_no_more_than_its_creator_has() {
     cluster.run(Command::RevokeTokens { ids: vec![first.clone()] }).expect("revoked");
     assert!(![&first, &child, &grandchild].iter().any(|it| cluster.is_valid(it)));
     cluster.create(("ann", Some(&first)), "ann", 10).expect_err("revoked");
+}
+
+#[test]
+fn removing_an_administrator_revokes_the_tokens_that_it_can_have_created() {
+    for member in ["sso:root", "group:ops"] {
+        let mut cluster = Cluster::default();
+        cluster.configure("issuer", &[]);
+        cluster.set_administrator(member, true);
+        let session = cluster.sign_in("root", &["ops"]).expect("signed in");
+        let first = cluster.create(("sso:root", Some(&session)), "admin", 60).expect("created");
+        let second = cluster.create(("admin", Some(&first)), "admin", 60).expect("created");
+        let third = cluster.create(("admin", Some(&second)), "ci", 60).expect("created");
+        let unrelated = cluster.create(("admin", None), "ci", 60).expect("created");
+        cluster.set_administrator(member, false);
+        let valid = [first, second, third, unrelated, session].map(|it| cluster.is_valid(&it));
+        assert_eq!(valid, [false, false, false, true, true], "{member}");
+    }
+}
+
+#[test]
+fn leaving_the_group_of_administrators_revokes_the_created_tokens() {
+    let mut cluster = Cluster::default();
+    cluster.configure("issuer", &[]);
+    cluster.set_administrator("group:ops", true);
+    let session = cluster.sign_in("root", &["ops"]).expect("signed in");
+    let created = cluster.create(("sso:root", Some(&session)), "admin", 60).expect("created");
+    cluster.sign_in("root", &[]).expect("signed in");
+    assert!(!cluster.is_valid(&created));
+}
+
+#[test]
+fn a_member_loses_its_own_tokens_with_its_last_namespace() {
+    let mut cluster = Cluster::default();
+    for name in ["shop", "blog"] {
+        let members = vec![("ann".into(), namespaces::Level::Operator)];
+        let create = namespaces::Command::CreateNamespace { name: name.into(), members };
+        cluster.run(create).expect("created");
+    }
+    let own = cluster.create(("ann", None), "ann", 60).expect("created");
+    for (name, stays) in [("shop", true), ("blog", false)] {
+        let (namespace, member) = (name.into(), "ann".into());
+        cluster.run(namespaces::Command::SetMember { namespace, member, level: None }).expect(name);
+        assert_eq!(cluster.is_valid(&own), stays, "{name}");
+    }
 }
 
 #[test]
