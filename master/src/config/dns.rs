@@ -30,6 +30,11 @@ pub struct DnsFlags {
     #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_TTL", value_name = "DURATION", default_value = "3secs",
           value_parser = parse_ttl)]
     pub dns_ttl: Duration,
+    /// On a cluster that `init` created, answer clients in these networks, such as 10.0.0.0/8, besides the nodes
+    #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_CLIENT_NETWORKS", value_name = "CIDR,...",
+          value_delimiter = ',', value_parser = parse_network, requires = "dns_port")]
+    #[serde(serialize_with = "networks")]
+    pub dns_client_networks: Vec<IpNet>,
     /// Forward queries for other domains to --dns-resolvers if the client is in one of these networks, such as
     /// 10.0.0.0/8. Other clients are refused
     #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_FORWARD_NETWORKS", value_name = "CIDR,...",
@@ -72,6 +77,12 @@ impl DnsFlags {
     /// Returns whether queries of `client` for other domains are forwarded.
     pub(crate) fn forwards_for(&self, client: IpAddr) -> bool {
         self.dns_forward_networks.iter().any(|network| network.contains(&client))
+    }
+
+    /// Returns whether a flag names the network of `client`.
+    pub(crate) fn names_client(&self, client: IpAddr) -> bool {
+        self.forwards_for(client)
+            || self.dns_client_networks.iter().any(|network| network.contains(&client))
     }
 
     pub(super) fn problems(&self, config: &super::Flags) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import subprocess
 from pathlib import Path
 from random import Random
@@ -14,6 +15,7 @@ from .compose_projects import Checkout, start
 
 MARKER = "marker-of-team"
 NOBODY = 65534
+DNS_PORT, REFUSED = 5053, 5
 # The container writes these without naming them in its definition.
 WRITTEN = {"volume": "/rows/file", "sandbox": "$MESOS_SANDBOX/file", "layer": "/tmp/file", "output": "/dev/stdout"}
 DEFINED = ["variable", "upload", "secret"]
@@ -80,6 +82,17 @@ def check_removal(hosts: Hosts) -> None:
     assert [hosts.request("GET", "/flags", token=token)[0] for token in tokens] == [401, 401, 200]
 
 
+def check_dns(host: Host) -> None:
+    """Asks for the leader's address from the hosts' gateway, which is no node, and from a node."""
+    query = bytes.fromhex("000100000001000000000000") + b"\x06leader\x05mesos\0\0\x01\0\x01"
+    with socket.socket(type=socket.SOCK_DGRAM) as client:
+        client.settimeout(10)
+        client.sendto(query, (host.ip, DNS_PORT))
+        assert client.recv(512)[3] & 15 == REFUSED
+    script = f"import socket; s = socket.socket(type=2); s.sendto({query!r}, ('{host.ip}', {DNS_PORT})); print(s.recv(512)[3] & 15)"
+    assert host.run("python3", "-c", script).stdout.strip() == "0"
+
+
 def run(mesolith: str, _: Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 1) as hosts:
@@ -90,3 +103,4 @@ def run(mesolith: str, _: Random) -> None:
         assert operator.shell("web", "cat /rows/file") == [f"{MARKER}-volume-end"]
         check_registry_login(hosts, environment)
         check_removal(hosts)
+        check_dns(hosts.all[0])

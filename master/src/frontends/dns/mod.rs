@@ -127,6 +127,10 @@ impl Discovery {
     fn answer(&self, query: &Query, name: &str, client: IpAddr) -> Response {
         let Some(mut view) = self.current() else { return query.fail() };
         let began = Instant::now();
+        if !self.flags.names_client(client) && !view.zone.admits(client.to_canonical()) {
+            view.lookup_time = view.lookup_time.max(began.elapsed());
+            return query.refuse();
+        }
         let (kind, count) = (query.kind(), query.records_max());
         let answer = view.zone.lookup_local(client, name, kind, count);
         let answer = answer.or_else(|| view.zone.lookup(name, kind, count));

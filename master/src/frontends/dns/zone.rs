@@ -1,7 +1,7 @@
 //! Looks up names in one version of the state.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -37,6 +37,8 @@ struct Cache {
     groups: HashMap<(Scope, String), Option<Group>>,
     cluster: Option<HashMap<String, Answer>>,
     instances: Option<HashMap<String, Vec<IpAddr>>>,
+    /// The addresses of the nodes and the agents.
+    hosts: Option<HashSet<IpAddr>>,
 }
 
 impl Zone {
@@ -88,6 +90,21 @@ impl Zone {
         let build =
             || cluster::records(&self.state, builtin, &self.masters, &self.index, &self.hosts);
         self.cache.cluster.get_or_insert_with(build)
+    }
+
+    /// Returns whether a client may look up names. A managed cluster answers only its own hosts.
+    pub(super) fn admits(&mut self, client: IpAddr) -> bool {
+        let nodes = &self.scheduler.platform.nodes;
+        let build = || {
+            let of_nodes = nodes.nodes().flat_map(|(_, node)| {
+                node.alt_names.iter().filter_map(|name| name.parse().ok()).chain([node.ip])
+            });
+            let agents = self.state.agents.values().filter_map(|it| split(&it.description.address));
+            of_nodes.chain(agents.flat_map(|(host, _)| self.hosts.addresses(host))).collect()
+        };
+        !nodes.is_managed()
+            || client.is_loopback()
+            || self.cache.hosts.get_or_insert_with(build).contains(&client)
     }
 
     /// Returns the addresses of the stable names of stateful instances.
