@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use platform_state::namespaces::{FIRST_ADMINISTRATOR, Level, is_node};
+use platform_state::people::is_metrics_reader;
 use protocol::access::{Acls, Action, Rights};
 use statemachine::Principal;
 
@@ -10,6 +11,12 @@ use super::{Access, Permissions};
 
 static NOTHING: LazyLock<Arc<Acls>> =
     LazyLock::new(|| Arc::new(r#"{"permissive":false}"#.parse().expect("these ACLs are valid")));
+
+static METRICS: LazyLock<Arc<Acls>> = LazyLock::new(|| {
+    let acls = r#"{"permissive":false,"get_endpoints":[{"principals":{"type":"ANY"},
+        "paths":{"values":["/metrics","/metrics/snapshot"]}}]}"#;
+    Arc::new(acls.parse().expect("these ACLs are valid"))
+});
 
 /// The latest ACLs of `--acls`, and the same without a permissive default.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +28,7 @@ enum Standing {
     Unknown,
     Administrator,
     Node,
+    MetricsReader,
     /// It has only these ACLs.
     Framework(Arc<Acls>),
     /// It has only what an entry of the ACLs or one of these memberships grants.
@@ -53,6 +61,7 @@ impl Access {
             Standing::Unknown => with(self.acls(principal)),
             Standing::Administrator => with(None),
             Standing::Node => with(Some(NOTHING.clone())),
+            Standing::MetricsReader => with(Some(METRICS.clone())),
             Standing::Framework(acls) => with(Some(acls)),
             Standing::Limited(namespaces) => {
                 let acls = match self.acls(principal) {
@@ -83,6 +92,7 @@ impl Access {
             self.is_managed || platform.as_ref().is_some_and(|it| it.nodes.is_managed());
         let stranger = if is_managed { Standing::Limited(Vec::new()) } else { Standing::Unknown };
         match (principal, platform) {
+            (Some(name), _) if is_metrics_reader(name) => Standing::MetricsReader,
             (Some(name), _) if is_managed && is_node(name) => Standing::Node,
             (Some(name), _) if is_managed && &**name == FIRST_ADMINISTRATOR => {
                 Standing::Administrator
@@ -114,6 +124,11 @@ impl Permissions {
     /// Returns whether the ACLs allow the principal any action.
     pub(crate) fn has_actions(&self) -> bool {
         Action::all().any(|it| self.may_any(it))
+    }
+
+    /// Returns whether the principal may read the metrics that name frameworks, roles and workloads.
+    pub(crate) fn can_view_all_metrics(&self) -> bool {
+        self.can_view_all() || self.principal().is_some_and(is_metrics_reader)
     }
 
     /// Returns whether these permissions include the memberships and the administration of earlier ones.

@@ -93,6 +93,17 @@ def check_dns(host: Host) -> None:
     assert host.run("python3", "-c", script).stdout.strip() == "0"
 
 
+def check_monitoring(hosts: Hosts) -> None:
+    token = create_token(hosts, "metrics:prometheus")
+    for path in ("/metrics", "/metrics/prometheus", "/metrics/snapshot"):
+        status, text = hosts.request("GET", path, token=token)
+        assert status == 200 and "shop" in text, (path, status)
+    for path in ("/state", "/slaves", "/flags", "/backup", "/api/workloads/services", "/ui/api/state", "/api/auth/tokens"):
+        assert hosts.request("GET", path, token=token)[0] == 403, path
+    for path, body in [("/api/auth/tokens", {}), ("/api/v1", {"type": "GET_AGENTS"})]:
+        assert hosts.request("POST", path, body, token=token)[0] == 403, path
+
+
 def run(mesolith: str, _: Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 1) as hosts:
@@ -104,3 +115,4 @@ def run(mesolith: str, _: Random) -> None:
         check_registry_login(hosts, environment)
         check_removal(hosts)
         check_dns(hosts.all[0])
+        check_monitoring(hosts)

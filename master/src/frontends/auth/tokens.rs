@@ -52,6 +52,12 @@ pub(super) async fn issue(
         sender.check_covers(call.master, &principal)?;
     }
     let level = call.master.committed.load().state.cluster.feature_level;
+    if people::is_metrics_reader(&principal) && level < FeatureLevel::UNDO_RELEASES {
+        return Err(ApiError::BadRequest(format!(
+            "a token for metrics requires feature level {}; finish upgrading the masters",
+            FeatureLevel::UNDO_RELEASES
+        )));
+    }
     let mut bearer = generate()?;
     if let Some(identity) = call.identity(Some(&sender.principal)) {
         bearer = bearer.with_id(&identity);

@@ -10,6 +10,7 @@ use http::request::Parts;
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Body as _;
 use platform_state::namespaces::is_node;
+use platform_state::people::is_metrics_reader;
 use protocol::access::Action;
 
 use super::body::{ApiError, Body, boxed};
@@ -19,6 +20,8 @@ use crate::service::master::Master;
 
 /// How often an idle response checks that its client still has its permissions.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+const METRICS_PATHS: [&str; 3] = ["/metrics", "/metrics/prometheus", "/metrics/snapshot"];
 
 /// Rejects an authenticated request by its route alone, unless only the ACLs apply to its principal.
 pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), ApiError> {
@@ -32,7 +35,12 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
         Realm::Scheduler => permissions.may_any(Action::RegisterFrameworks),
         _ => permissions.has_actions(),
     };
-    let cause = if has_actions {
+    let cause = if is_metrics_reader(principal) {
+        if METRICS_PATHS.contains(&parts.uri.path()) {
+            return Ok(());
+        }
+        format!("it may read only {}", METRICS_PATHS.join(", "))
+    } else if has_actions {
         return Ok(());
     } else if is_node(principal) {
         "a node may use only the routes of nodes".to_owned()

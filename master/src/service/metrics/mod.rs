@@ -62,7 +62,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     protocol_server::metrics::host::add(&mut metrics);
     master.access.security.add_metrics(&mut metrics);
     master.modules.add_metrics(&mut metrics);
-    if !permissions.can_view_all() {
+    if !permissions.can_view_all_metrics() {
         metrics.keep_unlabelled();
     }
     metrics

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use statemachine::{Principal, Time};
 
 use super::model::{
-    GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX,
-    Token, TokenId, is_sso, normalized,
+    GROUPS_MAX, Kind, LIFETIME_MS_MAX, METRICS_PREFIX, RETENTION_MS, Sso, TOKENS_MAX,
+    TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_sso, normalized,
 };
 use super::subjects::bind;
 use super::{Event, State, User};
@@ -94,7 +94,9 @@ pub(crate) fn decide(
             let is_independent =
                 *is_administrator && token.kind == Kind::Token && !is_sso(&token.principal);
             if !is_own {
-                check_name(&token.principal)?;
+                check_name(
+                    token.principal.strip_prefix(METRICS_PREFIX).unwrap_or(&token.principal),
+                )?;
             }
             if !is_own && !is_independent || token.principal.starts_with("node:") {
                 return Err(invalid(format!(

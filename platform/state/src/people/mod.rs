@@ -19,7 +19,7 @@ pub use self::commands::{Command, NewToken};
 pub(crate) use self::model::normalized;
 pub use self::model::{
     Addresses, CLIENT_SECRET_CONTEXT, GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, SSO_PREFIX,
-    Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_sso,
+    Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_metrics_reader, is_sso,
 };
 pub(crate) use self::removal::revocation;
 pub use self::subjects::{Binding, SUBJECTS_MAX, User};

@@ -111,6 +111,14 @@ impl Addresses {
     }
 }
 
+/// The start of a principal that may read only the masters' metrics.
+pub(super) const METRICS_PREFIX: &str = "metrics:";
+
+/// Returns whether a principal may read only the masters' metrics.
+pub fn is_metrics_reader(principal: &str) -> bool {
+    principal.starts_with(METRICS_PREFIX)
+}
+
 /// Returns whether a principal comes from single sign-on.
 pub fn is_sso(principal: &str) -> bool {
     principal.starts_with(SSO_PREFIX)

@@ -19,6 +19,7 @@ use crate::verbs::{Masters, block_on};
 const EXAMPLES: &str = "\
 A token has the permissions of its principal. Only administrators create one for another principal.
 Anybody else's new token expires and is revoked with the token that created it.
+A principal named metrics:NAME may read only the masters' metrics.
 
 Examples:
   mesolith token create alice
@@ -126,7 +127,10 @@ async fn create(leader: &Leader, request: &NewToken, json: bool) -> anyhow::Resu
     let TokenInfo { id, principal, expires, parent, .. } = created.info;
     let bound = parent.map(|it| format!(", or with your token {it}")).unwrap_or_default();
     say(&format!("token {id} of {principal} expires at {expires}{bound}"));
-    say(&format!("its holder logs in with: {} --token-file -", login::command_for(leader).await));
+    if !platform_state::people::is_metrics_reader(&principal) {
+        let command = login::command_for(leader).await;
+        say(&format!("its holder logs in with: {command} --token-file -"));
+    }
     Ok(())
 }
 
