@@ -28,4 +28,5 @@ pub(crate) mod ui;
 pub(crate) mod usage;
 pub(crate) mod v0;
 pub(crate) mod v1;
+mod webhook_urls;
 pub(crate) mod workloads;

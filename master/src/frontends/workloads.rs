@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
 use scheduler_api::{Api, Context, Error, Request, Upload};
 
-use super::{compose, marathon};
+use super::{compose, marathon, webhook_urls};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, change, leader, route};
 use crate::frontends::ui::proxy;
@@ -148,10 +148,16 @@ async fn serve(
         PendingChange { api, request, body: Bytes::new(), key: None, permissions }
     } else {
         let key = change::workload_key(parts, &body);
-        let sealing =
-            compose::source::attachment((master, term), &permissions, &resolved, body.clone());
+        let sealing = async {
+            let leader = (master, term);
+            match compose::source::attachment(leader, &permissions, &resolved, body.clone()).await?
+            {
+                None => webhook_urls::attachment(leader, &permissions, &resolved, &body).await,
+                source => Ok(source),
+            }
+        };
         let attachment = match sealing.await {
-            Ok(source) => source,
+            Ok(attachment) => attachment,
             Err(error) => return Ok(respond(error.into())),
         };
         PendingChange {

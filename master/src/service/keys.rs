@@ -36,6 +36,15 @@ pub(crate) enum KeyError {
     Keyring(#[from] keyring::Error),
 }
 
+impl From<KeyError> for scheduler_api::Error {
+    fn from(error: KeyError) -> Self {
+        match error {
+            KeyError::Rejected(_) | KeyError::Keyring(_) => Self::Conflict(error.to_string()),
+            KeyError::NoMajority | KeyError::Deposed => Self::Unavailable(error.to_string()),
+        }
+    }
+}
+
 /// Encrypts a value on the leader. The cluster's first value creates its first key.
 pub(crate) async fn seal(
     master: &Master,

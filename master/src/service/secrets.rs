@@ -38,13 +38,7 @@ pub(crate) async fn attachment(
     let value = if request.flag("dryRun", false)? {
         None
     } else {
-        let sealed = keys::seal(master, term, &context(&name), &body).await;
-        Some(sealed.map_err(|error| match error {
-            keys::KeyError::Rejected(_) | keys::KeyError::Keyring(_) => {
-                Error::Conflict(error.to_string())
-            }
-            _ => Error::Unavailable(error.to_string()),
-        })?)
+        Some(keys::seal(master, term, &context(&name), &body).await?)
     };
     // Otherwise dry runs would test guesses without a trace.
     let same_as = value.as_ref().and_then(|_| version_with(master, &name, &body));

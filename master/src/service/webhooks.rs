@@ -5,6 +5,7 @@ use std::sync::Arc;
 use controllers::Adapter;
 use controllers::webhooks::{Delivery, Message, Notice, Reports, Webhooks};
 use futures::future::BoxFuture;
+use platform_state::webhooks::{Subscription, url_context};
 use scheduler_core::{State, View};
 use tokio::sync::Mutex;
 use webhook::{Renderer, Sender};
@@ -25,6 +26,17 @@ impl WebhookAdapter {
     pub(crate) fn new(master: Arc<Master>) -> Self {
         Self { master, sender: Arc::default() }
     }
+
+    /// Returns the subscription of a delivery with its whole URL.
+    fn open(&self, delivery: &Delivery) -> Result<Subscription, String> {
+        let mut subscription = delivery.subscription.clone();
+        if let Some(sealed) = subscription.sealed_url.take() {
+            let url = self.master.keyring.open(&url_context(&delivery.webhook), &sealed);
+            let url = url.map_err(|error| format!("cannot decrypt the URL: {error}"))?;
+            subscription.url = String::from_utf8_lossy(&url).into();
+        }
+        Ok(subscription)
+    }
 }
 
 impl Adapter<Webhooks> for WebhookAdapter {
@@ -39,8 +51,9 @@ impl Adapter<Webhooks> for WebhookAdapter {
     fn perform(&self, term: u64, delivery: Delivery) -> BoxFuture<'static, Result<(), String>> {
         let shared = self.sender.clone();
         let (leader_url, now) = (self.master.public_url(), self.master.calendar_time());
+        let opened = self.open(&delivery);
         Box::pin(async move {
-            let Delivery { webhook, subscription, hosts, message } = &delivery;
+            let (Delivery { webhook, hosts, message, .. }, subscription) = (&delivery, &opened?);
             let renderer = Renderer { webhook, subscription, leader_url: &leader_url, now };
             let request = match message {
                 Message::Notification(notification) => renderer.notification(notification),

@@ -34,6 +34,8 @@ pub struct Request {
 pub enum Attachment {
     /// The source of a release, which is one field of a JSON body.
     Source(Sealed),
+    /// The URL of a webhook, which is one field of a JSON body.
+    Url(Sealed),
     Secret {
         /// The size of the plaintext.
         bytes: usize,
@@ -54,7 +56,7 @@ impl Attachment {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Secret { bytes, .. } => *bytes,
-            Self::Source(sealed) => sealed.bytes.len(),
+            Self::Source(sealed) | Self::Url(sealed) => sealed.bytes.len(),
             Self::File { content, .. } => content.len(),
         }
     }

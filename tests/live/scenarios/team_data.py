@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 from daemons import require, wait
-from managed import Host, Hosts
+from managed import GATEWAY, Host, Hosts
 
 from .compose import TOOLS
 from .compose_projects import Checkout, start
@@ -104,6 +104,19 @@ def check_monitoring(hosts: Hosts) -> None:
         assert hosts.request("POST", path, body, token=token)[0] == 403, path
 
 
+def check_webhook(hosts: Hosts, host: Host) -> None:
+    """The receiver gets the whole URL, also after a rotation of the key, although no file has it."""
+    with socket.create_server((GATEWAY, 0)) as receiver:
+        receiver.settimeout(30)
+        hosts.cli("webhook", "allow", GATEWAY)
+        hosts.cli("webhook", "set", "ops", f"http://{GATEWAY}:{receiver.getsockname()[1]}/{MARKER}-url-end")
+        hosts.cli("secret", "key", "rotate")
+        assert hosts.request("POST", "/api/workloads/webhooks/ops/test", {})[0] < 300
+        with receiver.accept()[0] as connection:
+            assert connection.recv(4096).startswith(f"POST /{MARKER}-url-end ".encode())
+    assert "url" not in markers(0, host.work_dir) and MARKER not in hosts.cli("webhook", "list", "--json")
+
+
 def run(mesolith: str, _: Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 1) as hosts:
@@ -116,3 +129,4 @@ def run(mesolith: str, _: Random) -> None:
         check_removal(hosts)
         check_dns(hosts.all[0])
         check_monitoring(hosts)
+        check_webhook(hosts, hosts.all[0])

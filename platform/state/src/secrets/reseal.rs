@@ -52,6 +52,7 @@ impl State {
         self.nodes.visit_sealed(visit);
         self.people.visit_sealed(visit);
         self.ingress.visit_sealed(visit);
+        self.webhooks.visit_sealed(visit);
         self.backups.visit_sealed(visit);
         self.projects.sources.visit_sealed(visit);
         let secrets = &mut self.secrets.secrets;

@@ -14,5 +14,6 @@ pub use self::events::Event;
 pub use self::hosts::{Hosts, entry_of, origin_of};
 pub use self::model::{
     Format, Kind, Notification, NotifiedCondition, PENDING_MAX, State, Subscription, Webhook,
+    url_context,
 };
 pub use self::outages::{Member, OpenOutage, Outage, Severity, plain_name};

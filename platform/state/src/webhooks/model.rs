@@ -9,6 +9,7 @@ use statemachine::Time;
 
 use super::hosts::Hosts;
 use super::outages::{OpenOutage, Outage};
+use crate::Sealed;
 use crate::namespaces::{prefix_of, prefix_of_job};
 
 /// The number of undelivered notifications that a webhook retains. The oldest are dropped and counted.
@@ -47,7 +48,11 @@ fn is_json(format: &Format) -> bool {
 /// Where a webhook sends notifications, and which.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
+    /// With `sealed_url`, only the scheme, host and port.
     pub url: Arc<str>,
+    /// The whole URL, whose path or login is often the receiver's secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed_url: Option<Sealed>,
     /// Empty for the default kinds.
     pub kinds: BTreeSet<Kind>,
     /// Names of jobs and ids of services, each of which may end with `*`. Empty for all.
@@ -228,7 +233,24 @@ impl Subscription {
     }
 }
 
+/// Returns the context that a webhook's URL is sealed for.
+pub fn url_context(webhook: &str) -> String {
+    format!("webhook:{webhook}")
+}
+
 impl State {
+    /// Visits the sealed URLs, for the rotation of keys.
+    pub(crate) fn visit_sealed(&mut self, visit: &mut dyn FnMut(&mut Sealed)) {
+        let sealed = self.webhooks.iter().filter(|(_, it)| it.subscription.sealed_url.is_some());
+        for name in sealed.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            let webhook = self.webhooks.get_mut(&name).map(Arc::make_mut);
+            webhook
+                .into_iter()
+                .flat_map(|it| &mut it.subscription.sealed_url)
+                .for_each(&mut *visit);
+        }
+    }
+
     /// Lists the webhooks that receive a notification. One named `NAMESPACE.NAME` receives only that namespace's.
     pub fn recipients(&self, kind: Kind, workload: &str) -> Vec<Arc<str>> {
         let namespace = match workload.strip_prefix('/') {

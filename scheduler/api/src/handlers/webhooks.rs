@@ -5,7 +5,7 @@ use platform_state::webhooks::{self, Command, Format, Kind, Subscription, origin
 use routes::types::{ChangeWebhookHosts, SetWebhook, Webhook, Webhooks};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::is_administrator;
-use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
+use scheduler_admission::{Attachment, Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::services;
 
 use super::Route;
@@ -30,7 +30,12 @@ fn intent(command: Command) -> Intent {
     Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
 }
 
-fn set(_: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<Intent, Error> {
+fn set(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    name: &str,
+    body: SetWebhook,
+) -> Result<Intent, Error> {
     let kind = |text: &String| {
         let names = Kind::SELECTABLE.map(Kind::as_str).join(", ");
         let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);
@@ -41,8 +46,17 @@ fn set(_: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<
         let names = Format::ALL.map(Format::as_str).join(", ");
         Error::invalid("/format", format!("must be among {names}"))
     })?;
+    let (url, sealed_url) = match &request.attachment {
+        Some(Attachment::Url(sealed)) => {
+            let hosts = &reader.context.state.platform.webhooks.hosts;
+            hosts.check_url(&body.url).map_err(|cause| Error::invalid("/url", cause))?;
+            (origin_of(&body.url), Some(sealed.clone()))
+        }
+        _ => (body.url, None),
+    };
     let mut subscription = Subscription {
-        url: body.url.into(),
+        url: url.into(),
+        sealed_url,
         kinds: body.kinds.iter().map(kind).collect::<Result<_, _>>()?,
         workloads: body.workloads.into_iter().map(Into::into).collect(),
         format,
@@ -68,7 +82,7 @@ fn list(context: Context<'_>) -> Webhooks {
 }
 
 fn show(name: &str, webhook: &webhooks::Webhook) -> Webhook {
-    let Subscription { url, kinds, workloads, format, link } = &webhook.subscription;
+    let Subscription { url, sealed_url: _, kinds, workloads, format, link } = &webhook.subscription;
     Webhook {
         name: name.to_owned(),
         origin: origin_of(url),
