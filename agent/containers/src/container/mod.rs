@@ -149,10 +149,8 @@ impl Container {
     /// Returns the requested root filesystem image.
     pub(crate) fn requested_image(&self) -> Option<ImageRequest<'_>> {
         let request = self.settings.image.as_ref()?.request();
-        let is_private =
-            if self.is_docker() { request.logins.is_some() } else { self.is_confined() };
         let owner = self.message.login_owner.as_deref();
-        Some(ImageRequest { is_for_docker: self.is_docker(), is_private, owner, ..request })
+        Some(ImageRequest { is_for_docker: self.is_docker(), owner, ..request })
     }
 
     /// Returns whether an image is provisioned for its root filesystem or a volume.
@@ -169,7 +167,6 @@ impl ImageSource {
             may_be_cached: self.may_be_cached,
             logins: self.login.as_ref().and_then(|login| Some(&login.value.as_ref()?.data[..])),
             is_for_docker: false,
-            is_private: false,
             owner: None,
         }
     }

@@ -103,12 +103,11 @@ pub struct ImageRequest<'a> {
     pub name: &'a str,
     /// Whether a cached image may be used.
     pub may_be_cached: bool,
-    /// Registry credentials in Docker's config format. They take precedence over the agent's.
+    /// Registry credentials in Docker's config format. They take precedence over the agent's. Only requests with the same
+    /// credentials or owner find the image and its layers in the store.
     pub logins: Option<&'a [u8]>,
     /// Whether a DOCKER container requests it.
     pub is_for_docker: bool,
-    /// Whether only requests with the same `logins` may find the image in the store.
-    pub is_private: bool,
     /// The owner of `logins`. Its requests also find what its earlier logins have pulled.
     pub owner: Option<&'a str>,
 }

@@ -184,7 +184,6 @@ mod tests {
             may_be_cached: true,
             logins: None,
             is_for_docker: false,
-            is_private: false,
             owner: None,
         };
         let names = images.directory.join("names");

@@ -43,6 +43,18 @@ fn hash(parts: &[&[u8]]) -> String {
     digest_text(&ring::digest::digest(&ring::digest::SHA256, &parts.concat()))
 }
 
+impl ImageRequest<'_> {
+    /// Derives a name that only requests with the same login or owner derive, unless it has no login.
+    fn private_name(&self, name: &str) -> Option<String> {
+        // No reference has a hash as its file name, because that has no '%'. Logins are chosen by users, so a separator
+        // before them keeps them from imitating an owner.
+        Some(match (self.logins?, self.owner) {
+            (_, Some(owner)) => hash(&[name.as_bytes(), b"\x01", owner.as_bytes()]),
+            (logins, None) => hash(&[name.as_bytes(), b"\0", logins]),
+        })
+    }
+}
+
 impl Images {
     /// Returns the requested image from the store if allowed, and pulls it otherwise.
     pub async fn get(
@@ -124,8 +136,7 @@ impl Images {
         reference.is_some_and(|it| self.stored_for(request, &it, container_id).is_some())
     }
 
-    /// Finds an image in the store. The owner of a login also gets what it could request without being named: the images
-    /// of that very login, and those that need none.
+    /// Finds an image in the store: that of the login's owner, that of the very login, or one that needs none.
     fn stored_for(
         &self,
         request: ImageRequest<'_>,
@@ -134,7 +145,7 @@ impl Images {
     ) -> Option<Image> {
         let own = self.name_file(request, reference);
         self.cached(&own, container_id).or_else(|| {
-            request.owner?;
+            request.logins?;
             let of_login = self.name_file(ImageRequest { owner: None, ..request }, reference);
             if let Some(image) = self.cached(&of_login, container_id) {
                 // Without the link, only the owner's next login needs the registry.
@@ -149,14 +160,8 @@ impl Images {
     }
 
     fn name_file(&self, request: ImageRequest<'_>, reference: &Reference) -> PathBuf {
-        let name = reference.file_name();
-        // No reference has a hash as its file name, because that has no '%'. Logins are chosen by users, so a separator
-        // before them keeps them from imitating an owner.
-        let name = match (request.logins.filter(|_| request.is_private), request.owner) {
-            (Some(_), Some(owner)) => hash(&[name.as_bytes(), b"\x01", owner.as_bytes()]),
-            (Some(logins), None) => hash(&[name.as_bytes(), b"\0", logins]),
-            (None, _) => name,
-        };
+        let name =
+            request.private_name(&reference.file_name()).unwrap_or_else(|| reference.file_name());
         self.directory.join("names").join(name)
     }
 
@@ -293,8 +298,9 @@ impl Images {
         {
             return Ok(Found::Stored(image));
         }
-        let missing = |digests: &[String]| self.missing(digests, pull.container_id);
-        Box::pin(registry::fetch(&session, &reference.version, partial, missing))
+        let scope = pull.request.private_name("layers");
+        let select = |digests: &[String]| self.select(digests, scope.as_deref(), pull.container_id);
+        Box::pin(registry::fetch(&session, &reference.version, partial, select))
             .await
             .map(Found::Pulled)
     }

@@ -13,6 +13,9 @@ use super::config::{self, Config};
 use super::implied;
 use super::{Image, ImageError, Images, Runtime, failed, flat, layer};
 
+/// The start of the directory of a layer that was pulled with a login. No digest gives such a name.
+const LOGIN_PREFIX: char = 'l';
+
 /// An image whose layers are not yet extracted.
 #[derive(Debug)]
 pub(super) struct PulledImage {
@@ -28,7 +31,7 @@ pub(super) enum Digest {
     Content(String),
     /// The digest of the possibly compressed archive, which is all that schema 1 provides.
     Archive(String),
-    /// The digest of the content of a layer that only one namespace may use, and the name of its directory.
+    /// The digest of the content of a layer that only one namespace or login may use, and the name of its directory.
     Private {
         name: String,
         digest: String,
@@ -113,17 +116,30 @@ impl Images {
         Ok(self.has(&name).then_some(name))
     }
 
-    /// Returns which layers must be downloaded, and protects the others from pruning.
-    pub(super) fn missing(
+    /// Identifies each layer of an image in a registry, and returns whether it must be downloaded. A pull with a login
+    /// stores new layers in its `scope`: any other image could otherwise claim a layer by its digest alone.
+    pub(super) fn select(
         &self,
         digests: &[String],
+        scope: Option<&str>,
         container_id: &str,
-    ) -> Result<Vec<bool>, ImageError> {
-        let names = digests.iter().map(|digest| name(digest)).collect::<Result<_, _>>()?;
-        Ok(self.missing_names(names, container_id))
+    ) -> Result<Vec<(Digest, bool)>, ImageError> {
+        let (mut identities, mut names) = (Vec::new(), Vec::new());
+        for digest in digests.iter().cloned() {
+            let shared = name(&digest)?;
+            if let Some(scope) = scope.filter(|_| !self.has(&shared)) {
+                let name = format!("{LOGIN_PREFIX}{:.31}", flat::name(&[scope.into(), shared]));
+                names.push(name.clone());
+                identities.push(Digest::Private { name, digest });
+            } else {
+                names.push(shared);
+                identities.push(Digest::Content(digest));
+            }
+        }
+        Ok(identities.into_iter().zip(self.missing_names(names, container_id)).collect())
     }
 
-    /// Like [`Self::missing`], given the names of the layers' directories.
+    /// Returns which layers must be downloaded, given the names of their directories, and protects the others from pruning.
     pub(super) fn missing_names(&self, names: Vec<String>, container_id: &str) -> Vec<bool> {
         let (count, held) = (names.len(), self.hold(container_id, names));
         // A flattened image has one directory for all layers.

@@ -40,7 +40,6 @@ async fn an_unresponsive_registry_does_not_block_other_pulls() {
                 may_be_cached: true,
                 logins: None,
                 is_for_docker: false,
-                is_private: false,
                 owner: None,
             },
             "container",
@@ -62,6 +61,8 @@ struct Rules {
     /// The only password that it accepts.
     password: &'static str,
     is_limited: bool,
+    /// Whether it lacks the layer that its image names.
+    lacks_layer: bool,
     requests: usize,
 }
 
@@ -92,6 +93,8 @@ impl Registry {
                 rules.requests += 1;
                 let (status, body): (_, &[u8]) = if rules.is_limited {
                     ("429 X\r\nRetry-After: 3600", b"")
+                } else if rules.lacks_layer && head.contains(&digest(&layer)) {
+                    ("404 X", b"")
                 } else if head.contains(&BASE64_STANDARD.encode(format!("me:{}", rules.password))) {
                     let blob = [&config, &layer].into_iter().find(|it| head.contains(&digest(it)));
                     ("200 X", blob.unwrap_or(&manifest))
@@ -133,14 +136,8 @@ impl Registry {
     ) -> Result<Image, ImageError> {
         let login = self.login(password);
         let logins = Some(&login[..]).filter(|_| !password.is_empty());
-        let request = ImageRequest {
-            name,
-            may_be_cached: true,
-            logins,
-            is_for_docker: true,
-            is_private: true,
-            owner,
-        };
+        let request =
+            ImageRequest { name, may_be_cached: true, logins, is_for_docker: true, owner };
         images.get(request, "container").await
     }
 }
@@ -166,6 +163,19 @@ async fn a_stored_image_outlasts_its_login_only_for_its_owner() {
             assert!(matches!(result, Err(ImageError::Closed(_))), "{owner:?}: {result:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_digest_gives_no_access_to_a_layer_that_another_login_has_pulled() {
+    let (work, registry) = (tempfile::tempdir().expect("a directory"), Registry::start("shop's"));
+    let images = registry.store(work.path());
+    let image = registry.get(&images, "shop/app", Some("shop"), "shop's").await.expect("pulled");
+    *registry.rules() = Rules { password: "blog's", lacks_layer: true, ..Rules::default() };
+    let error =
+        registry.get(&images, "blog/app", Some("blog"), "blog's").await.expect_err("absent");
+    assert!(error.to_string().contains("404"), "{error}");
+    let next = registry.get(&images, "shop/app:2", Some("shop"), "blog's").await.expect("stored");
+    assert_eq!(next.layers, image.layers);
 }
 
 #[tokio::test]

@@ -21,12 +21,13 @@ use crate::download::digest_text;
 /// The number of layers that one pull downloads concurrently.
 const PARALLEL_LAYERS: usize = 6;
 
-/// Pulls a tag or digest into `partial`. `missing` selects the layers to download, given their content digests.
+/// Pulls a tag or digest into `partial`. `select` identifies the layers, given their content digests, and returns
+/// which to download.
 pub(super) async fn fetch(
     session: &Session,
     version: &str,
     partial: &Path,
-    missing: impl FnOnce(&[String]) -> Result<Vec<bool>, ImageError>,
+    select: impl FnOnce(&[String]) -> Result<Vec<(Digest, bool)>, ImageError>,
 ) -> Result<PulledImage, ImageError> {
     let mut text = document(session, "manifests", version).await?;
     let manifest_digest = Some(digest_text(&digest(&SHA256, &text)));
@@ -50,8 +51,12 @@ pub(super) async fn fetch(
     };
     let config = config::parse(&document(session, "blobs", &descriptor.digest).await?)?;
     let digests: Vec<_> = manifest.layers.into_iter().map(|layer| layer.digest).collect();
-    let blobs = layers(session, &digests, &missing(&config.layers)?, partial).await?;
-    Ok(PulledImage { manifest_digest, ..PulledImage::new(config, blobs)? })
+    let (identities, missing): (Vec<_>, Vec<_>) = select(&config.layers)?.into_iter().unzip();
+    let mut image = PulledImage::new(config, layers(session, &digests, &missing, partial).await?)?;
+    for ((digest, _), identity) in image.layers.iter_mut().zip(identities) {
+        *digest = identity;
+    }
+    Ok(PulledImage { manifest_digest, ..image })
 }
 
 /// Downloads a manifest or config, and verifies it if `version` is a digest.
