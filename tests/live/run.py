@@ -44,6 +44,7 @@ from scenarios import (
     compose_projects,
     compose_proof,
     compose_releases,
+    compose_restrictions,
     compose_second_day,
     compose_traefik,
     compose_viewers,
@@ -281,6 +282,7 @@ SCENARIOS = {
     "compose-viewers": compose_viewers.run,
     "team-data": team_data.run,
     "compose-mounts": compose_mounts.run,
+    "compose-restrictions": compose_restrictions.run,
     "jobs": jobs.run,
     "job-runs": job_runs.run,
     "webhooks": webhooks.run,
@@ -353,7 +355,7 @@ ON_REQUEST |= {"autoscaling": autoscaling.run, "what-if": what_if.run}
 ON_REQUEST |= {"why": why.run, "incidents": incidents.run, "incidents-quiet": incidents.run_quiet}
 ON_REQUEST |= {"outages": outages.run, "alertmanager": outages.run_alertmanager}
 ON_REQUEST |= {"tutorials": tutorials.run, "guides": guides.run}
-ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host}
+ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host, "compose-postgres-tls": compose_restrictions.run_postgres}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}

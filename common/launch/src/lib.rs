@@ -13,5 +13,5 @@ pub mod stored;
 mod tests;
 
 pub use codec::{CAPABILITY, Form};
-pub use message::{GroupVolume, LaunchMessage, Mount, Reference, SkippedEdits, TaskReport};
+pub use message::{GroupVolume, LaunchMessage, Mount, Owner, Reference, SkippedEdits, TaskReport};
 pub use task_preparation::replica::ReplicaStatus;

@@ -82,6 +82,17 @@ pub struct LaunchMessage {
     /// The sources of volumes, by their index in `ContainerInfo.volumes`.
     #[serde(skip_serializing_if = "is_default")]
     pub mounts: BTreeMap<usize, Mount>,
+    /// The owners of secrets and files, by the same index. Only an agent with
+    /// [`SETS_OWNERS`](task_preparation::SETS_OWNERS) reads them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub owners: BTreeMap<usize, Owner>,
+}
+
+/// The ids that a mounted file has instead of those of the container's user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owner {
+    pub uid: Option<u32>,
+    pub gid: Option<u32>,
 }
 
 /// A source that the leader resolves by the path at which it is mounted.

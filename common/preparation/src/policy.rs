@@ -8,6 +8,8 @@ const PREPARES: i32 = 10;
 const EXTENDS_MESOS: i32 = 18;
 /// The bit of an agent that reads the typed launch message.
 const LAUNCH_MESSAGE: i32 = 19;
+/// The capability of an agent that sets the owners of secrets and files. For a Mesos agent, its bit has another meaning.
+pub const SETS_OWNERS: i32 = 61;
 /// Added to a bit's number in `Hello.capabilities`.
 const WIRE_OFFSET: i32 = 1000;
 
@@ -70,6 +72,11 @@ impl Policy {
     /// Returns whether the agent reads the typed launch message.
     pub fn reads_launch_message(self) -> bool {
         self.0 & (1 << LAUNCH_MESSAGE) != 0
+    }
+
+    /// Returns whether the agent sets the owners that a launch message names.
+    pub fn sets_owners(self) -> bool {
+        self.reads_launch_message() && self.0 & (1 << SETS_OWNERS) != 0
     }
 
     /// Returns whether the agent supports idle priority, leases and inspections, which Mesos agents lack.

@@ -247,6 +247,7 @@ export type Failure = {
 export type FieldChange = { from: unknown; path: string; to: unknown; };
 export type File = { digest?: string; metadata?: FileMetadata | null; mode: number; };
 export type FileMetadata = { gid: number; link?: string | null; mtime: number; uid: number; };
+export type FileOwner = { gid?: number | null; uid?: number | null; };
 export type FrameworkGrant = { allowPlaintext: boolean; role: string; users: Array<string>; };
 export type FrameworkGrants = { principals: Record<string, FrameworkGrant>; };
 export type GroupVolume = {
@@ -530,7 +531,7 @@ export type Methods = { authenticates: boolean; hasForm: boolean; hasPasswords: 
 export type Milestone = "started" | "deployed";
 export type Missed = "skip" | "latest" | "all";
 export type MissingUsage = { cause: string; hostname: string; };
-export type Mount = { mode?: number | null; path: string; readOnly?: boolean; source: MountSource; };
+export type Mount = { mode?: number | null; owner?: FileOwner | null; path: string; readOnly?: boolean; source: MountSource; };
 export type MountSource = { host: string; }
   | { volume: string; }
   | { scratch: string; }
@@ -993,6 +994,7 @@ export type StoredSource = {
   namespace: string | null;
   redacted: boolean;
   release: number;
+  strict: boolean;
   variables: Array<string>;
 };
 export type TaskResources = { cpus: number; disk: number; gpus: number; mem: number; };

@@ -50,7 +50,8 @@ pub(super) fn deploy(harness: &mut Harness, is_stateful: bool) -> String {
             kind: Some(VolumeKind::Named),
             ..GroupVolume::default()
         }));
-        let mounts = vec![Mount { path: "/data".into(), source, read_only: false, mode: None }];
+        let mounts =
+            vec![Mount { path: "/data".into(), source, read_only: false, mode: None, owner: None }];
         let containers = vec![Container { mounts, ..Container::default() }];
         database.template = Arc::new(Template { containers, ..Template::default() });
         database.is_exclusive = true;

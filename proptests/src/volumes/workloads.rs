@@ -49,7 +49,8 @@ pub(super) fn deploy(harness: &mut Harness) {
             ..GroupVolume::default()
         };
         let source = MountSource::Group(Box::new(volume));
-        let mounts = vec![Mount { path: "/data".into(), source, read_only: false, mode: None }];
+        let mounts =
+            vec![Mount { path: "/data".into(), source, read_only: false, mode: None, owner: None }];
         let containers = vec![Container { mounts, ..Container::default() }];
         let template = Arc::new(Template { containers, ..Template::default() });
         harness.deploy(

@@ -139,6 +139,7 @@ fn mount(volume: &Value) -> Mount {
         source: external.map_or_else(host, MountSource::External),
         read_only: volume["mode"] != "RW",
         mode: None,
+        owner: None,
     }
 }
 

@@ -196,7 +196,10 @@ fn parameter(key: &str, value: &str) -> v1::Parameter {
 }
 
 /// Renders a mount. The agent receives the `mode` with the content.
-fn mount(shared: &Shared<'_>, Mount { path, source, read_only, mode: _ }: &Mount) -> v1::Volume {
+fn mount(
+    shared: &Shared<'_>,
+    Mount { path, source, read_only, mode: _, owner: _ }: &Mount,
+) -> v1::Volume {
     let mut volume = v1::Volume {
         mode: if *read_only { volume::Mode::Ro } else { volume::Mode::Rw } as i32,
         container_path: path.clone(),

@@ -4,9 +4,9 @@ use platform_state::namespaces::principal_of;
 use platform_state::secrets::normalize;
 use prost::Message;
 use protocol::v1;
-use scheduler_core::template::{Container, Hook, MountSource, Variable};
+use scheduler_core::template::{Container, FileOwner, Hook, MountSource, Variable};
 use scheduler_core::volumes::group_volume_on;
-use task_launch::{CAPABILITY, Form, GroupVolume, LaunchMessage, Mount};
+use task_launch::{CAPABILITY, Form, GroupVolume, LaunchMessage, Mount, Owner};
 
 use crate::container::Shared;
 use crate::environment::Variables;
@@ -43,6 +43,9 @@ pub(crate) fn of(
         _ => None,
     };
     let mounts = container.mounts.iter().enumerate();
+    let owners = mounts.clone().filter_map(|(index, own)| {
+        own.owner.map(|FileOwner { uid, gid }| (index, Owner { uid, gid }))
+    });
     // No image may change what identifies the task.
     let is_default = |name: &&String| !name.starts_with("MESOLITH_") && *name != "MESOS_TASK_ID";
     let yields = shared.is_typed && container.image.is_some();
@@ -71,6 +74,7 @@ pub(crate) fn of(
         pull_secret,
         login_owner,
         mounts: mounts.filter_map(|(index, own)| Some((index, mount(&own.source)?))).collect(),
+        owners: owners.collect(),
         ..LaunchMessage::default()
     }
 }

@@ -49,7 +49,8 @@ impl Transition<'_> {
         // For a known agent id, the master's resources are authoritative.
         let checkpointed = self.state.total.iter().filter(|_| agent_id.is_empty());
         let checkpointed_resources = checkpointed.map(|resource| resource.0.clone()).collect();
-        let capabilities = CAPABILITIES.map(i32::from).into_iter().chain([task_launch::CAPABILITY]);
+        let own = [task_launch::CAPABILITY, task_preparation::SETS_OWNERS];
+        let capabilities = CAPABILITIES.map(i32::from).into_iter().chain(own);
         let capabilities = capabilities.chain(self.settings.policy.numbers());
         let capability = |number| v1::agent_info::Capability { r#type: Some(number) };
         Hello {

@@ -14,6 +14,8 @@ pub(super) struct Base<'a> {
     content: &'a Content,
     /// With the edited texts.
     pub(super) bundle: Bundle,
+    /// See [`compose::Target::is_lenient`].
+    pub(super) is_lenient: bool,
 }
 
 impl<'a> Base<'a> {
@@ -36,6 +38,7 @@ impl<'a> Base<'a> {
         let (release, mut bundle) = source::open(master, context, &project, Some(number))?;
         context.authorize_source(&project, release)?;
         bundle.name.clone_from(name);
+        let stored = bundle.documents.clone();
         for (name, text) in &edit.other_files {
             let path = bundle.documents.keys().find(|path| bundle.shown(path) == name).cloned();
             bundle.documents.insert(
@@ -46,7 +49,8 @@ impl<'a> Base<'a> {
             );
         }
         bundle.documents.extend(bundle.files.first().map(|main| (main.clone(), edit.file.clone())));
-        Ok(Some(Self { content: &release.content, bundle }))
+        let is_lenient = !bundle.is_strict && bundle.has_texts(stored.values());
+        Ok(Some(Self { content: &release.content, bundle, is_lenient }))
     }
 
     fn template(&self, id: &str) -> Option<&'a Template> {

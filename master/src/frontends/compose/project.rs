@@ -157,7 +157,7 @@ fn mount_configs(
         let (path, digest) = (upload.target.clone(), pki::fingerprint(&content));
         files.insert(digest.clone(), content);
         let source = MountSource::File(digest);
-        Ok(Mount { path, source, read_only: true, mode: Some(CONTENT_MODE) })
+        Ok(Mount { path, source, read_only: true, mode: Some(CONTENT_MODE), owner: None })
     })
 }
 
@@ -191,6 +191,7 @@ impl Translated {
         let mut target = Target {
             namespace: pasted.namespace,
             existing: existing(context, &names),
+            is_lenient: base.is_some_and(|base| base.is_lenient),
             ..Target::default()
         };
         if let Some(base) = base {
@@ -235,7 +236,7 @@ impl Translated {
         let declared = declared.filter(is_declared).collect();
         Ok(Self {
             snapshot: pasted.snapshot,
-            source: Some(json!(project.source).to_string())
+            source: Some(json!(project.release_source(target.is_lenient)).to_string())
                 .filter(|text| text.len() <= platform_state::projects::SOURCE_BYTES_MAX),
             group: names.group(),
             services,

@@ -133,5 +133,6 @@ pub(super) fn show(
         files,
         variables: bundle.variables.into_keys().collect(),
         redacted,
+        strict: bundle.is_strict,
     })
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 
 use scheduler_core::services::CHANGE_BYTES_MAX;
 use scheduler_core::template::{Container, Mount, Template};
+use statemachine::cluster::FeatureLevel;
 
 use self::confine::Refusals;
 use self::home::Home;
@@ -132,6 +133,13 @@ impl<'a> Reader<'a> {
         });
         crate::rules::check_group(name, template, &mut error);
         crate::network::check(self.context, template, name.starts_with('/'), &mut error);
+        for (index, container) in template.containers.iter().enumerate() {
+            if let Some(mount) = container.mounts.iter().position(|mount| mount.owner.is_some())
+                && let Err(cause) = require_level(self.context, "an owner")
+            {
+                error(&format!("template/containers({index})/mounts({mount})"), &cause);
+            }
+        }
         // A stored template is exempt, because clients send it again to scale or suspend its workload.
         let (state, is_service) = (self.context.state, name.starts_with('/'));
         let stored = if is_service {
@@ -155,4 +163,15 @@ impl<'a> Reader<'a> {
         }
         self.bytes += encoded + source.document.len();
     }
+}
+
+/// Rejects a setting while the quorum may have a master of the previous release, which would drop it.
+fn require_level(context: Context<'_>, setting: &str) -> Result<(), String> {
+    let level = FeatureLevel::UNDO_RELEASES;
+    if context.view.cluster.cluster.feature_level < level {
+        return Err(format!(
+            "{setting} requires feature level {level}; finish the upgrade of the masters"
+        ));
+    }
+    Ok(())
 }

@@ -136,6 +136,12 @@ pub(super) fn check_files(container: &Container, error: Errors<'_>) {
         if mount.mode.is_some_and(|it| !is_single || it > MODE_MAX) {
             error("only a secret or a single file has a mode, which must be at most 511 (0o777)");
         }
+        // chown(2) reads the maximum as "unchanged".
+        if mount.owner.is_some_and(|it| !is_single || [it.uid, it.gid].contains(&Some(u32::MAX))) {
+            error(
+                "only a secret or a single file has an owner, whose ids must be below 4294967295",
+            );
+        }
         if mount.is_uploaded() && !is_relative(mount.path.strip_prefix('/').unwrap_or(&mount.path))
         {
             error("its path must not be '/', end with a slash, or contain '.' or '..'");

@@ -21,6 +21,7 @@ mod origins;
 mod projects;
 mod reasons;
 mod releases;
+mod restrictions;
 mod runs;
 mod scaling;
 mod secrets;

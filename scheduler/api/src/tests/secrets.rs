@@ -13,7 +13,7 @@ use statemachine::AgentId;
 use super::{Client, request};
 use crate::{Api, Attachment, Call, Prepared, Request, Response};
 
-const NAME: &str = "a/password";
+pub(super) const NAME: &str = "a/password";
 
 fn digest(content: &str) -> String {
     format!("{:064x}", content.len())
@@ -49,7 +49,7 @@ impl Client {
     }
 
     /// Sets the secret. The value stands for its own ciphertext.
-    fn set(&mut self, value: &'static str) -> u16 {
+    pub(super) fn set(&mut self, value: &'static str) -> u16 {
         let value = Sealed { key: 1, bytes: value.into() };
         let stored = self.harness.state().platform.secrets.secrets.get(NAME);
         let same_as =

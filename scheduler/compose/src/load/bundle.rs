@@ -22,6 +22,9 @@ pub struct Bundle {
     /// Only those that the files use. The value of a secret is in the cluster's store instead.
     pub variables: BTreeMap<String, String>,
     pub profiles: Vec<String>,
+    /// Whether its release honors every setting that restricts or protects. Otherwise some may have been ignored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_strict: bool,
     /// Identifies each local path, secret and image that the release has the content of.
     pub(crate) inputs: BTreeSet<String>,
 }
@@ -63,6 +66,11 @@ impl Bundle {
     /// Returns whether the release has the content of an input.
     pub fn has(&self, input: Input<'_>) -> bool {
         !self.inputs.is_empty() && self.inputs.contains(&input.identity())
+    }
+
+    /// Returns whether these are the texts of its Compose files, in any order.
+    pub fn has_texts<'a>(&'a self, texts: impl IntoIterator<Item = &'a String>) -> bool {
+        BTreeSet::from_iter(texts) == self.documents.values().collect()
     }
 
     /// Returns the name under which a file is shown.

@@ -1,5 +1,7 @@
 //! What a translation takes and returns.
 
+use scheduler_core::template::FileOwner;
+
 use super::existing::Existing;
 use super::workload::Workload;
 use crate::node::{Diagnostic, Place};
@@ -21,6 +23,9 @@ pub struct Target {
     pub creates_external: bool,
     /// The absolute patterns of the deployed files that volumes lose if their local paths lack them.
     pub deletes_missing: Vec<std::path::PathBuf>,
+    /// Whether the files are unchanged since a release that is not [strict](crate::Bundle::is_strict). The restrictions
+    /// that it ignored then stay ignored, with a warning, so that nothing restarts or fails.
+    pub is_lenient: bool,
 }
 
 /// A copy of a service that runs once.
@@ -76,6 +81,7 @@ pub struct Upload {
     pub source: Source,
     pub target: String,
     pub mode: Option<u32>,
+    pub owner: Option<FileOwner>,
     /// Whether it is a bind mount, whose files keep their metadata.
     pub is_bind: bool,
     pub is_writable: bool,

@@ -138,6 +138,17 @@ impl<'a> Context<'a> {
         draft.image.parameters.push(parameter);
     }
 
+    /// Returns whether a restriction takes effect, which it does unless the target is [lenient](Target::is_lenient).
+    pub(super) fn honors(&mut self, node: &Node) -> bool {
+        if self.target.is_lenient {
+            self.warn(
+                node,
+                "ignored, as in the deployed release; any edit of the files applies it",
+            );
+        }
+        !self.target.is_lenient
+    }
+
     /// Warns that these keys of a mapping have no effect.
     pub(super) fn ignore(&mut self, node: &Node, keys: &[&str], reason: &str) {
         for it in keys.iter().filter_map(|key| node.get(key)) {
@@ -311,7 +322,7 @@ impl<'a> Draft<'a> {
     /// Adds a mount of the file, with its source on the cluster.
     pub(super) fn show(&mut self, mount: &Node, source: MountSource) {
         let (path, read_only) = (mount.str_of("target").into(), mount.is_set("read_only"));
-        self.mount(mount, Mount { path, source, read_only, mode: None });
+        self.mount(mount, Mount { path, source, read_only, mode: None, owner: None });
     }
 
     pub(super) fn mount(&mut self, node: &Node, mount: Mount) {

@@ -131,7 +131,7 @@ fn back_up(
         let (path, source) = (format!("{ANCHOR_PATH}-{name}"), MountSource::Group(volume.into()));
         return add(
             &mut draft.container.mounts,
-            Mount { path, source, read_only: true, mode: None },
+            Mount { path, source, read_only: true, mode: None, owner: None },
         );
     };
     context.error(mount, format!("cannot back up {path}: {obstacle}"));
@@ -228,7 +228,7 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 fn anchor_each(draft: &mut Draft<'_>) {
     let name = ANCHOR_PREFIX.to_owned();
     let (path, source) = (ANCHOR_PATH.into(), MountSource::Volume(name.clone()));
-    draft.container.mounts.push(Mount { path, source, read_only: true, mode: None });
+    draft.container.mounts.push(Mount { path, source, read_only: true, mode: None, owner: None });
     let volume =
         Volume { name, size: 1, max_size: None, disk: Disk::Root, constraints: Vec::new() };
     draft.service.template.volumes.push(volume);
@@ -325,5 +325,5 @@ fn anchor_all(
         ..describe(context, &name, VolumeKind::Anchor, origin)
     };
     let (path, source) = (ANCHOR_PATH.into(), MountSource::Group(Box::new(volume)));
-    draft.container.mounts.push(Mount { path, source, read_only: true, mode: None });
+    draft.container.mounts.push(Mount { path, source, read_only: true, mode: None, owner: None });
 }

@@ -53,6 +53,7 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         source: Source::Path(source.into()),
         target: target.into(),
         mode: None,
+        owner: None,
         is_bind: true,
         is_writable: !mount.is_set("read_only"),
         prunes: deletions(context, source),

@@ -40,7 +40,7 @@ pub use self::identity::ANCHOR_PREFIX;
 pub use self::image::Build;
 pub use self::names::{Names, volume_name};
 pub use self::workload::{Definition, Workload};
-use crate::load::{Project, count_references};
+use crate::load::{Bundle, Project, count_references};
 use crate::node::{Diagnostic, Node};
 
 /// Translates some keys of a service, and removes them from the draft.
@@ -64,6 +64,11 @@ const PARTS: [Part; 13] = [
 ];
 
 impl Project {
+    /// Returns the source to store with a release that was translated [leniently](Target::is_lenient) or not.
+    pub fn release_source(&self, is_lenient: bool) -> Bundle {
+        Bundle { is_strict: !is_lenient, ..self.source.clone() }
+    }
+
     /// Translates the selected services and their dependencies. It reads only the files that routes name.
     pub fn translate(&self, target: &Target) -> Result<Application, Vec<Diagnostic>> {
         let mut model = self.model.clone();

@@ -1,7 +1,7 @@
 //! Translates volumes, bind mounts, secrets and configs.
 
 use container_model::{Flag, Tmpfs};
-use scheduler_core::template::{Mount, MountSource};
+use scheduler_core::template::{FileOwner, Mount, MountSource};
 
 use super::application::{Kind, Secret, Source, Upload};
 use super::context::{Context, Draft};
@@ -80,7 +80,7 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             } else {
                 format!("{directory}/{target}")
             };
-            let (mode, source) = (mode(context, mount), source(context, file));
+            let ((mode, owner), source) = (permissions(context, mount), source(context, file));
             if section == "secrets" {
                 let secret = MountSource::Secret(secret(context, key, file, source));
                 // An uploaded directory can have its file at the same path.
@@ -88,7 +88,10 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     .container
                     .mounts
                     .retain(|earlier| earlier.path != target || earlier.source != secret);
-                draft.mount(mount, Mount { path: target, source: secret, read_only: true, mode });
+                draft.mount(
+                    mount,
+                    Mount { path: target, source: secret, read_only: true, mode, owner },
+                );
             } else if let Some(it) = file.get("external") {
                 context.error(it, "the cluster has no named configs; use `file` or `content`");
             } else {
@@ -96,6 +99,7 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     source,
                     target,
                     mode,
+                    owner,
                     is_bind: false,
                     is_writable: false,
                     prunes: Vec::new(),
@@ -121,14 +125,23 @@ pub(super) fn secret(
     name
 }
 
-fn mode(context: &mut Context<'_>, mount: &Node) -> Option<u32> {
-    if let Some(it) =
-        ["uid", "gid"].iter().filter_map(|key| mount.get(key)).find(|it| it.as_str() != "0")
-    {
-        context.warn(it, "ignored, with `mode`: every user of the container can read the file");
-        return None;
+/// Returns the mode and the owner of a secret or config.
+fn permissions(context: &mut Context<'_>, mount: &Node) -> (Option<u32>, Option<FileOwner>) {
+    let mode = u32::from_str_radix(mount.str_of("mode"), 8).ok();
+    let ids = ["uid", "gid"].map(|key| mount.get(key).filter(|id| !id.as_str().is_empty()));
+    let Some(first) = ids.iter().flatten().next() else { return (mode, None) };
+    if !context.honors(first) {
+        // The mode without its owner would lock the program out.
+        return (mode.filter(|_| ids.iter().flatten().all(|id| id.as_str() == "0")), None);
     }
-    u32::from_str_radix(mount.str_of("mode"), 8).ok()
+    let [uid, gid] = ids.map(|id| {
+        let parsed = id?.as_str().parse().ok();
+        if parsed.is_none() {
+            context.error(id?, "expected a numeric id");
+        }
+        parsed
+    });
+    (mode, Some(FileOwner { uid, gid }))
 }
 
 pub(super) fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {

@@ -75,6 +75,7 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, mount:
         source: Source::Content(format!("{all:#}").replace("{{", "\\u007b\\u007b")),
         target: FILE.into(),
         mode: None,
+        owner: None,
         is_bind: false,
         is_writable: false,
         prunes: Vec::new(),

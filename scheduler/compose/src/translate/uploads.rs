@@ -125,7 +125,13 @@ fn mount_secrets(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node)
             context.secrets.insert(name.clone(), stored);
             draft.mount(
                 mount,
-                Mount { path, source: MountSource::Secret(name), read_only: true, mode: None },
+                Mount {
+                    path,
+                    source: MountSource::Secret(name),
+                    read_only: true,
+                    mode: None,
+                    owner: None,
+                },
             );
             files.push(file);
         }

@@ -196,7 +196,10 @@ fn docker_volume<'a>(
         );
         let source = MountSource::Group(Box::new(GroupVolume { no_copy: true, ..anchor }));
         let path = format!("{ANCHOR_PATH}-tmpfs");
-        add(&mut draft.container.mounts, Mount { path, source, read_only: true, mode: None });
+        add(
+            &mut draft.container.mounts,
+            Mount { path, source, read_only: true, mode: None, owner: None },
+        );
     }
     let shared = is_memory || draft.kind != Kind::Service || draft.is_global() || has_others;
     draft.is_exclusive |= !mount.is_set("read_only");

@@ -74,7 +74,8 @@ impl Workload {
         for upload in self.uploads.clone() {
             let mount = store(&upload)?;
             self.origins.insert(mount.path.clone(), upload.place);
-            self.container_mut().mounts.push(Mount { mode: upload.mode.or(mount.mode), ..mount });
+            let (mode, owner) = (upload.mode.or(mount.mode), upload.owner);
+            self.container_mut().mounts.push(Mount { mode, owner, ..mount });
         }
         // A directory is mounted before those in it.
         self.container_mut().mounts.sort_by(|first, second| first.path.cmp(&second.path));

@@ -7,6 +7,7 @@ mod generated;
 mod images;
 mod projects;
 mod reference;
+mod restrictions;
 mod routes;
 mod scaling;
 mod storage;

@@ -24,6 +24,8 @@ pub enum Requirement {
     IdlePriority,
     /// The enforcement of a lease.
     Lease,
+    /// Secrets and files with an owner.
+    Owners,
     /// Something that a Mesolith agent can deny.
     Permission(Permission),
 }
@@ -45,6 +47,7 @@ impl Requirement {
             (Self::Checks, any(has_own_checks)),
             (Self::Hooks, spec.template.has_hooks_or_joins()),
             (Self::Lease, spec.lifecycle.failover.is_some()),
+            (Self::Owners, any(|it| it.mounts.iter().any(|mount| mount.owner.is_some()))),
         ];
         let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
         features.chain(permissions::needed(spec).into_iter().map(Self::Permission)).collect()
@@ -60,6 +63,9 @@ impl Requirement {
         let description = &agent.description;
         if self == Self::Hooks {
             return permissions::policy(agent).reads_launch_message();
+        }
+        if self == Self::Owners {
+            return permissions::policy(agent).sets_owners();
         }
         !description.is_apache_mesos()
             || matches!(self, Self::Feature(it) if !description.capabilities.has(it.absence_bit()))
@@ -104,6 +110,7 @@ impl fmt::Display for Requirement {
             Self::Hooks => f.write_str("running Apache Mesos without hooks and joined networks"),
             Self::IdlePriority => f.write_str("running Apache Mesos without preemptible jobs"),
             Self::Lease => f.write_str("running Apache Mesos without failover"),
+            Self::Owners => f.write_str("running a version without owners of secrets and files"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }
     }

@@ -42,7 +42,7 @@ pub use route::{Route, RouteProtocol, Sticky};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use storage::{
-    Disk, ExternalVolume, File, FileMetadata, GroupVolume, Mount, MountSource, Volume,
+    Disk, ExternalVolume, File, FileMetadata, FileOwner, GroupVolume, Mount, MountSource, Volume,
 };
 pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
 pub use volume_kind::VolumeKind;

@@ -80,6 +80,19 @@ pub struct Mount {
     /// The permission bits of a stored secret or a single file, as a number. The defaults are 0o444 and 0o644.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mode: Option<u32>,
+    /// The owner of a secret or a single file.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub owner: Option<FileOwner>,
+}
+
+/// The numeric ids of a file's user and group. Each defaults to that of the container's user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct FileOwner {
+    #[serde(skip_serializing_if = "is_default")]
+    pub uid: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub gid: Option<u32>,
 }
 
 /// What a [`Mount`] shows.

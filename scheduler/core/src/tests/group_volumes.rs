@@ -22,7 +22,13 @@ pub(super) fn mounting(fingerprint: u64, names: &[&str], exclusive: bool) -> Spe
         let path = format!("/{name}");
         let volume =
             GroupVolume { group, name, size: 10, exclusive, seed, ..GroupVolume::default() };
-        Mount { path, source: MountSource::Group(Box::new(volume)), read_only: false, mode: None }
+        Mount {
+            path,
+            source: MountSource::Group(Box::new(volume)),
+            read_only: false,
+            mode: None,
+            owner: None,
+        }
     };
     let containers =
         vec![Container { mounts: names.iter().map(mount).collect(), ..Container::default() }];

@@ -27,7 +27,10 @@ fn docker(parameters: &str, mounts: Vec<Mount>) -> Spec {
 }
 
 fn mounting(source: MountSource) -> Spec {
-    docker("", vec![Mount { path: "/data".into(), source, read_only: false, mode: None }])
+    docker(
+        "",
+        vec![Mount { path: "/data".into(), source, read_only: false, mode: None, owner: None }],
+    )
 }
 
 fn external(name: &str, driver: &str) -> Spec {

@@ -42,6 +42,7 @@ pub(super) fn stopping_first(fingerprint: u64, has_data: bool) -> Spec {
         source: MountSource::Host("/srv".into()),
         read_only: !has_data,
         mode: None,
+        owner: None,
     };
     Arc::make_mut(&mut server.template).containers[0].mounts.push(mount);
     server

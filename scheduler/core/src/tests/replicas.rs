@@ -270,7 +270,7 @@ fn older_with_host_path(path: &str, read_only: bool) -> Spec {
         command: template::Command::Entrypoint(Vec::new()),
         kill_grace_period: Some(Seconds::default()),
         limits: Some(Limits::default()),
-        mounts: vec![Mount { path: "/data".into(), source, read_only, mode: None }],
+        mounts: vec![Mount { path: "/data".into(), source, read_only, mode: None, owner: None }],
         ..Container::default()
     }];
     let template = Template { containers, ..Template::default() }.into();
@@ -367,6 +367,7 @@ fn a_new_group_volume_joins_the_anonymous_data_of_its_users() {
         source: MountSource::Group(Box::new(volume)),
         read_only: false,
         mode: None,
+        owner: None,
     };
     let containers = vec![Container { mounts: vec![mount], ..Container::default() }];
     let sharing = Spec {

@@ -28,7 +28,7 @@ fn on_host_path(kinds: &[VolumeKind]) -> Spec {
         (volume.kind, volume.origin) = (Some(*kind), Some("/srv".into()));
     }
     let source = MountSource::Host("/srv".into());
-    mounts.push(Mount { path: "/d".into(), source, read_only: false, mode: None });
+    mounts.push(Mount { path: "/d".into(), source, read_only: false, mode: None, owner: None });
     spec
 }
 

@@ -215,7 +215,7 @@ fn mount(shape: &Shape<'_>, volume: &Value) -> Option<Mount> {
         MountSource::Host(volume["hostPath"].owned()?)
     };
     let path = volume["containerPath"].text().to_owned();
-    Some(Mount { path, source, read_only: volume["mode"] != "RW", mode: None })
+    Some(Mount { path, source, read_only: volume["mode"] != "RW", mode: None, owner: None })
 }
 
 fn volume((name, persistent): (&str, &Value)) -> Volume {

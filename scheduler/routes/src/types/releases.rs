@@ -134,6 +134,8 @@ body! {
         pub variables: Vec<String>,
         /// Whether values are hidden, because the principal may not change the project.
         pub redacted: bool,
+        /// Whether the release honors every setting of the files that restricts or protects.
+        pub strict: bool,
     }
 
     pub struct SourceFile {

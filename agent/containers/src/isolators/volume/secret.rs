@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Component, Path, PathBuf};
 
 use agent_model::launch::IsolateError;
@@ -13,6 +13,7 @@ use agent_sys::remove::remove;
 use agent_sys::root::Root;
 use protocol::v1;
 use protocol::v1::volume::Mode;
+use task_launch::Owner;
 use task_secrets::Content;
 
 use crate::container::Container;
@@ -75,6 +76,9 @@ impl SecretVolumes {
                 }
             }
         }
+        if let Some(requested) = container.message.owners.get(&number) {
+            change_owner(&path, *requested, spec)?;
+        }
         Ok(path)
     }
 }
@@ -115,6 +119,19 @@ impl Isolator for SecretVolumes {
         }
         Ok(())
     }
+}
+
+/// Gives a file the owner that its mount names. A container that cannot become root gets no file of another user.
+fn change_owner(path: &Path, Owner { uid, gid }: Owner, spec: &Spec) -> io::Result<()> {
+    let is_own = |user: &Credentials| {
+        uid.is_none_or(|uid| uid == user.user)
+            && gid.is_none_or(|gid| gid == user.group || user.groups.contains(&gid))
+    };
+    if !spec.has_root_authority() && !spec.user.as_ref().is_none_or(is_own) {
+        let cause = "only a task of root can give it another owner than the task's user";
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, cause));
+    }
+    chown(path, uid, gid)
 }
 
 fn failed(inside: &str) -> impl FnOnce(io::Error) -> IsolateError {
@@ -246,4 +263,22 @@ fn write_file(path: &Path, data: &[u8], mode: u32, owner: Option<&Credentials>) 
     file.write_all(data)?;
     sandbox::set_owner(&file, owner)?;
     file.set_permissions(Permissions::from_mode(mode & 0o777))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn a_task_of_another_user_than_root_gets_only_its_own_ids() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let group = file.as_file().metadata().expect("metadata").gid();
+        let user = Credentials { user: 1234, group: 1234, groups: vec![group] };
+        let spec = Spec { user: Some(user), ..Spec::default() };
+        let change = |uid, gid| change_owner(file.path(), Owner { uid, gid }, &spec).is_ok();
+        assert!(change(None, Some(group)));
+        assert!(!change(Some(0), None) && !change(None, Some(4321)));
+    }
 }

@@ -155,6 +155,7 @@ mod tests {
             source,
             read_only: false,
             mode: None,
+            owner: None,
         };
         let mounts = vec![
             mount("/anchor", MountSource::Group(Box::new(volume))),

@@ -82,7 +82,13 @@ pub(super) fn add_files(
             files.add_tree(path, &upload.secrets).map(|tree| {
                 let source =
                     MountSource::Directory(unless_same(tree, deployed.and_then(Mount::entries)));
-                Mount { path: target.trim_end_matches('/').into(), source, read_only, mode: None }
+                Mount {
+                    path: target.trim_end_matches('/').into(),
+                    source,
+                    read_only,
+                    mode: None,
+                    owner: None,
+                }
             })
         };
         mount.map_err(|error| upload.place.report(format!("{error:#}")))

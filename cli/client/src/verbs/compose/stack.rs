@@ -8,7 +8,7 @@ use anyhow::bail;
 use compose::{Definition, Project, Secret, Source, Target, Workload};
 use routes::Endpoint;
 use routes::types::{
-    DefineRelease, InvalidField, JobChanges, Plan, ReleasePlan, Secrets, StartedRelease,
+    DefineRelease, ErrorCode, InvalidField, JobChanges, Plan, ReleasePlan, Secrets, StartedRelease,
 };
 use serde_json::json;
 
@@ -30,6 +30,8 @@ pub(super) struct Stack {
     copy_of: Option<String>,
     /// Each comes after those that it needs.
     pub(super) workloads: Vec<Workload>,
+    /// See [`Target::is_lenient`].
+    pub(super) is_lenient: bool,
     files: Files,
     pub(super) secrets: Vec<(String, Vec<u8>)>,
     /// Further query parameters of the deployment.
@@ -47,6 +49,8 @@ impl Stack {
         leader.check_supported().await?;
         let names = compose::Names::new(target.namespace.as_deref(), &project.name);
         target.existing = Box::pin(read_existing(leader, names.clone())).await?;
+        let is_lenient = Box::pin(is_lenient(leader, project, &names.group())).await?;
+        target.is_lenient = is_lenient;
         let application = match project.translate(&target) {
             Ok(application) => application,
             Err(mut errors) if errors.len() == 1 => return Err(errors.remove(0).into()),
@@ -70,7 +74,16 @@ impl Stack {
         let (group, shares_with) = (names.group(), others.collect());
         let copy = target.one_off.filter(|run| run.command.is_empty() && run.entrypoint.is_none());
         let copy_of = copy.map(|run| names.service(&run.service));
-        Ok(Self { group, shares_with, copy_of, workloads, files, secrets, parameters: Vec::new() })
+        Ok(Self {
+            group,
+            shares_with,
+            copy_of,
+            workloads,
+            is_lenient,
+            files,
+            secrets,
+            parameters: Vec::new(),
+        })
     }
 
     pub(super) fn services(&self) -> Vec<&Workload> {
@@ -202,6 +215,24 @@ impl Stack {
             change = change.query("copyOf", id);
         }
         leader.call(change).await.map(drop).map_err(|error| locate(error, &[("jobs", jobs)]))
+    }
+}
+
+/// Returns whether the files are those of the latest release, and that may have ignored restrictions.
+async fn is_lenient(leader: &Leader, project: &Project, group: &str) -> anyhow::Result<bool> {
+    match leader.call(routes::COMPOSE_SOURCE.at(group)).await {
+        Ok(stored) => {
+            Ok(!stored.strict
+                && project.source.has_texts(stored.files.iter().map(|file| &file.text)))
+        }
+        // No source is stored, or its key is lost.
+        Err(error)
+            if ServiceError::is_not_found(&error)
+                || ServiceError::has(&error, ErrorCode::Conflict) =>
+        {
+            Ok(false)
+        }
+        Err(error) => Err(error),
     }
 }
 

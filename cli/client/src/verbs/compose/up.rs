@@ -147,6 +147,7 @@ impl Up {
         let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let mut stack = self.recreate.apply(stack, &self.services);
+        let source = project.release_source(stack.is_lenient);
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (remove, remove_jobs) = self.obsolete(&stack, &deployed);
@@ -178,7 +179,7 @@ impl Up {
         homes::record(leader, &deployed.names, &request.remove).await?;
         let (wait, mut release) = (self.timeout.flags(), None);
         let code = if is_release {
-            request.source = encode(&project.source);
+            request.source = encode(&source);
             // From here on, the leader needs nothing of this client.
             let started = releases::start(leader, &stack, &deployed.names, &mut request).await?;
             if !started.is_new && started.deployment_id.is_none() {

@@ -35,7 +35,13 @@ impl ContentFlags {
             if place.contains('/') {
                 let (path, source) =
                     (place.trim_start_matches("./").into(), MountSource::Secret(name.clone()));
-                container.mounts.push(Mount { path, source, read_only: true, mode: None });
+                container.mounts.push(Mount {
+                    path,
+                    source,
+                    read_only: true,
+                    mode: None,
+                    owner: None,
+                });
             } else {
                 let earlier = container
                     .environment
@@ -58,7 +64,7 @@ fn host_mount(text: &str) -> Result<Mount, &'static str> {
         return Err("expected an absolute path of the host, such as /mnt/data:/data:ro");
     }
     let (source, read_only) = (MountSource::Host(host.into()), text.ends_with(":ro"));
-    Ok(Mount { path: path.into(), source, read_only, mode: None })
+    Ok(Mount { path: path.into(), source, read_only, mode: None, owner: None })
 }
 
 fn parts(text: &str) -> Result<(String, String), &'static str> {

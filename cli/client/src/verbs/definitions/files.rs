@@ -172,7 +172,13 @@ impl Files {
 }
 
 fn mount(path: &str, source: MountSource, mode: Option<u32>) -> Mount {
-    Mount { path: path.trim_end_matches('/').to_owned(), source, read_only: true, mode }
+    Mount {
+        path: path.trim_end_matches('/').to_owned(),
+        source,
+        read_only: true,
+        mode,
+        owner: None,
+    }
 }
 
 fn metadata(path: &Path) -> anyhow::Result<Metadata> {

@@ -169,6 +169,7 @@ impl VolumeFlag {
             source: MountSource::Host(self.name.clone()),
             read_only: false,
             mode: None,
+            owner: None,
         })
     }
 }

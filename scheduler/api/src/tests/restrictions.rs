@@ -1,0 +1,71 @@
+//! A setting that restricts or protects is honored or rejected.
+
+use scheduler_core::testing::Harness;
+use serde_json::{Value, json};
+use statemachine::Capabilities;
+use statemachine::cluster::FeatureLevel;
+use task_launch::{CAPABILITY, LaunchMessage, Owner};
+use task_preparation::SETS_OWNERS;
+
+use super::secrets::NAME;
+use super::{AGENT, Client, error_paths};
+use crate::Api;
+
+/// Returns the client of a cluster that has an agent with each list of further capabilities.
+fn client(agents: &[&[i32]]) -> Client {
+    let mut harness = Harness::new(&[]);
+    for numbers in agents {
+        let mut register = harness.host.world.hello(None, AGENT);
+        let capabilities = &mut register.description.capabilities;
+        *capabilities = numbers.iter().copied().fold(*capabilities, Capabilities::with);
+        harness.call(register);
+    }
+    Client { harness, ..Client::new(Api::Workloads) }
+}
+
+fn instances(client: &Client) -> usize {
+    client.harness.state().services.values().map(|service| service.instances.len()).sum()
+}
+
+fn with_owner(source: &Value, uid: u32) -> Value {
+    let mount = json!({"path": "/key", "source": source, "owner": {"uid": uid}});
+    let container = json!({"command": {"shell": "a"}, "resources": {"cpus": 0.1, "mem": 32}, "mounts": [mount]});
+    json!({"services": [{"id": "db", "template": {"containers": [container]}}]})
+}
+
+#[test]
+fn a_secret_with_an_owner_runs_only_on_an_agent_that_sets_it() {
+    // A Mesos agent without the Docker containerizer has the same bit.
+    for (capabilities, count) in
+        [(&[CAPABILITY][..], 0), (&[SETS_OWNERS], 0), (&[CAPABILITY, SETS_OWNERS], 1)]
+    {
+        let mut client = client(&[capabilities]);
+        assert!(client.set("value") < 300);
+        client.apply("PUT /services", with_owner(&json!({"secret": NAME}), 999));
+        assert_eq!(instances(&client), count, "{capabilities:?}");
+        if count == 1 {
+            let task = client.render("db").launch.expect("a launch").task_infos.remove(0);
+            let owners = LaunchMessage::of(&task, None).expect("a message").owners;
+            assert_eq!(owners, [(0, Owner { uid: Some(999), gid: None })].into());
+        }
+    }
+}
+
+#[test]
+fn an_owner_that_would_be_dropped_is_rejected() {
+    let mut client = client(&[&[CAPABILITY, SETS_OWNERS]]);
+    assert!(client.set("value") < 300);
+    let secret = json!({"secret": NAME});
+    for (source, uid, level) in [
+        (&json!({"host": "/a"}), 1, FeatureLevel::LATEST),
+        (&secret, u32::MAX, FeatureLevel::LATEST),
+        (&secret, 1, FeatureLevel::CONDITIONS),
+    ] {
+        client.harness.host.world.state.cluster.feature_level = level;
+        let (status, body) = client.send("PUT /services", with_owner(source, uid));
+        assert_eq!(
+            (status, error_paths(&body)),
+            (422, vec!["/services(0)/template/containers(0)/mounts(0)"])
+        );
+    }
+}
