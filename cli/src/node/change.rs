@@ -208,6 +208,9 @@ fn adjust_units(before: &Host, after: &Host) -> anyhow::Result<()> {
     }
     if (before.local_ip(), before.profile.node.ip) != (after.local_ip(), after.profile.node.ip) {
         units::restart(Daemon::of(before).filter(|it| Daemon::of(after).any(|kept| kept == *it)))?;
+    } else if before.profile.node.role != after.profile.node.role {
+        // The leader records an agent's `@role` when it registers.
+        units::restart(Daemon::of(before).filter(|it| *it == Daemon::Agent))?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@
 mod policy;
 pub mod replica;
 
-pub use policy::{Permission, Policy, SETS_OWNERS};
+pub use policy::{BESIDE_MASTER, Permission, Policy, SETS_OWNERS};
 use serde::{Deserialize, Serialize};
 
 /// An agent's response.

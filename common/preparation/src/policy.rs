@@ -10,6 +10,8 @@ const EXTENDS_MESOS: i32 = 18;
 const LAUNCH_MESSAGE: i32 = 19;
 /// The capability of an agent that sets the owners of secrets and files. For a Mesos agent, its bit has another meaning.
 pub const SETS_OWNERS: i32 = 61;
+/// The bit that the leader gives an agent on the host of a master. For a Mesos agent, it has another meaning.
+pub const BESIDE_MASTER: i32 = 62;
 /// Added to a bit's number in `Hello.capabilities`.
 const WIRE_OFFSET: i32 = 1000;
 
@@ -77,6 +79,11 @@ impl Policy {
     /// Returns whether the agent sets the owners that a launch message names.
     pub fn sets_owners(self) -> bool {
         self.reads_launch_message() && self.0 & (1 << SETS_OWNERS) != 0
+    }
+
+    /// Returns whether the agent runs on the host of a master.
+    pub fn is_beside_master(self) -> bool {
+        self.reads_launch_message() && self.0 & (1 << BESIDE_MASTER) != 0
     }
 
     /// Returns whether the agent supports idle priority, leases and inspections, which Mesos agents lack.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use agent_channel::{ToLeader, codec};
 use futures::Stream;
+use platform_state::nodes::Role;
 use protocol::agents::{
     ExecutorExited, ExecutorMessage, FrameworkStopped, HealthFault, Hello, NotLeader, Ping,
     Refused, ToAgent, Update, from_agent, to_agent,
@@ -161,9 +162,13 @@ async fn register_agent(
         master.access.permissions(principal.as_ref()).check_agent(resources)
     };
     allowed.map_err(|reason| reject(master, &address, &hello, &reason))?;
-    if crate::auth::peer::node_name(principal.as_ref()).is_some() {
+    let is_beside_master = if let Some(name) = crate::auth::peer::node_name(principal.as_ref()) {
         convert::agent::allow_relocation(&mut register);
-    }
+        nodes::state(master).node(name).is_some_and(|node| node.role == Role::Master)
+    } else {
+        address.parse::<SocketAddr>().is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
+    };
+    convert::agent::set_role(&mut register, is_beside_master);
     let command = convert::agent::command(&state, &hello, register).map_err(invalid)?;
     agent_health::record(master, opened.session, fault);
     let ticket = ReplyTo::Agent { session: opened.session, address, id: hello.agent_id };

@@ -218,6 +218,7 @@ fn name_of(field: &Field) -> &str {
         Field::Hostname => "hostname",
         Field::Region => "@region",
         Field::Zone => "@zone",
+        Field::Role => "@role",
         Field::Attribute(name) => name,
     }
 }

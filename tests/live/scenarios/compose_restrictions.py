@@ -35,13 +35,38 @@ def check_owners(hosts: Hosts) -> None:
     project.compose("down")
 
 
+def check_roles(hosts: Hosts) -> None:
+    project, found = Checkout(hosts, "roles"), []
+    for role in ("manager", "worker"):
+        define(project, deploy={"replicas": 2, "placement": {"constraints": [f"node.role == {role}"]}})
+        project.up()
+        found.append([hosts.nodes()[host]["role"] for host in project.tasks().values()])
+        project.compose("down")
+    assert found == [["master"] * 2, ["agent"] * 2], found
+
+
+def check_rejections(hosts: Hosts) -> None:
+    """An unchanged definition does not hide a restriction that is added to a deployed file."""
+    project = Checkout(hosts, "rejections")
+    define(project)
+    project.up()
+    define(project, storage_opt={"size": "1g"})
+    assert "services.app.storage_opt" in project.up(status=1)
+    define(project, pull_policy="never")
+    assert "the cluster lacks plain" in project.up(status=1)
+    hosts.cli("image", "push", hosts.registry / "plain.tar", "rejections/plain")
+    project.up()
+    project.compose("down")
+
+
 def run(mesolith: str, _: random.Random) -> None:
     require(**TOOLS)
     with Hosts(mesolith, 2) as hosts:
         save_all(hosts.registry)
         first, second = hosts
         second.join(first.init()[0])
-        check_owners(hosts)
+        for check in (check_owners, check_roles, check_rejections):
+            check(hosts)
 
 
 def run_postgres(mesolith: str, _: random.Random) -> None:

@@ -173,6 +173,8 @@ fn complete(
         if !base.is_some_and(|base| base.reuse_image(project, workload)) {
             reject_build(project, &workload.name)?;
         }
+        let is_pushed = |name: &str| platform_state::images::Reference::of_image(name).is_some();
+        workload.check_pull_policy(is_pushed).map_err(|error| invalid(&[error]))?;
     }
     Ok(files)
 }

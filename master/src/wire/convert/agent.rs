@@ -11,7 +11,7 @@ use statemachine::agent::{
 };
 use statemachine::agent_capability::RELOCATES;
 use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState};
-use task_preparation::Policy;
+use task_preparation::{BESIDE_MASTER, Policy};
 
 use super::{decode_own, inventory, resources};
 use crate::config::Flags;
@@ -120,6 +120,13 @@ pub(crate) fn read(
 /// Marks the registration of a node, whose address the state of the nodes decides.
 pub(crate) fn allow_relocation(register: &mut Register) {
     register.description.capabilities = register.description.capabilities.with(RELOCATES);
+}
+
+/// Records whether the agent runs on the host of a master, whatever it has claimed.
+pub(crate) fn set_role(register: &mut Register, is_beside_master: bool) {
+    let others = Capabilities(register.description.capabilities.0 & !(1 << BESIDE_MASTER));
+    register.description.capabilities =
+        if is_beside_master { others.with(BESIDE_MASTER) } else { others };
 }
 
 /// Builds the command for a validated Hello. An agent that already has an id may need to be adopted.

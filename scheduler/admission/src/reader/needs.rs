@@ -10,7 +10,8 @@ use scheduler_core::template::{Disk, Placement, Port, Resources, Rule, Template,
 use statemachine::framework::ROLE_BYTES_MAX;
 use statemachine::resources::Scalar;
 
-use super::{Reader, Source};
+use super::{Reader, Source, require_level};
+use crate::context::Context;
 use crate::schema::ITEMS_MAX;
 
 const PREFERENCES_MAX: usize = 16;
@@ -66,7 +67,9 @@ impl Reader<'_> {
             error("placement/avoidsUnreserved", cause);
         }
         let fields: Result<Vec<Field>, String> = match preferences.len() {
-            ..=PREFERENCES_MAX => preferences.iter().map(|name| field_of(name)).collect(),
+            ..=PREFERENCES_MAX => {
+                preferences.iter().map(|name| field_of(self.context, name)).collect()
+            }
             _ => Err(format!("must be at most {PREFERENCES_MAX}")),
         };
         let preferences =
@@ -174,7 +177,7 @@ impl Reader<'_> {
                 return Err(format!("the operator must be {all}"));
             }
         };
-        Ok(Constraint { field: field_of(field)?, operator })
+        Ok(Constraint { field: field_of(self.context, field)?, operator })
     }
 
     /// Validates a pattern. The result compiles again on first use, so a version that never runs stays small.
@@ -192,12 +195,13 @@ impl Reader<'_> {
     }
 }
 
-fn field_of(name: &str) -> Result<Field, String> {
+fn field_of(context: Context<'_>, name: &str) -> Result<Field, String> {
     Ok(match name {
         "" => return Err("the field must not be empty".into()),
         "hostname" | "@hostname" => Field::Hostname,
         "@region" => Field::Region,
         "@zone" => Field::Zone,
+        "@role" => require_level(context, "@role").map(|()| Field::Role)?,
         name => Field::Attribute(name.into()),
     })
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use statemachine::Capabilities;
 use statemachine::cluster::FeatureLevel;
 use task_launch::{CAPABILITY, LaunchMessage, Owner};
-use task_preparation::SETS_OWNERS;
+use task_preparation::{BESIDE_MASTER, SETS_OWNERS};
 
 use super::secrets::NAME;
 use super::{AGENT, Client, error_paths};
@@ -67,5 +67,23 @@ fn an_owner_that_would_be_dropped_is_rejected() {
             (status, error_paths(&body)),
             (422, vec!["/services(0)/template/containers(0)/mounts(0)"])
         );
+    }
+}
+
+#[test]
+fn a_constraint_selects_the_role_of_a_host() {
+    let service = |role: &str| {
+        let container = json!({"command": {"shell": "a"}, "resources": {"cpus": 0.1, "mem": 32}});
+        let placement =
+            json!({"constraints": [{"field": "@role", "operator": "IS", "value": role}]});
+        json!({"services": [{"id": "web", "perAgent": true, "placement": placement, "template": {"containers": [container]}}]})
+    };
+    for (role, count) in [("master", 1), ("agent", 2)] {
+        // A Mesos agent without the Mesos containerizer has the same bit.
+        let mut client = client(&[&[CAPABILITY, BESIDE_MASTER], &[CAPABILITY], &[BESIDE_MASTER]]);
+        client.apply("PUT /services", service(role));
+        assert_eq!(instances(&client), count, "{role}");
+        client.harness.host.world.state.cluster.feature_level = FeatureLevel::CONDITIONS;
+        assert_eq!(client.send("PUT /services", service(role)).0, 422);
     }
 }

@@ -72,6 +72,8 @@ pub(super) struct Draft<'a> {
     pub(super) origins: BTreeMap<String, Place>,
     pub(super) uploads: Vec<Upload>,
     pub(super) seeds: Vec<Upload>,
+    /// The place of `pull_policy: never`.
+    pub(super) forbids_pull: Option<Place>,
     /// The paths of the agent that may hold data, each with its mount.
     pub(super) host_paths: Vec<(String, Node)>,
     /// Whether its only instance writes to a group volume.
@@ -149,7 +151,17 @@ impl<'a> Context<'a> {
         !self.target.is_lenient
     }
 
-    /// Warns that these keys of a mapping have no effect.
+    /// Rejects a setting that restricts or protects, but that the cluster cannot apply. Only a
+    /// [lenient](Target::is_lenient) target ignores it.
+    pub(super) fn cannot_honor(&mut self, node: &Node, cause: &str) {
+        if self.target.is_lenient {
+            self.warn(node, format!("ignored, and an error after any edit of the files: {cause}"));
+        } else {
+            self.error(node, cause);
+        }
+    }
+
+    /// Warns that these keys of a mapping have no effect. None may [restrict or protect](Self::cannot_honor).
     pub(super) fn ignore(&mut self, node: &Node, keys: &[&str], reason: &str) {
         for it in keys.iter().filter_map(|key| node.get(key)) {
             self.warn(it, format!("ignored: {reason}"));
@@ -290,6 +302,7 @@ impl<'a> Draft<'a> {
             origins: ORIGINS.iter().filter_map(origin).collect(),
             uploads: Vec::new(),
             seeds: Vec::new(),
+            forbids_pull: None,
             host_paths: Vec::new(),
             has_data: false,
             is_exclusive: false,

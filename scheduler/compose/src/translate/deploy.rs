@@ -109,13 +109,14 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     &value.chars().map(escape).collect::<String>(),
                 );
             }
-            (None, "node.role" | "node.platform.os", _) => {
-                context.warn(
-                    it,
-                    "ignored: every agent is a Linux worker; use node.hostname or node.labels",
-                );
+            (None, "node.role", role) => constrain_role(context, draft, it, role),
+            (None, "node.platform.os", system) => {
+                if system.eq_ignore_ascii_case("linux") != it.as_str().contains("==") {
+                    context.cannot_honor(it, "every agent runs Linux; remove the service");
+                }
             }
-            _ => context.error(it, "not supported; use node.hostname or node.labels.ATTRIBUTE"),
+            _ => context
+                .error(it, "not supported; use node.hostname, node.role or node.labels.ATTRIBUTE"),
         }
     }
     for it in placement.items_of("preferences") {
@@ -131,6 +132,17 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         draft.constrain(it, "hostname", "MAX_PER", it.as_str());
         // A new instance may find no agent until an old one has stopped.
         draft.is_exclusive = true;
+    }
+}
+
+/// Translates a constraint on `node.role`. Swarm's managers are the hosts of the masters.
+fn constrain_role(context: &mut Context<'_>, draft: &mut Draft<'_>, constraint: &Node, role: &str) {
+    let is_manager = role.eq_ignore_ascii_case("manager");
+    if !is_manager && !role.eq_ignore_ascii_case("worker") {
+        context.cannot_honor(constraint, "expected the role manager or worker");
+    } else if context.honors(constraint) {
+        let is_master = is_manager == constraint.as_str().contains("==");
+        draft.constrain(constraint, "@role", "IS", if is_master { "master" } else { "agent" });
     }
 }
 

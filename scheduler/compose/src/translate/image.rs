@@ -82,12 +82,14 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     let policy = draft.take("pull_policy");
     let is_honoured = |it: &Node| match it.as_str() {
-        "build" | "never" => build.is_some(),
-        other => ["always", "missing", "if_not_present"].contains(&other),
+        "build" => build.is_some(),
+        other => ["always", "missing", "if_not_present", "never"].contains(&other),
     };
     if let Some(it) = policy.filter(|it| !is_honoured(it)) {
         context.warn(it, "ignored: an agent pulls the images that it lacks; use always or missing");
     }
+    let never = policy.filter(|it| it.as_str() == "never" && build.is_none() && context.honors(it));
+    draft.forbids_pull = never.map(|it| it.place.clone());
     let original = context.target.one_off.as_ref().filter(|it| it.name == draft.name);
     let service = original.map_or(draft.name, |run| &run.service);
     draft.image.name = image_name(context.project, service, draft.node);

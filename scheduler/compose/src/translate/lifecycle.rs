@@ -101,9 +101,9 @@ fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         ("no" | "none" | "false", _) => (Restart::Never, None),
         ("any" | "always" | "unless-stopped", Kind::Service) => {
             if attempts.is_some() {
-                context.warn(
+                context.cannot_honor(
                     node,
-                    "the service restarts without a limit; use the condition on-failure",
+                    "only the condition on-failure can limit the restarts; use that",
                 );
             }
             (Restart::Always, None)
@@ -125,7 +125,11 @@ fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         backoff.maximum = backoff.maximum.max(backoff.initial);
     }
     if draft.is_global() && policy != Restart::Always {
-        return context.warn(node, "a global service restarts whenever it exits; use always");
+        let cause = "a global service restarts whenever it exits; use always";
+        if policy == Restart::Never || retries.is_some() {
+            return context.cannot_honor(node, cause);
+        }
+        return context.warn(node, cause);
     }
     let lifecycle = &mut draft.service.lifecycle;
     (lifecycle.restart, lifecycle.retries) = (policy, retries);

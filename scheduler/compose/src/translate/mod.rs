@@ -1,4 +1,5 @@
-//! Translates a project to the definitions of the typed API. It reports every key that it does not honour.
+//! Translates a project to the definitions of the typed API. It reports every key that it does not honor: a harmless
+//! one with a warning, and one that restricts or protects with an error.
 
 mod application;
 mod autoscale;
@@ -165,7 +166,18 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     for (key, it) in std::mem::take(&mut draft.keys) {
         process::report_remaining(context, key, it);
     }
-    let Draft { kind, mut service, job, container, image, uploads, seeds, origins, .. } = draft;
+    let Draft {
+        kind,
+        mut service,
+        job,
+        container,
+        image,
+        uploads,
+        seeds,
+        origins,
+        forbids_pull,
+        ..
+    } = draft;
     service.template.containers.push(Container { image: Some(Box::new(image)), ..container });
     let id = if kind.is_service() { context.names.service(name) } else { context.names.job(name) };
     let definition = if kind.is_service() {
@@ -175,7 +187,8 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
         Definition::Job(JobDefinition { name: id.clone(), template, placement, count, ..job })
     };
     let (name, place) = (name.into(), node.place.clone());
-    let workload = Workload { name, id, place, kind, definition, uploads, seeds, origins };
+    let workload =
+        Workload { name, id, place, kind, definition, uploads, seeds, origins, forbids_pull };
     // The master checks this too, but only after the images are built.
     launchable::check(workload.template(), kind.is_service(), &mut |field, cause| {
         context.errors.push(workload.report(field, cause));

@@ -34,7 +34,14 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         ] {
             mount.get(key).into_iter().for_each(|it| context.only(it, harmless));
         }
-        match (mount.str_of("type"), mount.get("source")) {
+        let kind = (mount.str_of("type"), mount.get("source"));
+        if mount.is_set("read_only") && matches!(kind, ("volume", None) | ("tmpfs", _)) {
+            context.cannot_honor(
+                mount,
+                "an anonymous volume or a tmpfs is always writable; remove `read_only`",
+            );
+        }
+        match kind {
             ("volume", None) => {
                 if draft.kind == Kind::Scheduled {
                     context.warn(

@@ -113,8 +113,8 @@ pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 fn log_driver(context: &mut Context<'_>, draft: &mut Draft<'_>, logging: &Node) {
     if let Some(driver) = logging.get("driver") {
         if LogDriver::parse(driver.as_str()).is_err() {
-            return context
-                .warn(driver, "ignored: the output stays on the agent; use journald or syslog");
+            let cause = "the output would stay on the agent; use journald or syslog, or remove it";
+            return context.cannot_honor(driver, cause);
         }
         context.set(draft, driver, Flag::LogDriver, driver.as_str());
     }
@@ -142,8 +142,32 @@ pub(super) fn report_remaining(context: &mut Context<'_>, key: &str, node: &Node
         }
         ("platform", _) => context
             .warn(node, "ignored: an agent runs its own platform; add a placement constraint"),
-        ("blkio_config" | "cgroup_parent" | "storage_opt" | "oom_kill_disable", _) => {
-            context.warn(node, "ignored: the agent manages cgroups and storage; remove it");
+        ("blkio_config", _) => {
+            // A weight is no limit, and most I/O schedulers discard it.
+            context.ignore(
+                node,
+                &["weight", "weight_device"],
+                "containers have no I/O weight; remove it",
+            );
+            for (_, limit) in node.entries().filter(|(key, _)| key.starts_with("device_")) {
+                context.cannot_honor(
+                    limit,
+                    "the agent cannot limit a container's disk I/O; remove it",
+                );
+            }
+        }
+        ("storage_opt", _) => {
+            context.cannot_honor(
+                node,
+                "the agent cannot limit a container's writable layer; remove it",
+            );
+        }
+        ("cgroup_parent", _) => {
+            context
+                .cannot_honor(node, "the agent manages the cgroups; use `deploy.resources.limits`");
+        }
+        ("oom_kill_disable", _) => {
+            context.cannot_honor(node, "the OOM killer cannot be disabled; use `mem_reservation`");
         }
         ("use_api_socket", _) => {
             context.error(node, "the cluster has no Docker daemon; remove the service");

@@ -58,6 +58,12 @@ pub(super) fn named<'a>(
     if let Some(it) = host.filter(|_| !can_move) {
         draft.constrain(it, "hostname", "IS", it.as_str());
     }
+    if let Some(size) =
+        volume.get("driver_opts").and_then(|it| it.get("size")).filter(|_| !is_elsewhere)
+    {
+        let remedy = format!("remove it, or reserve the space with `size` in {EXTENSION}");
+        context.cannot_honor(size, &format!("a volume has no size limit; {remedy}"));
+    }
     if let Some(name) = found.as_ref().filter(|_| is_elsewhere) {
         return context.error(mount, format!("it would lack the data of the cluster's volume '{name}'; export and wipe that first"));
     } else if is_elsewhere
@@ -67,7 +73,6 @@ pub(super) fn named<'a>(
     } else if draft.is_global() {
         return per_agent(context, draft, mount, &found.unwrap_or_else(|| volume_name(key)));
     }
-    context.ignore(volume, &["driver_opts"], "a volume has no size limit");
     if let Some(described) = identify(context, draft, mount, (key, volume), found) {
         let host = host.filter(|_| can_move).map(|it| it.as_str().to_owned());
         let mut described = GroupVolume { no_copy, host, ..described };

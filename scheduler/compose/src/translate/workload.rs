@@ -24,6 +24,8 @@ pub struct Workload {
     pub seeds: Vec<Upload>,
     /// By field, without the prefix of the container. A mount is listed by its path, because its position changes.
     pub(super) origins: BTreeMap<String, Place>,
+    /// The place of `pull_policy: never`.
+    pub(super) forbids_pull: Option<Place>,
 }
 
 /// A service or job of the typed API, with one container.
@@ -63,6 +65,19 @@ impl Workload {
         match &mut self.definition {
             Definition::Service(service) => &mut service.template.containers[0],
             Definition::Job(job) => &mut job.template.containers[0],
+        }
+    }
+
+    /// Fails if the agents would pull its image against its `pull_policy`. The image must have its final name.
+    pub fn check_pull_policy(&self, is_pushed: fn(&str) -> bool) -> Result<(), Diagnostic> {
+        let image =
+            self.template().containers.iter().find_map(|container| container.image.as_ref());
+        match self.forbids_pull.as_ref().zip(image) {
+            Some((place, image)) if !is_pushed(&image.name) => Err(place.report(format!(
+                "the cluster lacks {}; run `mesolith image push`, or use the policy missing",
+                image.name
+            ))),
+            _ => Ok(()),
         }
     }
 

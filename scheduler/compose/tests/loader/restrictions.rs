@@ -58,3 +58,74 @@ fn a_lenient_release_stores_its_source_unchanged() {
     assert!(project.release_source(false).is_strict);
     assert!(project.source.has_texts([&text]) && !project.source.has_texts([&format!("{text} #")]));
 }
+
+#[test]
+fn a_restriction_that_cannot_be_honored_is_an_error_unless_it_is_deployed() {
+    for (keys, key) in [
+        ("logging: {driver: fluentd}", "logging.driver"),
+        ("storage_opt: {size: 1g}", "storage_opt"),
+        (
+            "blkio_config: {device_write_bps: [{path: /dev/a, rate: 1m}]}",
+            "blkio_config.device_write_bps",
+        ),
+        ("cgroup_parent: a", "cgroup_parent"),
+        ("oom_kill_disable: true", "oom_kill_disable"),
+        ("volumes: [{type: tmpfs, target: /a, read_only: true}]", "volumes[0]"),
+        ("volumes: [{type: volume, target: /a, read_only: true}]", "volumes[0]"),
+        ("volumes: ['a:/a']\nvolumes: {a: {driver_opts: {size: 1g}}}", "driver_opts.size"),
+        (
+            "volumes: ['a:/a']\n    deploy: {mode: global}\nvolumes: {a: {driver_opts: {size: 1g}}}",
+            "driver_opts.size",
+        ),
+        ("deploy: {restart_policy: {max_attempts: 3}}", "restart_policy"),
+        ("deploy: {mode: global, restart_policy: {condition: none}}", "restart_policy"),
+        ("deploy: {placement: {constraints: [node.platform.os == windows]}}", "constraints[0]"),
+        ("deploy: {placement: {constraints: [node.role == leader]}}", "constraints[0]"),
+    ] {
+        let error = web(keys, false).expect_err(keys);
+        assert!(error.contains(&format!("{key}: ")) && error.lines().count() == 1, "{error}");
+        let warnings = web(keys, true).expect(keys).warnings;
+        assert!(warnings.iter().any(|warning| warning.key.ends_with(key)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn harmless_settings_deploy() {
+    for keys in [
+        "blkio_config: {weight: 300}",
+        "oom_kill_disable: false",
+        "platform: linux/amd64",
+        "pull_policy: daily",
+        "logging: {options: {compress: 'true'}}",
+        "deploy: {mode: global, restart_policy: {condition: on-failure}}",
+        "deploy: {placement: {constraints: [node.platform.os == linux, node.platform.os != windows]}}",
+    ] {
+        web(keys, false).expect(keys);
+    }
+}
+
+#[test]
+fn a_manager_is_the_host_of_a_master() {
+    for (test, role) in [
+        ("== manager", "master"),
+        ("!=manager", "agent"),
+        ("==worker", "agent"),
+        ("!= Worker", "master"),
+    ] {
+        let keys = format!("deploy: {{placement: {{constraints: [node.role {test}]}}}}");
+        let rules = |is_lenient| {
+            json!(workload(&keys, is_lenient).definition)["placement"]["constraints"].take()
+        };
+        assert_eq!(rules(false), json!([{"field": "@role", "operator": "IS", "value": role}]));
+        assert!(rules(true).is_null());
+    }
+}
+
+#[test]
+fn an_image_that_must_not_be_pulled_must_be_pushed() {
+    let never = workload("pull_policy: never", false);
+    let error = never.check_pull_policy(|_| false).expect_err("it would be pulled");
+    assert_eq!((error.line, error.key.as_str()), (4, "services.web.pull_policy"));
+    never.check_pull_policy(|_| true).expect("it is pushed");
+    workload("pull_policy: never", true).check_pull_policy(|_| false).expect("it is deployed");
+}

@@ -173,6 +173,8 @@ pub enum Field {
     Region,
     Zone,
     Attribute(Arc<str>),
+    /// `master` on the host of a master, and otherwise `agent`.
+    Role,
 }
 
 /// A condition on a [`Field`]. An agent without the field satisfies only `Unlike`.
@@ -198,6 +200,7 @@ impl fmt::Display for Constraint {
             Field::Hostname => "hostname",
             Field::Region => "@region",
             Field::Zone => "@zone",
+            Field::Role => "@role",
             Field::Attribute(name) => name,
         })?;
         match &self.operator {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use statemachine::AgentId;
 use statemachine::agent::Agent;
+use task_preparation::Policy;
 
 use crate::host::View;
 use crate::model::{Constraint, Field, Needs, Operator};
@@ -130,6 +131,8 @@ pub(crate) fn field_value<'a>(
         Field::Hostname => &description.hostname,
         Field::Region => &description.domain.as_ref()?.region,
         Field::Zone => &description.domain.as_ref()?.zone,
+        Field::Role if Policy(description.capabilities.0).is_beside_master() => "master",
+        Field::Role => "agent",
         Field::Attribute(name) => {
             match &description.attributes.iter().find(|it| it.name == *name)?.text {
                 Some(text) => text,

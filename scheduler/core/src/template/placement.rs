@@ -34,7 +34,7 @@ pub struct Placement {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// `hostname`, `@region`, `@zone` or an attribute.
+    /// `hostname`, `@region`, `@zone`, `@role` or an attribute.
     pub field: String,
     /// `UNIQUE`, `CLUSTER`, `GROUP_BY`, `MAX_PER`, `IS`, `LIKE` or `UNLIKE`.
     pub operator: String,

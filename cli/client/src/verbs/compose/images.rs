@@ -297,6 +297,9 @@ pub(super) async fn resolve(
     let stores = !policy.is_dry_run && policy.flags.login.with_registry_auth;
     let names = Names::new(namespace, &project.name);
     logins::add(leader, &names, others, stores).await?;
+    for workload in &*workloads {
+        workload.check_pull_policy(|name| Reference::of_image(name).is_some())?;
+    }
     follow_tags(leader, &names, workloads, policy).await?;
     let unbuilt = project.builds().0.into_iter().filter(|it| !built.contains_key(&it.image));
     let unbuilt: Vec<&Image> = unbuilt.filter_map(|it| store.find(&it.image)).collect();
