@@ -5,8 +5,12 @@ use scheduler_core::model::Uuid;
 use scheduler_core::services::Rejection;
 use serde_json::{Value, json};
 
+use crate::json::is_empty;
+
 /// The maximum number of field errors in a response.
 const DETAILS_MAX: usize = 100;
+/// The unknown fields that only describe a definition.
+const COMMENTS: [&str; 3] = ["comment", "description", "maintainer"];
 
 /// Why a request changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +125,8 @@ pub struct Report {
     pub errors: Vec<FieldError>,
     /// The paths of unknown fields.
     pub ignored: Vec<String>,
+    /// Those that may be meant to restrict or protect. They are errors if the request changes a definition.
+    pub(crate) doubtful: Vec<String>,
 }
 
 impl Report {
@@ -131,8 +137,14 @@ impl Report {
         }
     }
 
-    /// Notes an unknown field.
-    pub fn ignore(&mut self, path: String) {
+    /// Notes an unknown field of the object at `path`. It is harmless if it is empty, or if its name marks a comment.
+    pub fn unknown(&mut self, path: &str, name: &str, value: &Value) {
+        let path = format!("{path}/{name}");
+        let is_comment =
+            COMMENTS.contains(&name) || ["x-", "_", "$"].iter().any(|it| name.starts_with(it));
+        if !is_comment && !is_empty(value) && self.doubtful.len() < DETAILS_MAX {
+            self.doubtful.push(path.clone());
+        }
         if self.ignored.len() < DETAILS_MAX {
             self.ignored.push(path);
         }

@@ -94,3 +94,14 @@ pub fn list(key: Option<&str>, items: impl Iterator<Item = Value>) -> Vec<u8> {
     bytes.extend(if key.is_some() { &b"]}"[..] } else { b"]" });
     bytes
 }
+
+/// Returns whether a value requests nothing.
+pub(crate) fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(entries) => entries.is_empty(),
+        Value::Bool(true) | Value::Number(_) => false,
+    }
+}

@@ -1,10 +1,11 @@
 //! Checks a document against a table of fields, and normalizes it.
 //!
-//! As in Marathon, null means absent, enumerations ignore case, and unknown fields are dropped.
+//! As in Marathon, null means absent, and enumerations ignore case. Unknown fields are [reported](Report::unknown).
 
 use serde_json::{Map, Value};
 
 use crate::error::Report;
+use crate::json::is_empty;
 
 /// The maximum length of a list or map in a definition.
 pub const ITEMS_MAX: usize = 1000;
@@ -141,8 +142,10 @@ pub fn text(value: &Value) -> Option<String> {
 }
 
 fn object(fields: &[Field], given: &Map<String, Value>, path: &str, report: &mut Report) -> Value {
-    for name in given.keys().filter(|name| fields.iter().all(|field| field.0 != **name)) {
-        report.ignore(format!("{path}/{name}"));
+    for (name, value) in
+        given.iter().filter(|(name, _)| fields.iter().all(|field| field.0 != **name))
+    {
+        report.unknown(path, name, value);
     }
     let mut normalized = Map::new();
     for Field(name, rule, absent) in fields {
@@ -164,14 +167,4 @@ fn object(fields: &[Field], given: &Map<String, Value>, path: &str, report: &mut
         }
     }
     Value::Object(normalized)
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        Value::Object(entries) => entries.is_empty(),
-        Value::Bool(true) | Value::Number(_) => false,
-    }
 }

@@ -43,6 +43,8 @@ pub struct Reader<'a> {
     /// The regular expressions that are known to be valid.
     patterns: BTreeSet<String>,
     bytes: usize,
+    /// Whether any of its documents is new, or differs from the stored one.
+    has_edits: bool,
     /// The namespace of the latest definition.
     home: Option<Home>,
     /// Set once the request has named a service or job that its principal may not change.
@@ -77,6 +79,7 @@ impl<'a> Reader<'a> {
             names: BTreeSet::new(),
             patterns: BTreeSet::new(),
             bytes: 0,
+            has_edits: false,
             home: None,
             denial: None,
             refusals: Refusals::default(),
@@ -105,6 +108,11 @@ impl<'a> Reader<'a> {
         mut self,
     ) -> Result<(Vec<String>, impl AsRef<[u16]> + Send + Sync + use<>), Error> {
         self.denial.take().map_or(Ok(()), Err)?;
+        // A client sends a deployed document again to scale it, with the unknown fields that it always had.
+        for path in std::mem::take(&mut self.report.doubtful).into_iter().filter(|_| self.has_edits)
+        {
+            self.report.error(path, "is unknown, and would have no effect; correct or remove it");
+        }
         self.check_fields()?;
         if self.bytes > CHANGE_BYTES_MAX {
             let cause =
@@ -147,6 +155,12 @@ impl<'a> Reader<'a> {
         } else {
             state.job(name).map(|job| &job.spec.task)
         };
+        let document = if is_service {
+            stored.map(|spec| &spec.definition)
+        } else {
+            state.job(name).map(|job| &job.spec.definition)
+        };
+        self.has_edits |= document.is_none_or(|document| document[..] != source.document[..]);
         if is_well_formed && stored.is_none_or(|spec| *spec.template != *template) {
             crate::launchable::check(template, is_service, &mut error);
             crate::network::check_guards(self.context, template, &mut error);

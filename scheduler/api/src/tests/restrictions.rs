@@ -87,3 +87,27 @@ fn a_constraint_selects_the_role_of_a_host() {
         assert_eq!(client.send("PUT /services", service(role)).0, 422);
     }
 }
+
+#[test]
+fn an_unknown_field_is_rejected_unless_it_is_harmless_or_nothing_is_edited() {
+    let app = json!({"id": "web", "cmd": "a"});
+    let job = json!({"name": "a", "command": "a", "schedule": "R/2100-01-01T00:00:00Z/PT1H"});
+    for (api, line, mut document) in
+        [(Api::Marathon, "PUT /apps/web", app), (Api::Chronos, "POST /iso8601", job)]
+    {
+        let mut client = Client::new(api);
+        let mut misspelled = document.clone();
+        misspelled["constraint"] = json!([["hostname", "LIKE", "a"]]);
+        let (status, body) = client.send(line, misspelled.clone());
+        assert!(status >= 400 && body.to_string().contains("/constraint"), "{status} {body}");
+        for (name, value) in
+            [("maintainer", json!("a")), ("x-note", json!(1)), ("future", json!([]))]
+        {
+            document[name] = value;
+        }
+        client.apply(line, document);
+        client.apply(line, misspelled.clone());
+        misspelled["mem"] = json!(64);
+        assert!(client.send(line, misspelled).0 >= 400);
+    }
+}

@@ -105,8 +105,8 @@ fn replace(
     if !group.is_object() {
         return report.error(format!("{path}/"), "must be an object");
     }
-    for (field, _) in group.entries().filter(|(field, _)| !FIELDS.contains(&field.as_str())) {
-        report.ignore(format!("{path}/{field}"));
+    for (field, value) in group.entries().filter(|(field, _)| !FIELDS.contains(&field.as_str())) {
+        report.unknown(path, field, value);
     }
     for field in ["apps", "pods", "groups", "dependencies"]
         .into_iter()

@@ -144,6 +144,8 @@ const HEALTH_CHECK: Rule = Object(&[
     ),
     Field("path", Text, Optional),
     Field("port", PORT, Optional),
+    // DC/OS's form adds it.
+    Field("portType", ReadOnly, Optional),
     Field("portIndex", Integer(0, 1000), Optional),
     Field("command", Object(&[Field("value", Text, Required)]), Optional),
     Field("ipProtocol", OneOf(&["IPv4", "IPv6"]), Optional),
