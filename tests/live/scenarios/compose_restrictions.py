@@ -35,6 +35,17 @@ def check_owners(hosts: Hosts) -> None:
     project.compose("down")
 
 
+def check_variables(hosts: Hosts) -> None:
+    project = Checkout(hosts, "variables")
+    define(project, secrets=[{"source": "key", "x-mesolith": {"variable": "PASSWORD"}}])
+    for value in ("first-marker", "second-marker"):
+        project.write({"key": value})
+        project.up()
+        project.expect("echo $PASSWORD", value)
+        assert value not in hosts.cli("service", "show", "variables/app", "--json")
+    project.compose("down")
+
+
 def check_roles(hosts: Hosts) -> None:
     project, found = Checkout(hosts, "roles"), []
     for role in ("manager", "worker"):
@@ -65,7 +76,7 @@ def run(mesolith: str, _: random.Random) -> None:
         save_all(hosts.registry)
         first, second = hosts
         second.join(first.init()[0])
-        for check in (check_owners, check_roles, check_rejections):
+        for check in (check_owners, check_variables, check_roles, check_rejections):
             check(hosts)
 
 

@@ -1,10 +1,11 @@
 //! Translates volumes, bind mounts, secrets and configs.
 
 use container_model::{Flag, Tmpfs};
-use scheduler_core::template::{FileOwner, Mount, MountSource};
+use scheduler_core::template::{FileOwner, Mount, MountSource, Variable};
 
 use super::application::{Kind, Secret, Source, Upload};
-use super::context::{Context, Draft};
+use super::context::{Context, Draft, EXTENSION};
+use super::extension::one_or_many;
 use super::host_paths::{host, is_local};
 use super::local_paths::local;
 use super::traefik;
@@ -89,7 +90,9 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             };
             let ((mode, owner), source) = (permissions(context, mount), source(context, file));
             if section == "secrets" {
-                let secret = MountSource::Secret(secret(context, key, file, source));
+                let name = secret(context, key, file, source);
+                variables(context, draft, mount, &name);
+                let secret = MountSource::Secret(name);
                 // An uploaded directory can have its file at the same path.
                 draft
                     .container
@@ -99,6 +102,8 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     mount,
                     Mount { path: target, source: secret, read_only: true, mode, owner },
                 );
+            } else if let Some(it) = mount.get(EXTENSION) {
+                context.error(it, "only a secret can be a variable; use `environment`");
             } else if let Some(it) = file.get("external") {
                 context.error(it, "the cluster has no named configs; use `file` or `content`");
             } else {
@@ -114,6 +119,22 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     place: mount.place.clone(),
                 }));
             }
+        }
+    }
+}
+
+/// Gives a secret to the variables that its mount names. It replaces their values in the files, but not that of `run -e`.
+fn variables<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount: &'a Node, secret: &str) {
+    let Some(extension) = context.extension(mount, &["variable"]) else { return };
+    let run = context.target.one_off.as_ref().filter(|run| run.name == draft.name);
+    for node in one_or_many(extension, "variable") {
+        let (name, environment) = (node.as_str(), &mut draft.container.environment);
+        if name.is_empty() || name.contains(['=', '\0']) {
+            context.error(node, "expected the name of a variable");
+        } else if matches!(environment.get(name), Some(Variable::Secret { .. })) {
+            context.error(node, "the variable already has a secret; remove one");
+        } else if run.is_none_or(|run| run.environment.iter().all(|(given, _)| given != name)) {
+            environment.insert(name.into(), Variable::Secret { secret: secret.into() });
         }
     }
 }

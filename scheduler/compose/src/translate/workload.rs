@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
-use scheduler_core::template::{ClusterNetwork, Container, Mount, MountSource, Network, Template};
+use scheduler_core::template::{
+    ClusterNetwork, Container, Mount, MountSource, Network, Template, Variable,
+};
 use serde::Serialize;
 
 use super::application::{Kind, Upload};
@@ -97,12 +99,14 @@ impl Workload {
         Ok(())
     }
 
-    /// Returns a copy without the mounts and passwords of secrets that do not exist yet, which a dry run would reject.
+    /// Returns a copy without the mounts, variables and passwords of secrets that do not exist yet, which a dry run would reject.
     #[must_use]
     pub fn without_secrets(&self, absent: &[String]) -> Self {
         let mut copy = self.clone();
         let is_absent = |mount: &Mount| matches!(&mount.source, MountSource::Secret(name) if absent.contains(name));
         copy.container_mut().mounts.retain(|mount| !is_absent(mount));
+        let is_kept = |value: &Variable| !matches!(value, Variable::Secret { secret } if absent.contains(secret));
+        copy.container_mut().environment.retain(|_, value| is_kept(value));
         if let Definition::Service(service) = &mut copy.definition {
             for route in &mut service.template.routes {
                 route.password.take_if(|name| absent.contains(name));

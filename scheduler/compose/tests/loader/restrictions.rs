@@ -1,6 +1,6 @@
 //! A setting that restricts or protects is honored or rejected, unless the deployed release has ignored it.
 
-use compose::{Application, Project, Target, Workload};
+use compose::{Application, OneOff, Project, Target, Workload};
 use scheduler_core::template::{Mount, MountSource};
 use serde_json::json;
 
@@ -128,4 +128,35 @@ fn an_image_that_must_not_be_pulled_must_be_pushed() {
     assert_eq!((error.line, error.key.as_str()), (4, "services.web.pull_policy"));
     never.check_pull_policy(|_| true).expect("it is pushed");
     workload("pull_policy: never", true).check_pull_policy(|_| false).expect("it is deployed");
+}
+
+#[test]
+fn a_secret_replaces_the_value_of_a_variable() {
+    let environment = |workload: &Workload| json!(workload.template().containers[0].environment);
+    let keys = "environment: {A: plain, C: plain}\n    secrets: [{source: key, x-mesolith: {variable: [A, B]}}]";
+    let (service, secret) = (workload(keys, false), json!({"secret": "shop/key"}));
+    assert_eq!(environment(&service), json!({"A": secret, "B": secret, "C": "plain"}));
+    assert_eq!(environment(&service.without_secrets(&["shop/key".into()])), json!({"C": "plain"}));
+
+    let text =
+        format!("services:\n  web:\n    image: a\n    {keys}\nsecrets: {{key: {{file: a}}}}");
+    let given = vec![("A".into(), "given".into())];
+    let run = OneOff {
+        service: "web".into(),
+        name: "run".into(),
+        environment: given,
+        ..OneOff::default()
+    };
+    let once =
+        translate(&text, &Target { one_off: Some(run), ..Target::default() }).expect("valid");
+    assert_eq!(environment(&once.workloads[0]), json!({"A": "given", "B": secret, "C": "plain"}));
+
+    for (keys, cause) in [
+        ("secrets: [{source: key, x-mesolith: {variable: A=b}}]", "the name of a variable"),
+        ("secrets: [{source: key, x-mesolith: {variable: [A, A]}}]", "already has a secret"),
+        ("secrets: [{source: key, x-mesolith: {variables: A}}]", "the keys variable"),
+        ("configs: [{source: site, x-mesolith: {variable: A}}]", "only a secret"),
+    ] {
+        assert!(web(keys, false).expect_err(keys).contains(cause), "{keys}");
+    }
 }
