@@ -29,6 +29,7 @@ pub use self::runtime::info::InfoError;
 pub use self::runtime::oversubscribe::OversubscriptionError;
 pub use agent_config::{Flags, Masters, ReconfigurationPolicy, accept_underscores};
 pub use agent_containers::images::load::load as load_images;
+pub use agent_containers::isolators::gpu::nvidia::GPU_INFO;
 pub use agent_containers::isolators::network_helper_main;
 pub use agent_shim::allocator::ExceptInShims;
 pub use agent_shim::entry::shim_main;

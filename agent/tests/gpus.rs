@@ -130,7 +130,8 @@ async fn a_task_keeps_its_open_gpu_when_a_sibling_terminates() {
     master.wait_state("stays", TaskFinished).await;
 }
 
-/// The host is headless: its GPU has no device node until `nvidia-smi` has run. `ldconfig` lists a symlink.
+/// The host is headless: its GPU has no device node until `nvidia-smi` has run. `ldconfig` lists a symlink, whose
+/// target an upgrade replaces.
 #[tokio::test(flavor = "multi_thread")]
 async fn images_get_the_driver_of_a_headless_host() {
     if !is_available() || !support::busybox::is_available(&[BUSYBOX]) {
@@ -169,4 +170,11 @@ async fn images_get_the_driver_of_a_headless_host() {
         let cuda = in_container(with_gpus(task(id, script), 1.0), &container);
         assert_eq!(output_of(&master, work.path(), cuda).await, "cuda\n", "{id}");
     }
+    fs::write(files.path().join("libcuda.so.580"), "upgraded\n").expect("written");
+    for old in [&library, &files.path().join("libcuda.so.550")] {
+        fs::remove_file(old).expect("removed");
+    }
+    symlink("libcuda.so.580", &library).expect("a symlink");
+    let cuda = in_container(with_gpus(task("upgraded", script), 1.0), &image("tiny:1"));
+    assert_eq!(output_of(&master, work.path(), cuda).await, "upgraded\n");
 }

@@ -140,7 +140,7 @@ impl Daemon {
             Self::Agent => flags.extend([
                 flag("hostname", &profile.node.name),
                 flag("containerizers", "docker,mesos"),
-                flag("isolation", ISOLATION),
+                flag("isolation", isolation(profile.finds_gpus, Path::new(agent::GPU_INFO))),
                 flag("protect-reservations", true),
                 flag("resource-estimator", "idle"),
                 flag("qos-controller", "idle"),
@@ -183,6 +183,12 @@ impl Daemon {
     }
 }
 
+/// Returns the agent's isolators. The NVIDIA driver lists its GPUs in `gpus`, even before they have device nodes.
+fn isolation(finds_gpus: bool, gpus: &Path) -> String {
+    let has_gpus = finds_gpus && fs::read_dir(gpus).is_ok_and(|mut all| all.next().is_some());
+    format!("{ISOLATION}{}", if has_gpus { ",gpu/nvidia" } else { "" })
+}
+
 /// Returns the path of this executable, even if an upgrade has replaced the file.
 fn installed_executable() -> anyhow::Result<PathBuf> {
     let path = std::env::current_exe().context("cannot find this executable")?;
@@ -210,4 +216,21 @@ pub(crate) fn runtime_dir(host: &Host) -> anyhow::Result<PathBuf> {
     // The link is only for people, and usually exists.
     let _ = symlink(&path, link);
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_isolates_the_gpus_that_the_driver_lists() {
+        let driver = tempfile::tempdir().expect("a temporary directory");
+        let gpus = driver.path().join("gpus");
+        assert_eq!(isolation(true, &gpus), ISOLATION);
+        fs::create_dir(&gpus).expect("created");
+        assert_eq!(isolation(true, &gpus), ISOLATION);
+        fs::create_dir(gpus.join("0000:07:00.0")).expect("created");
+        assert_eq!(isolation(true, &gpus), format!("{ISOLATION},gpu/nvidia"));
+        assert_eq!(isolation(false, &gpus), ISOLATION);
+    }
 }

@@ -238,6 +238,7 @@ impl HostFlags {
             agent_port: (!self.no_agent).then(|| self.agent_port.unwrap_or(AGENT_PORT)),
             master_flags: stored_flags(&self.master_flags),
             agent_flags: stored_flags(&self.agent_flags),
+            finds_gpus: true,
             is_announced: false,
         };
         let host = Host {

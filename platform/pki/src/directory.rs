@@ -33,6 +33,7 @@ const ADMINISTRATOR: &str = "admin.pem";
 
 /// How `init` or `join` has set up a host. It is written last, so a directory that has it is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent stored setting")]
 pub struct Profile {
     /// The node.
     pub node: Subject,
@@ -54,6 +55,9 @@ pub struct Profile {
     pub master_flags: Vec<String>,
     /// Further flags of the agent.
     pub agent_flags: Vec<String>,
+    /// Whether the agent offers the host's GPUs. Without it, containers keep their access to the host's devices.
+    #[serde(default)]
+    pub finds_gpus: bool,
     /// Whether `init` has printed the first join tokens.
     pub is_announced: bool,
 }

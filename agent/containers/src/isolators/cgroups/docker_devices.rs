@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
+use agent_model::allocation::scalar;
 use agent_model::launch::IsolateError;
 use agent_shim::cgroups::Cgroups;
 use agent_shim::container::docker::DeviceNode;
@@ -26,7 +27,7 @@ pub(crate) struct DockerDevices {
     allows_privileged: bool,
     /// Whether `cgroups/devices` has filtered the container already.
     is_selected: bool,
-    /// Whether `gpu/nvidia` replaces the whole filter, as it does on cgroups v2.
+    /// Whether `gpu/nvidia` replaces the whole filter of a container with GPUs, as it does on cgroups v2.
     is_replaced: bool,
     /// Created for the first DOCKER container.
     filter: OnceLock<Option<Devices>>,
@@ -90,11 +91,12 @@ impl DockerDevices {
             let all = find(Path::new("/dev"), Path::new("/dev"));
             nodes.extend(all.into_iter().filter(|node| node.path != Path::new("/dev/console")));
         }
-        if !rules.is_empty() && (self.is_replaced || self.is_selected && filter.is_none()) {
+        let is_replaced = self.is_replaced && scalar(&container.share.resources, "gpus") > 0.0;
+        if !rules.is_empty() && (is_replaced || self.is_selected && filter.is_none()) {
             let key = if options.is_privileged { "privileged" } else { "device" };
             return Err(reject(
                 key,
-                "is not supported in nested containers, or with gpu/nvidia on cgroups v2",
+                "is not supported in nested containers, or together with GPUs on cgroups v2",
             ));
         }
         spec.docker.get_or_insert_default().devices = nodes;

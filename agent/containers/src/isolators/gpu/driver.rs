@@ -8,7 +8,7 @@ use std::process::Command;
 /// Where images expect the host's driver.
 pub(super) const DRIVER: &str = "/usr/local/nvidia";
 /// The driver's directory for each GPU, named by its PCI address.
-pub(super) const GPU_INFO: &str = "/proc/driver/nvidia/gpus";
+pub const GPU_INFO: &str = "/proc/driver/nvidia/gpus";
 /// Name prefixes of the driver's libraries.
 const LIBRARIES: [&str; 9] = [
     "libcuda.so",

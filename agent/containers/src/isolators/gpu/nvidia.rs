@@ -19,6 +19,7 @@ use agent_shim::cgroups::files::{all_processes, directories};
 use agent_shim::cgroups::{Cgroups, Subsystem};
 use agent_shim::container::spec::Spec;
 
+pub use super::driver::GPU_INFO;
 use super::driver::{self, DRIVER};
 use crate::container::Container;
 use crate::isolators::Isolator;
@@ -34,8 +35,6 @@ pub struct Gpus {
     cgroups: Arc<Cgroups>,
     devices: Devices,
     all: Vec<PathBuf>,
-    /// The driver's files and their paths in an image.
-    driver: Vec<(PathBuf, PathBuf)>,
     directory: PathBuf,
     assigned: Mutex<BTreeMap<String, Vec<PathBuf>>>,
 }
@@ -45,7 +44,7 @@ pub fn found(config: &Flags) -> Result<Vec<PathBuf>, String> {
     let device = |number: &u32| PathBuf::from(format!("{PREFIX}{number}"));
     driver::initialize();
     if let Some(indexes) = &config.isolation.nvidia_gpu_devices {
-        let minors = driver::minors(Path::new(driver::GPU_INFO));
+        let minors = driver::minors(Path::new(GPU_INFO));
         // Without the driver's list, an index is taken as the minor number.
         let minor = |index: &u32| {
             if minors.is_empty() { Some(*index) } else { minors.get(*index as usize).copied() }
@@ -108,7 +107,6 @@ impl Gpus {
         Ok(Self {
             devices: Devices::new(Arc::clone(&cgroups), config.linux.allowed_devices())?,
             cgroups,
-            driver: if all.is_empty() { Vec::new() } else { driver::files() },
             all,
             directory: config.work_dir.join(GPUS),
             assigned: Mutex::default(),
@@ -206,7 +204,9 @@ impl Isolator for Gpus {
             for device in self.all.iter().chain(&control_devices()) {
                 file_system.bind(device, device, false);
             }
-            for (file, target) in &self.driver {
+            // An upgrade of the driver replaces its files with others, whose names have the new version.
+            let files = if self.all.is_empty() { Vec::new() } else { driver::files() };
+            for (file, target) in &files {
                 file_system.bind(file, target, true);
             }
             if self.assigned().get(outermost).is_some_and(|gpus| !gpus.is_empty()) {
@@ -226,7 +226,9 @@ impl Isolator for Gpus {
             return Ok(());
         }
         self.assign(container_id, share)?;
-        match self.cgroup(container_id) {
+        // The filter of a container that never had a GPU may allow other devices, which a new one would deny.
+        let is_assigned = self.assigned().contains_key(container_id);
+        match self.cgroup(container_id).filter(|_| is_assigned) {
             Some(directory) => self.allow(&directory, container_id),
             None => Ok(()),
         }
