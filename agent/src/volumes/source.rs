@@ -89,6 +89,7 @@ fn connect(directory: &Path, ticket: &str, request: Incoming) -> io::Result<Body
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
+    child.id().into_iter().for_each(backup::program::reset_oom_score);
     own.set_nonblocking(true)?;
     let (output, input) = UnixStream::from_std(own)?.into_split();
     tokio::spawn(async move {

@@ -32,7 +32,8 @@ Examples:
   sudo mesolith init                  # prints the commands for the other hosts
   sudo mesolith init --ip 10.0.0.1 --alt-name cluster.example.org
   sudo mesolith init --foreground --work-dir /srv/mesolith
-  sudo -E mesolith init --restore s3:https://s3.example.org/backups --key-file recovery.key
+  sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY \\
+    mesolith init --restore s3:https://s3.example.org/backups --key-file recovery.key
   sudo mesolith init --no-start       # for an existing cluster; then restart its daemons with --node-dir";
 
 /// Create a secure cluster, with this host as its first master and agent

@@ -80,7 +80,10 @@ impl Running {
             .transpose()
             .map_err(failed)?;
         match command.stderr(errors.try_clone()?).spawn() {
-            Ok(child) => Ok(Self { child, name, errors, _group: group }),
+            Ok(child) => {
+                reset_oom_score(child.id());
+                Ok(Self { child, name, errors, _group: group })
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(io::Error::new(
                 error.kind(),
                 format!("{name} is not installed; install the package of that name"),
@@ -145,6 +148,13 @@ impl Drop for Running {
     }
 }
 
+/// Takes the daemons' protection from the OOM killer away from a new child. A prune or a copy can exhaust the memory, and
+/// is repeated if it is killed.
+pub fn reset_oom_score(child: u32) {
+    // It may have exited.
+    let _ = std::fs::write(format!("/proc/{child}/oom_score_adj"), "0");
+}
+
 /// Runs `check` and `work` at the same time. The watch of `work` fails once the check has failed, whose error takes precedence.
 pub fn concurrently<T>(
     check: impl FnOnce() -> io::Result<()> + Send,
@@ -205,6 +215,20 @@ mod tests {
         let finished = concurrently(late, |_| sender.send(()).map_err(io::Error::other));
         assert_eq!(finished.expect_err("overridden").to_string(), "denied");
         assert_eq!(concurrently(|| Ok(()), |watch| watch().map(|()| 7)).expect("passed"), 7);
+    }
+
+    #[test]
+    fn a_program_does_not_inherit_the_oom_score() {
+        const SCORE: &str = "/proc/self/oom_score_adj";
+        // A negative score needs CAP_SYS_RESOURCE. Without that, a score above 0 may be the minimum.
+        if std::fs::write(SCORE, "0").is_err() {
+            return;
+        }
+        std::fs::write(SCORE, "1").expect("raised");
+        let running = Running::start("sleep", Command::new("sleep").arg("60")).expect("started");
+        let score = std::fs::read_to_string(format!("/proc/{}/oom_score_adj", running.child.id()));
+        std::fs::write(SCORE, "0").expect("restored");
+        assert_eq!(score.expect("read"), "0\n");
     }
 
     #[test]
