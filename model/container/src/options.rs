@@ -56,6 +56,7 @@ pub struct ProcessOptions {
 pub struct SecurityOptions {
     pub is_privileged: bool,
     pub no_new_privileges: bool,
+    pub skips_apparmor: bool,
     pub shares_pids: bool,
     pub shares_ipc: bool,
     pub shares_uts: bool,
@@ -133,6 +134,7 @@ impl Options {
             Setting::SharesUts(is_shared) => security.shares_uts |= is_shared,
             Setting::NoNewPrivileges(is_set) => security.no_new_privileges = is_set,
             Setting::Seccomp(seccomp) => security.seccomp = Some(seccomp),
+            Setting::SkipsAppArmor(is_skipped) => security.skips_apparmor = is_skipped,
             Setting::Memory(bytes) => limits.memory = bytes,
             Setting::MemorySwap(bytes) => limits.memory_swap = bytes,
             Setting::MemoryReservation(bytes) => limits.memory_reservation = bytes,

@@ -72,10 +72,14 @@ impl Parameter {
 fn is_conceded(flag: Flag, setting: &Setting) -> bool {
     match setting {
         Setting::Ulimit(limit) => is_listed(UNLIMITED, &limit.name),
-        // The agent applies neither SELinux nor AppArmor.
+        // The agent applies no SELinux label.
         Setting::NoEffect => flag == Flag::SecurityOpt,
         Setting::SharesIpc(is_shared) => !is_shared,
-        Setting::CpuPeriod(_) | Setting::CpuQuota(_) | Setting::DnsOption(_) => true,
+        // A confined container keeps its AppArmor profile.
+        Setting::SkipsAppArmor(_)
+        | Setting::CpuPeriod(_)
+        | Setting::CpuQuota(_)
+        | Setting::DnsOption(_) => true,
         _ => false,
     }
 }

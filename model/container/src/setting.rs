@@ -53,6 +53,7 @@ pub enum Setting {
     SharesUts(bool),
     NoNewPrivileges(bool),
     Seccomp(Seccomp),
+    SkipsAppArmor(bool),
 
     Memory(Option<i64>),
     MemorySwap(Option<i64>),
@@ -178,9 +179,9 @@ fn security(flag: Flag, value: &str) -> Parsed<Option<Setting>> {
             ("no-new-privileges", value) => Setting::NoNewPrivileges(boolean(value)?),
             ("seccomp", "unconfined") => Setting::Seccomp(Seccomp::Unconfined),
             ("seccomp", profile) => Setting::Seccomp(Seccomp::Profile(profile.into())),
-            ("apparmor", "unconfined" | "docker-default") | ("label", "disable") => {
-                Setting::NoEffect
-            }
+            ("apparmor", "unconfined") => Setting::SkipsAppArmor(true),
+            ("apparmor", "docker-default") => Setting::SkipsAppArmor(false),
+            ("label", "disable") => Setting::NoEffect,
             ("apparmor" | "label" | "systempaths" | "writable-cgroups", _) => {
                 return Err(Error::only(SUPPORTED));
             }

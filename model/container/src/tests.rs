@@ -51,7 +51,7 @@ fn the_reach_of_a_parameter_depends_on_its_value() {
         ),
         (
             Reach::Conceded,
-            "ulimit=cpu=1 security-opt=label=disable ipc=private cpu-quota=-1 cpu-period=0 dns-opt=a",
+            "ulimit=cpu=1 security-opt=label=disable security-opt=apparmor=unconfined ipc=private cpu-quota=-1 cpu-period=0 dns-opt=a",
         ),
         (
             Reach::Host,

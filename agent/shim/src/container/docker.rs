@@ -38,6 +38,9 @@ pub struct DockerSpec {
     pub anonymous_volumes: Vec<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_driver: Option<LogDriver>,
+    /// The `AppArmor` profile of its programs, which the agent has loaded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub apparmor_profile: Option<String>,
 }
 
 /// A device node to create in the container.

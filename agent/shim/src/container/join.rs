@@ -26,7 +26,7 @@ use super::failure::context;
 use super::namespaces;
 use super::program::{
     FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, drop_privileges_until, enter_cgroups,
-    enter_directory, put_into_cgroups, report_and_exit, reset_signals, set_oom_score,
+    enter_directory, put_into_cgroups, report_and_exit, reset_signals, set_attributes,
 };
 use super::session;
 use super::spec::Spec;
@@ -150,7 +150,7 @@ pub(super) unsafe fn prepare_helper(
     enter: impl Fn() -> Result<(), String>,
     timeout: Option<Duration>,
 ) -> Result<(), String> {
-    set_oom_score(spec)?;
+    set_attributes(spec)?;
     reset_signals()?;
     // SAFETY: the caller has the same obligations.
     unsafe { close_all_but(kept) }?;

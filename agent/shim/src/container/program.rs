@@ -16,7 +16,7 @@ use agent_sys::mount_id::mount_of;
 use agent_sys::resolve;
 use agent_sys::rlimit::{self, Limit};
 use agent_sys::root::Root;
-use agent_sys::{kernel, passwd, process};
+use agent_sys::{kernel, kernel_files, passwd, process};
 use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag};
 use nix::sys::prctl::{set_no_new_privs, set_pdeathsig};
 use nix::sys::signal::{SigEvent, SigSet, SigevNotify, SigmaskHow, Signal, sigprocmask};
@@ -127,10 +127,10 @@ pub(crate) fn report_and_exit(writer: &OwnedFd, failure: &str) -> ! {
     std::process::exit(127)
 }
 
-/// Moves this process into the container's cgroups and sets its OOM score.
+/// Moves this process into the container's cgroups and [sets its attributes](set_attributes).
 pub(crate) fn enter_cgroups(spec: &Spec) -> Result<(), String> {
     put_into_cgroups(spec, Pid::from_raw(0))?;
-    set_oom_score(spec)
+    set_attributes(spec)
 }
 
 /// Moves a process into the container's cgroups; PID 0 is this one.
@@ -142,7 +142,13 @@ pub(crate) fn put_into_cgroups(spec: &Spec, pid: Pid) -> Result<(), String> {
     })
 }
 
-pub(crate) fn set_oom_score(spec: &Spec) -> Result<(), String> {
+/// Sets the OOM score, and the `AppArmor` profile for the next `exec`. Forks inherit both. It needs the host's `/proc`.
+pub(crate) fn set_attributes(spec: &Spec) -> Result<(), String> {
+    if let Some(profile) = spec.docker.as_ref().and_then(|it| it.apparmor_profile.as_ref()) {
+        // If an operator has unloaded the profile, the container and its health checks must still run.
+        let _ =
+            kernel_files::write("/proc/thread-self/attr/apparmor/exec", &format!("exec {profile}"));
+    }
     let Some(score) = spec.oom_score else { return Ok(()) };
     fs::write("/proc/self/oom_score_adj", score.to_string())
         .map_err(context("cannot set oom_score_adj"))

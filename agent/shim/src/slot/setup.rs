@@ -135,7 +135,7 @@ impl Setup {
         for mut entry_file in &self.cgroups {
             entry_file.write_all(b"0").map_err(context("cannot join a cgroup"))?;
         }
-        program::set_oom_score(spec)?;
+        program::set_attributes(spec)?;
         match &self.mounts {
             Some(mounts) => mounts.template.enter(spec),
             None => namespaces::enter(spec, ends, None),

@@ -1,5 +1,6 @@
 //! The isolators that give DOCKER containers the semantics of `docker run`, whatever `--isolation` selects.
 
+mod apparmor;
 mod capabilities;
 mod local_mount;
 mod plugin;

@@ -17,6 +17,7 @@ use container_model::{Namespace, SecurityOptions, Sysctl};
 use nix::unistd::{AccessFlags, access, gethostname};
 use task_preparation::Permission;
 
+use super::apparmor::AppArmor;
 use super::capabilities::CapabilityPolicy;
 use super::{REQUIRES_PRIVILEGED, reject};
 use crate::container::Container;
@@ -41,6 +42,7 @@ pub(crate) struct DockerRuntime {
     capabilities: CapabilityPolicy,
     seccomp: Result<Seccomp, String>,
     devices: DockerDevices,
+    apparmor: AppArmor,
 }
 
 impl DockerRuntime {
@@ -73,6 +75,7 @@ impl DockerRuntime {
             capabilities: CapabilityPolicy::new(held, bounding, allows_privileged),
             seccomp: Seccomp::new(&config.linux),
             devices: DockerDevices::new(config, cgroups, selected),
+            apparmor: AppArmor::default(),
         }
     }
 
@@ -247,6 +250,8 @@ impl Isolator for DockerRuntime {
         }
         logging::apply(container, spec).map_err(IsolateError::Refused)?;
         spec.oom_score = container.settings.process.oom_score.or(spec.oom_score);
+        let profile = self.apparmor.profile(&container.settings.security, container.is_confined());
+        spec.docker.get_or_insert_default().apparmor_profile = profile.map(str::to_owned);
         spec.docker.get_or_insert_default().sysctls = sysctls(container, spec)?;
         Ok(())
     }
