@@ -38,6 +38,7 @@ mod networks;
 mod old_kernels;
 mod operator_cgroups;
 mod orphans;
+mod other_users;
 mod pid_namespaces;
 mod pod_port_mappings;
 mod port_mapping;

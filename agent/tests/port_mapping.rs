@@ -23,8 +23,11 @@ c.request('GET', '/health'); print(c.getresponse().status)""#;
 fn a_container_is_reachable_only_on_its_ports() {
     isolated(async |peer| {
         let work = tempfile::tempdir().expect("a temporary directory");
-        let (master, mut agent) =
-            connected(work.path(), &[ISOLATION, RESOURCES, &format!("--ip={HOST}")]).await;
+        let (master, mut agent) = connected(
+            work.path(),
+            &[ISOLATION, RESOURCES, &format!("--ip={HOST}"), "--allow-unauthenticated"],
+        )
+        .await;
         master.launch(with_port(responder("web", HOST, &[31000, 31001]), 31000)).await;
         master.wait_state("web", TaskRunning).await;
         let socket = peer.run(|| UdpSocket::bind("0.0.0.0:0")).expect("a socket");

@@ -125,6 +125,31 @@ async fn an_executor_is_reconnected_after_a_broken_link_and_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn another_local_user_cannot_register_as_an_executor() {
+    if !nix::unistd::geteuid().is_root() {
+        return crate::support::skip("requires root");
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), &[]).await;
+    launch(&master, "exec sleep 1000").await;
+    let (mut driver, other) = (Driver::new(&agent).await, Driver::new(&agent).await);
+    let own = nix::unistd::setfsuid(61_002.into());
+    let socket = tokio::net::TcpSocket::new_v4();
+    nix::unistd::setfsuid(own);
+    let address = ([127, 0, 0, 1], agent.port).into();
+    let mut stream = socket.expect("a socket").connect(address).await.expect("a connection");
+    let message = frame(&other.pid, &other.agent, &register().into());
+    // The agent responds to a message once it has handled the previous one.
+    for _ in 0..2 {
+        stream.write_all(&message).await.expect("written");
+        let read = tokio::io::AsyncReadExt::read(&mut stream, &mut [0; 256]).await;
+        assert_ne!(read.expect("a response"), 0);
+    }
+    driver.send(register()).await;
+    driver.accept::<ExecutorRegistered>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invalid_messages_do_not_disturb_a_registered_executor() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;

@@ -61,7 +61,7 @@ fn run(words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         for setting in &report.settings {
             writeln!(io::stdout(), "{}", plain::plain(setting))?;
         }
-        report.notices.iter().for_each(|notice| say::say(notice));
+        report.notices.iter().chain(&arguments.restriction()).for_each(|notice| say::say(notice));
         say::say("the configuration is valid");
         return Ok(ExitCode::SUCCESS);
     }

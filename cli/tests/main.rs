@@ -1,5 +1,6 @@
 //! End-to-end tests of the binary with real masters and agents, linked as one program to save build time.
 
+mod exposure;
 mod held;
 mod local;
 mod replay;

@@ -238,3 +238,23 @@ async fn the_quorum_is_protected_without_a_shared_credential() {
     }
     client(Some("ops")).change(replace).await.expect("authorized");
 }
+
+/// A member without authentication would otherwise open the journal to every client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_open_member_does_not_open_an_authenticated_master() {
+    let (known, mut cluster) = (credentials(), Cluster::start_with(3, &[]).await);
+    let address = cluster.leader().await;
+    cluster.stop(&address).await;
+    let credentials = format!("--credentials={}", known.path().display());
+    let flags = [
+        &credentials,
+        "--authenticate-agents",
+        "--authenticate-frameworks",
+        "--authenticate-http-readonly",
+        "--authenticate-http-readwrite",
+    ];
+    let _closed = cluster.start_blank(&address, &flags).await;
+    let channel = rpc::channel(&address, &rpc::ConnectOptions::default()).expect("an address");
+    let error = rpc::quorum_client(channel).ask(Frame::default()).await.expect_err("not a peer");
+    assert_eq!(error.code(), tonic::Code::Unauthenticated, "{error}");
+}

@@ -21,6 +21,7 @@ from cluster import remove_cgroups
 CLONE_NEWNET = 0x40000000
 HOST = "192.0.2.1"
 MASTER = f"--master={HOST}:5050"
+OPEN = "--allow-unauthenticated"
 NETWORKS = {"bridge": [{"name": "bridge"}], "port_mapping": []}
 
 
@@ -52,8 +53,9 @@ def main() -> None:
     with ExitStack() as stack, ThreadPoolExecutor() as pool:
         work, cgroups = stack.enter_context(tempfile.TemporaryDirectory()), f"mesolith-bandwidth-{os.getpid()}"
         stack.callback(remove_cgroups, cgroups)
-        start(stack, [mesolith, "master", f"--ip={HOST}", f"--work-dir={work}/master"])
-        agent = [mesolith, "agent", MASTER, f"--ip={HOST}", f"--hostname={HOST}", f"--work-dir={work}/agent", f"--cgroups-root={cgroups}"]
+        start(stack, [mesolith, "master", OPEN, f"--ip={HOST}", f"--work-dir={work}/master"])
+        agent = [mesolith, "agent", MASTER, OPEN, f"--ip={HOST}", f"--hostname={HOST}", f"--work-dir={work}/agent"]
+        agent.append(f"--cgroups-root={cgroups}")
         agent += ["--resources=cpus:4", "--isolation=filesystem/linux,network/cni,network/port_mapping"]
         agent += [f"--{direction}-rate-limit-per-container={arguments.limit * 125_000}B" for direction in ("egress", "ingress")]
         start(stack, agent, signal.SIGUSR1)

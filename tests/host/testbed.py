@@ -42,6 +42,7 @@ class Testbed:
             findmnt -rno TARGET | grep ^/var/lib/mesolith | sort -r | xargs -r umount
             rm -rf /var/lib/mesolith /etc/mesos-slave/* /mnt/data/*
             {"; ".join(f"echo '{value}' >/etc/mesos-slave/{name}" for name, value in flags.items())}
+            echo MESOLITH_ALLOW_UNAUTHENTICATED=true >>/etc/default/mesos
             systemctl start {UNITS}""")
         active_agent(guest)
         return guest

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use protocol::access::OperatorFlags;
+use protocol_server::exposure::ExposureFlags;
 use serde::Serialize;
 
 use crate::listing;
@@ -32,4 +33,8 @@ pub struct AccessFlags {
     #[command(flatten)]
     #[serde(serialize_with = "listing::operators")]
     pub operators: OperatorFlags,
+
+    /// Access without authentication
+    #[command(flatten)]
+    pub exposure: ExposureFlags,
 }

@@ -11,6 +11,7 @@ use protocol::redact::redacted;
 use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
 use protocol::{domain, duration_text};
+use protocol_server::exposure::{Authentication, Exposed, Exposure};
 use serde::Serialize;
 
 use crate::access::AccessFlags;
@@ -44,9 +45,9 @@ pub struct Flags {
     #[arg(long, env = "MESOLITH_MASTER", hide_env_values = true, value_parser = masters::parse)]
     pub master: Masters,
 
-    /// IP address to listen on
-    #[arg(long, env = "MESOLITH_IP", default_value = "0.0.0.0")]
-    pub ip: IpAddr,
+    /// IP address to listen on. Default: 0.0.0.0 with authentication or --allow-unauthenticated, else 127.0.0.1
+    #[arg(long, env = "MESOLITH_IP")]
+    pub ip: Option<IpAddr>,
 
     /// Port to listen on; 0 selects a free port
     #[arg(long, env = "MESOLITH_PORT", default_value_t = 5051)]
@@ -296,6 +297,29 @@ pub enum VisibleSandboxes {
 listed_as!(VisibleSandboxes => |scope| choice(scope));
 
 impl Flags {
+    /// Returns the clients that this agent serves.
+    pub fn exposure(&self) -> Exposure {
+        self.access.exposure.of_daemon(Authentication {
+            is_managed: self.node_dir.is_some(),
+            tls: &self.tls,
+            operators: &self.access.operators,
+            others: &[("--authenticate-http-executors", self.secrets.authenticate_http_executors)],
+        })
+    }
+
+    /// Returns the address to listen on.
+    pub fn ip(&self) -> IpAddr {
+        self.exposure().listen_ip(self.ip)
+    }
+
+    /// Rejects flags that need other hosts, unless the agent may serve them.
+    pub fn check_exposure(&self) -> Result<(), Exposed> {
+        let mut hosts: Vec<_> =
+            self.master.peers().into_iter().map(|it| ("--master", it)).collect();
+        hosts.extend(self.advertise_ip.map(|it| ("--advertise-ip", it.to_string())));
+        self.exposure().check(self.ip, &hosts)
+    }
+
     /// Returns the parent of the containers' runtime directories.
     pub fn runtime_dir(&self) -> PathBuf {
         self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join(RUN))
@@ -325,7 +349,8 @@ impl Flags {
 
     /// Lists the flags for `/flags`, in the format of Mesos: names with underscores, values as text, passwords masked.
     pub fn list(&self) -> BTreeMap<String, String> {
-        let effective = Self { runtime_dir: Some(self.runtime_dir()), ..self.clone() };
+        let effective =
+            Self { ip: Some(self.ip()), runtime_dir: Some(self.runtime_dir()), ..self.clone() };
         listing::list(&effective).into_iter().map(|(name, value)| (name, redacted(value))).collect()
     }
 }

@@ -10,11 +10,11 @@ impl Masters {
         self.0.first()?.parse().ok()
     }
 
-    /// Returns the first `host:port` that the agent connects to: a master or a ZooKeeper server.
-    pub fn first_peer(&self) -> Option<String> {
+    /// Returns the `host:port` addresses that the agent connects to: the masters or the ZooKeeper servers.
+    pub fn peers(&self) -> Vec<String> {
         match self.zookeeper() {
-            Some(url) => url.servers().next().map(str::to_owned),
-            None => self.0.first().cloned(),
+            Some(url) => url.servers().map(str::to_owned).collect(),
+            None => self.0.clone(),
         }
     }
 

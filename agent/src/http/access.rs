@@ -21,6 +21,7 @@ use protocol_server::security::Security;
 use super::Api;
 use super::confinement::Confinement;
 use super::reply::{self, Reply};
+use super::stranger::Stranger;
 use crate::runtime::event_loop::AgentData;
 use crate::runtime::modules::AgentModules;
 
@@ -55,6 +56,8 @@ pub(super) enum Caller {
     Confined(Rights, Confinement),
     /// An executor, which may access its own nested containers and nothing else, regardless of ACLs.
     Executor(Claims),
+    /// Another local user, who has no permissions until [`Caller::in_container`] identifies an executor.
+    Stranger(Arc<Stranger>),
 }
 
 /// An operation on a container.
@@ -101,11 +104,23 @@ impl Access {
         headers: &HeaderMap,
         extensions: &http::Extensions,
     ) -> Result<Caller, Box<Reply>> {
+        if let Some(stranger) = extensions.get::<Arc<Stranger>>() {
+            return match self.claims(realm, headers) {
+                Some(claims) => Ok(Caller::Executor(claims)),
+                None if self.protected.contains(&realm) => Err(Box::new(stranger.reject())),
+                None => Ok(Caller::Stranger(Arc::clone(stranger))),
+            };
+        }
         let presented = extensions.get::<Arc<Presented>>().filter(|_| realm != Realm::Executor);
         match presented.and_then(|it| it.holder(pki::now())) {
             Some(Peer::Master(_) | Peer::User(_)) => Ok(Caller::Operator(Rights::ALL)),
             Some(Peer::Agent(_)) | None => self.authenticate(realm, headers).await,
         }
+    }
+
+    /// Returns the claims of a request's executor token, if it is valid in the realm.
+    fn claims(&self, realm: Realm, headers: &HeaderMap) -> Option<Claims> {
+        self.tokens.as_ref()?.read_claims(bearer_token(realm, headers)?.trim())
     }
 
     async fn operator(&self, realm: Realm, principal: Option<&str>) -> Caller {
@@ -135,15 +150,13 @@ impl Access {
         if !self.protected.contains(&realm) {
             return Ok(self.operator(realm, None).await);
         }
-        let header = authorization(headers);
-        let token = header.strip_prefix("Bearer ").filter(|_| realm != Realm::ReadOnly);
-        let claims = |tokens: &Tokens| tokens.read_claims(token?.trim());
-        if let Some(claims) = self.tokens.as_ref().and_then(claims) {
+        if let Some(claims) = self.claims(realm, headers) {
             return Ok(Caller::Executor(claims));
         }
         if let Some(principal) = self.principal(realm, headers).await {
             return Ok(self.operator(realm, Some(&principal)).await);
         }
+        let token = bearer_token(realm, headers);
         let problem = if token.is_some() { ", error=\"invalid_token\"" } else { "" };
         let (basic, bearer) = match realm {
             Realm::ReadOnly => (Some("readonly"), None),
@@ -155,6 +168,10 @@ impl Access {
         let challenges: Vec<_> = basic.into_iter().chain(bearer).collect();
         Err(Box::new(reply::unauthorized(&challenges.join(", "))))
     }
+}
+
+fn bearer_token(realm: Realm, headers: &HeaderMap) -> Option<&str> {
+    authorization(headers).strip_prefix("Bearer ").filter(|_| realm != Realm::ReadOnly)
 }
 
 fn forbidden(message: impl Into<String>) -> Reply {
@@ -170,11 +187,32 @@ impl Caller {
         }
     }
 
+    /// Identifies a stranger as the executor in a container, or rejects it. Returns any other caller unchanged.
+    pub(super) async fn in_container(&self, api: &Api, id: &str) -> Result<Self, Box<Reply>> {
+        let Self::Stranger(stranger) = self else { return Ok(self.clone()) };
+        let claims = Box::pin(stranger.claims(api, id)).await;
+        claims.map(Self::Executor).ok_or_else(|| Box::new(stranger.reject()))
+    }
+
+    /// Like [`Self::in_container`], for a call about the container `id`. A stranger in a root executor's container has
+    /// dropped its privileges, and must not regain them through a nested container.
+    pub(super) async fn above_container(&self, api: &Api, id: &str) -> Result<Self, Box<Reply>> {
+        let outermost = container_id::outermost(id);
+        if let Self::Stranger(stranger) = self {
+            let user = user_of_container(&api.data.read(), outermost);
+            if matches!(user.split(':').next(), Some("root" | "0")) {
+                return Err(Box::new(stranger.reject()));
+            }
+        }
+        self.in_container(api, outermost).await
+    }
+
     /// Returns an operator's permissions. An executor has none beyond its nested containers.
     pub(super) fn rights(&self) -> Result<&Rights, Box<Reply>> {
         match self {
             Self::Operator(rights) | Self::Confined(rights, _) => Ok(rights),
             Self::Executor(_) => Err(Box::new(forbidden(OWN_CONTAINERS))),
+            Self::Stranger(stranger) => Err(Box::new(stranger.reject())),
         }
     }
 

@@ -67,6 +67,10 @@ pub(super) async fn handle(
             return Some(reply::bad_request(message));
         }
     };
+    let caller = match caller.above_container(api, &id).await {
+        Ok(caller) => caller,
+        Err(rejection) => return Some(*rejection),
+    };
     if let Err(rejection) = caller.check_use(api, &id, operation.as_use()) {
         return Some(*rejection);
     }

@@ -72,7 +72,13 @@ pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming
         }
     };
     let executor = call.executor.clone();
-    if matches!(caller, Caller::Executor(claims) if !claims_match(api, &executor, claims)) {
+    let container_id = container_of(api, &executor);
+    let caller = match caller.in_container(api, container_id.as_deref().unwrap_or_default()).await {
+        Ok(caller) => caller,
+        Err(rejection) => return *rejection,
+    };
+    if matches!(&caller, Caller::Executor(it) if !claims_match(it, &executor, container_id.as_deref()))
+    {
         return reply::text(StatusCode::FORBIDDEN, "The token belongs to another executor");
     }
     let subscribes = events.is_some();
@@ -117,13 +123,15 @@ async fn locate(api: &Api, key: &ExecutorKey, reported: &mut v1::ContainerStatus
     }
 }
 
+fn container_of(api: &Api, key: &ExecutorKey) -> Option<String> {
+    api.data.read().state.executors.get(key).map(|executor| executor.container_id.clone())
+}
+
 /// Returns whether the claims belong to the executor's current container. An unknown executor is rejected later.
-fn claims_match(api: &Api, key: &ExecutorKey, claims: &Claims) -> bool {
-    let data = api.data.read();
-    let container_id = data.state.executors.get(key).map(|executor| &executor.container_id);
+fn claims_match(claims: &Claims, key: &ExecutorKey, container_id: Option<&str>) -> bool {
     key.framework_id == claims.framework
         && key.executor_id == claims.executor
-        && container_id.is_none_or(|container_id| *container_id == claims.container)
+        && container_id.is_none_or(|container_id| container_id == claims.container)
 }
 
 fn respond(

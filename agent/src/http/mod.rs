@@ -14,10 +14,12 @@ mod logs;
 mod metered;
 mod metrics;
 mod operator;
+mod ownership;
 mod port_forward;
 mod reply;
 mod request;
 mod routes;
+mod stranger;
 mod usage;
 mod v0;
 mod view_filter;
@@ -27,7 +29,7 @@ mod volumes;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -50,8 +52,9 @@ use protocol::access::Action;
 use protocol::agents::HealthFault;
 use protocol::redact;
 use protocol::tls::{Accepted, Tls};
+use protocol_server::exposure::{Admission, Gate, pages};
 use protocol_server::http::request_log::RequestLog;
-use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query, rebinding};
+use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query};
 use protocol_server::limits::{self, Connection, ConnectionLimiter};
 use protocol_server::logging;
 use protocol_server::metrics::host;
@@ -67,6 +70,7 @@ use self::access::{Caller, Realm};
 use self::metered::Meter;
 use self::reply::Reply;
 use self::request::Query;
+use self::stranger::{Endpoint, Stranger};
 use crate::leases::{Leases, peer};
 use crate::runtime::event_loop::SharedData;
 use crate::runtime::gc;
@@ -86,6 +90,9 @@ const UNREAD_LIMIT: Duration = Duration::from_secs(3600);
 static VIEWS: Semaphore = Semaphore::const_new(1);
 /// Pause after `accept` fails, as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The paths of the v1 APIs, which are all that executors use.
+const EXECUTOR_PATHS: [&str; 2] = ["/api/v1/executor", "/api/v1"];
 
 /// The state that the handlers share.
 #[derive(Debug)]
@@ -192,25 +199,29 @@ pub(crate) async fn serve(
     let files = limits::open_files() / 4;
     let limiter = ConnectionLimiter::new(CONNECTIONS.min(files));
     let v0 = v0::Frontend::start(Arc::clone(&api), tls.clone());
+    let gate = Gate::new(&api.config.exposure(), api.config.hostname.as_deref());
     loop {
         match accept(&port, socket.as_ref()).await {
             Ok(stream) => {
-                let peer = match &stream {
-                    Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip()),
-                    Either::Right(_) => None,
+                let (peer, admission) = match &stream {
+                    Either::Left(it) => (it.peer_addr().ok().map(|peer| peer.ip()), gate.admit(it)),
+                    Either::Right(it) => (None, gate.admit_unix(it)),
                 };
                 let slot = limiter.acquire(peer).await;
                 let (api, tls, v0) = (Arc::clone(&api), tls.clone(), v0.clone());
                 tokio::spawn(async move {
                     match stream {
                         Either::Left(stream) => {
-                            if let Err(error) = serve_tcp(stream, tls.as_ref(), api, v0, slot).await
+                            if let Err(error) =
+                                serve_tcp(stream, tls.as_ref(), api, v0, slot, admission).await
                             {
                                 tracing::debug!(%error, "cannot set up connection");
                             }
                         }
                         Either::Right(stream) => {
-                            serve_connection(stream, api, slot, (None, None)).await;
+                            let pid = stream.peer_cred().ok().and_then(|it| it.pid());
+                            let endpoint = Endpoint::Unix(pid.map(i32::cast_unsigned));
+                            serve_connection(stream, api, slot, (endpoint, admission, None)).await;
                         }
                     }
                 });
@@ -230,6 +241,7 @@ async fn serve_tcp(
     api: Arc<Api>,
     v0: Option<Arc<v0::Frontend>>,
     slot: Connection,
+    admission: Admission,
 ) -> io::Result<()> {
     let peer = stream.peer_addr()?;
     let stream = accept_tls(tls, stream, &slot).await?;
@@ -245,11 +257,11 @@ async fn serve_tcp(
         let mut request = None;
         let pin = || request.get_or_insert_with(|| slot.start_request()).protect();
         tokio::select! {
-            () = Box::pin(v0.serve(stream, origin, pin)) => {}
+            () = Box::pin(v0.serve(stream, origin, admission.rejection().is_some(), pin)) => {}
             () = slot.evicted() => {}
         }
     } else {
-        serve_connection(stream, api, slot, (Some(peer.ip()), presented)).await;
+        serve_connection(stream, api, slot, (Endpoint::Tcp(peer), admission, presented)).await;
     }
     Ok(())
 }
@@ -289,19 +301,28 @@ async fn accept(
     }
 }
 
-/// Serves HTTP. Connections to the executor socket have no `peer`.
+/// Serves HTTP.
 async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     api: Arc<Api>,
     slot: Connection,
-    (peer, presented): (Option<IpAddr>, Option<Arc<Presented>>),
+    (endpoint, admission, presented): (Endpoint, Admission, Option<Arc<Presented>>),
 ) {
+    let peer = match endpoint {
+        Endpoint::Tcp(peer) => Some(peer.ip()),
+        Endpoint::Unix(_) => None,
+    };
+    let stranger = admission.rejection().map(|it| Arc::new(Stranger::new(endpoint, it.clone())));
     let (stream, meter) = Meter::attach(stream, HEAD_BYTES_MAX);
     let service = service_fn(|mut request: Request<Incoming>| {
         keep_last_headers(request.headers_mut());
         if let Some(presented) = &presented {
             request.extensions_mut().insert(Arc::clone(presented));
         }
+        if let Some(stranger) = &stranger {
+            request.extensions_mut().insert(Arc::clone(stranger));
+        }
+        let rejection = admit(&admission, &request).err();
         let (api, running) = (Arc::clone(&api), slot.start_request());
         let paused = meter.pause(HEAD_BYTES_MAX);
         request.extensions_mut().insert(running.eviction());
@@ -311,7 +332,12 @@ async fn serve_connection(
         async move {
             // Log followers and command checks poll these handlers.
             let log = RequestLog::start(&request, peer).with_frequent(&["/api/v1", "/files"]);
-            let mut reply = route(&api, request, peer.is_none()).await;
+            let uri = request.uri().clone();
+            let mut reply = match rejection {
+                Some(rejection) => *rejection,
+                None => route(&api, request, peer.is_none()).await,
+            };
+            pages::restrict_reads(&uri, reply.headers_mut());
             log.finish(reply.status(), None);
             if reply.extensions().get::<executor::Subscribed>().is_some() {
                 running.protect();
@@ -348,6 +374,17 @@ async fn serve_connection(
     }
 }
 
+/// Rejects foreign web pages and other users. The handlers of the v1 APIs identify executors among those users.
+fn admit(admission: &Admission, request: &Request<Incoming>) -> Result<(), Box<Reply>> {
+    let path = request.uri().path();
+    let admitted = if EXECUTOR_PATHS.contains(&path.strip_prefix("/slave(1)").unwrap_or(path)) {
+        admission.check_page(request)
+    } else {
+        admission.check(request)
+    };
+    admitted.map_err(|cause| Box::new(reply::text(StatusCode::FORBIDDEN, cause.to_owned())))
+}
+
 /// Routes a request by the longest matching path prefix, on segment boundaries. Every path is also served below
 /// `/slave(1)`. The executor socket serves only the v1 APIs.
 async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply {
@@ -356,18 +393,12 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     if api.config.access.operators.firewall_rules.as_ref().is_some_and(|it| it.disables(&path)) {
         return reply::text(StatusCode::FORBIDDEN, "This endpoint is disabled by --firewall-rules");
     }
-    let (ip, hostname) = (api.config.ip, api.config.hostname.as_deref());
-    if !api.config.access.operators.authenticate_http_readonly
-        && let Err(cause) = rebinding::check(ip, hostname, request.uri(), request.headers())
-    {
-        return reply::text(StatusCode::FORBIDDEN, cause);
-    }
     let path = path.strip_prefix("/slave(1)").unwrap_or(&path).to_owned();
     let query = request::Query::of(&request);
     let is = |prefix: &str| {
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    if is_socket && !["/api/v1/executor", "/api/v1"].contains(&path.as_str()) {
+    if is_socket && !EXECUTOR_PATHS.contains(&path.as_str()) {
         let cause = "This endpoint is not available on the executor socket";
         return reply::text(StatusCode::FORBIDDEN, cause);
     }

@@ -10,14 +10,11 @@ const DEFAULT_ROUTES: [&str; 2] = ["203.0.113.1:9", "[2001:db8::1]:9"];
 /// Returns the configured address. An agent that listens on all addresses uses the one on the route to a master, or else
 /// that of the default route.
 pub(super) fn advertised_ip(config: &Flags) -> IpAddr {
-    if let Some(ip) = config.advertise_ip.or(Some(config.ip).filter(|ip| !ip.is_unspecified())) {
+    if let Some(ip) = config.advertise_ip.or(Some(config.ip()).filter(|ip| !ip.is_unspecified())) {
         return ip;
     }
-    let peers = match config.master.zookeeper() {
-        Some(url) => url.servers().map(str::to_owned).collect(),
-        None => config.master.0.clone(),
-    };
-    let (ip, warning) = choose(&peers, |peer| source_address(config.ip, peer));
+    let peers = config.master.peers();
+    let (ip, warning) = choose(&peers, |peer| source_address(config.ip(), peer));
     if let Some(warning) = warning {
         tracing::warn!("advertising {ip}, {warning}; set --ip or --advertise-ip");
     }

@@ -17,6 +17,7 @@ use crate::runtime::oversubscribe::Oversubscription;
 /// Returns every problem that can be found without changing the host.
 pub fn validate(config: &Flags) -> Vec<RunError> {
     let mut problems = Security::check(&security_sources(config));
+    problems.extend(config.check_exposure().err().map(RunError::from));
     let resources =
         resource::parse(&config.resources, &config.default_role).err().map(InfoError::from);
     let attributes = attribute::parse(&config.attributes).err().map(InfoError::from);
@@ -56,7 +57,7 @@ mod tests {
             fs::write(directory.path().join(name), profile).expect("written");
         }
         let flags = format!(
-            "--master a:1 --work_dir /w --isolation linux/seccomp --seccomp_config_dir {}",
+            "--master localhost:1 --work_dir /w --isolation linux/seccomp --seccomp_config_dir {}",
             directory.path().display()
         );
         let config = |name: &str| {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use agent_containers::isolators::registry::IsolationError;
 use protocol::access::CredentialsError;
 use protocol::tls::TlsError;
+use protocol_server::exposure::Exposed;
 
 use crate::checkpoint::log::CheckpointError;
 use crate::runtime::info::InfoError;
@@ -15,6 +16,9 @@ use crate::runtime::oversubscribe::OversubscriptionError;
 /// The reason why an agent cannot start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// The agent has no authentication, and is configured for other hosts.
+    #[error(transparent)]
+    Exposed(#[from] Exposed),
     /// The port cannot be bound.
     #[error("cannot listen on {address}")]
     Listen {

@@ -21,7 +21,9 @@ const PATH_BYTES_MAX: usize = 107;
 
 /// Binds the port. Returns the listener, the bound port and the advertised address.
 pub(crate) async fn port(config: &Flags) -> Result<(TcpListener, u16, SocketAddr), RunError> {
-    let address = SocketAddr::new(config.ip, config.port);
+    config.check_exposure()?;
+    config.exposure().log();
+    let address = SocketAddr::new(config.ip(), config.port);
     let failed = |source| RunError::Listen { address, source };
     let listener =
         bind_with_retries(async || TcpListener::bind(address).await).await.map_err(failed)?;

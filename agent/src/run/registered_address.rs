@@ -55,7 +55,7 @@ pub(super) fn record(config: &Flags, advertised: IpAddr, has_tasks: bool) -> Res
 }
 
 fn is_detected(config: &Flags) -> bool {
-    config.advertise_ip.is_none() && config.ip.is_unspecified()
+    config.advertise_ip.is_none() && config.ip().is_unspecified()
 }
 
 fn read(config: &Flags) -> Option<IpAddr> {
@@ -68,7 +68,7 @@ fn infer(config: &Flags, hostname: &str) -> Option<IpAddr> {
         // An agent on loopback is named after its address.
         return hostname.parse().ok();
     }
-    source_address(config.ip, &config.master.first_peer()?)
+    source_address(config.ip(), config.master.peers().first()?)
 }
 
 #[cfg(test)]
@@ -96,7 +96,10 @@ mod tests {
         ] {
             let work = tempfile::tempdir().expect("a temporary directory");
             fs::create_dir(work.path().join("meta")).expect("created");
-            let flags = format!("--master 127.0.0.1:1 --work_dir {}{flags}", work.path().display());
+            let flags = format!(
+                "--master 127.0.0.1:1 --allow-unauthenticated --work_dir {}{flags}",
+                work.path().display()
+            );
             let config = parse(&flags).expect("valid flags");
             let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
             if let Some(recorded) = recorded {

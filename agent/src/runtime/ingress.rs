@@ -56,7 +56,7 @@ pub(crate) fn run(
 
 /// Returns the address of the proxy's ports.
 pub(crate) fn address(flags: &Flags) -> IpAddr {
-    let default = if flags.ip.is_loopback() { flags.ip } else { Ipv6Addr::UNSPECIFIED.into() };
+    let default = if flags.ip().is_loopback() { flags.ip() } else { Ipv6Addr::UNSPECIFIED.into() };
     flags.ingress.ingress_address.unwrap_or(default)
 }
 

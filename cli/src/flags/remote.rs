@@ -203,8 +203,9 @@ fn check_configuration(
         let subject = format!("--{}", flag.replace('-', "_"));
         found.push(FlagFinding::new(Verdict::Rejected, &subject, reason));
     };
-    let errors = if command.get_name() == "master" {
-        master::Flags::from_arg_matches(&matches)?.modules.check()
+    let (errors, ip, exposure) = if command.get_name() == "master" {
+        let config = master::Flags::from_arg_matches(&matches)?;
+        (config.modules.check(), config.ip, config.exposure())
     } else {
         let config = agent::Flags::from_arg_matches(&matches)?;
         if let Err(error) = protocol::resource::parse(&config.resources, &config.default_role) {
@@ -217,12 +218,19 @@ fn check_configuration(
         if let Some(name) = &config.secrets.secret_resolver {
             reject("secret-resolver", &not_built_in(&name.to_string_lossy()));
         }
-        config.check_modules()
+        (config.check_modules(), config.ip, config.exposure())
     };
     for error in errors {
         if let LoadError::Unknown { flag, name, .. } = error {
             reject(flag, &not_built_in(&name));
         }
+    }
+    if let Some(restriction) = exposure.restriction() {
+        // Without `--ip`, Mesos listens on all addresses.
+        let is_local = ip.is_some_and(|ip| ip.is_loopback());
+        let verdict = if is_local { Verdict::Differs } else { Verdict::Rejected };
+        let reason = format!("without authentication, Mesolith {restriction}");
+        found.push(FlagFinding::new(verdict, "--ip", &reason));
     }
     Ok(found)
 }
@@ -264,7 +272,8 @@ mod tests {
 "#;
 
     fn check(daemon: &str, flags: &[(&str, &str)]) -> Vec<FlagFinding> {
-        let flags = flags.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+        let flags = [("allow_unauthenticated", "true")].iter().chain(flags);
+        let flags = flags.map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
         let mut found = RemoteChecker::new(Arguments::command()).check(daemon, &flags);
         found.sort();
         found
@@ -273,6 +282,22 @@ mod tests {
     fn subjects(found: &[FlagFinding], verdict: Verdict) -> String {
         let selected = found.iter().filter(|it| it.verdict == verdict);
         selected.map(|it| it.subject.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_daemon_without_authentication_needs_the_flag() {
+        let closed = ("allow_unauthenticated", "false");
+        for daemon in DAEMONS {
+            let found = check(daemon, &[closed]);
+            assert_eq!(subjects(&found, Verdict::Rejected), "--ip");
+            assert!(found[0].reason.contains("--allow-unauthenticated"), "{found:?}");
+            let found = check(daemon, &[closed, ("ip", "127.0.0.1")]);
+            assert_eq!(subjects(&found, Verdict::Differs), "--ip");
+        }
+        let realms = ["http_readonly", "http_readwrite", "http_executors"];
+        let names = realms.map(|realm| format!("authenticate_{realm}"));
+        let flags: Vec<_> = names.iter().map(|it| (it.as_str(), "true")).chain([closed]).collect();
+        assert_eq!(check("agent", &flags), []);
     }
 
     #[test]

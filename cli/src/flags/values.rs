@@ -28,7 +28,7 @@ const SECURITY: [&str; 14] = [
     "ssl-",
     "whitelist",
 ];
-/// Flags whose default would listen on every address or form a separate cluster.
+/// Flags whose default would listen on another address or form a separate cluster.
 const UNSAFE_DEFAULT: [&str; 3] = ["ip", "masters", "quorum"];
 
 pub(super) fn is_security(flag: &str) -> bool {

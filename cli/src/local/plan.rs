@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use cli_client::client::Address;
+use protocol_server::exposure::ExposureFlags;
 
 /// The distance between the ports of consecutive masters or agents. The two series collide only if their first ports
 /// differ by a multiple of it.
@@ -123,6 +124,15 @@ impl Plan {
             master.arguments.extend(["--dns-port".into(), port.to_string().into()]);
         }
         Ok(self)
+    }
+
+    /// Passes `--allow-unauthenticated` on to every process.
+    pub(crate) fn with_exposure(mut self, flags: ExposureFlags) -> Self {
+        let flag = format!("--allow-unauthenticated={}", flags.allow_unauthenticated);
+        for member in &mut self.members {
+            member.arguments.push(flag.as_str().into());
+        }
+        self
     }
 
     /// Checks that all ports are free, so that a conflict is reported before anything starts.

@@ -102,6 +102,8 @@ impl Daemon {
         for daemon in Self::of(host).filter(|it| !it.own_flags(host).is_empty()) {
             let mut flags = daemon.defaults(host);
             flags.extend((daemon == Self::Agent).then(|| flag("master", "localhost:5050")));
+            // In place of `--node-dir`, whose files do not exist yet.
+            flags.push(flag("allow-unauthenticated", true));
             let output = daemon.build(host, flags)?.arg("--check").output()?;
             let cause = String::from_utf8_lossy(&output.stderr);
             let cause = cause

@@ -7,6 +7,7 @@ use anyhow::Context;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use cli_client::verbs::AgentVerb;
+use protocol_server::exposure::Exposure;
 
 use super::agent_load_images::LoadImages;
 use super::agent_stop_containers::StopContainers;
@@ -16,9 +17,11 @@ use crate::flags::StartupFlags;
 const EXAMPLES: &str = "\
 An agent restarted with the same --work-dir keeps its id and recovers its running tasks.
 SIGTERM and Ctrl-C stop the agent and leave tasks running. SIGUSR1 kills the tasks and unregisters
-the agent; the next start gets a new agent id.
+the agent; the next start gets a new agent id. Without authentication, an agent serves only its own
+user on this host; a master on another host needs the --authenticate-* flags or --allow-unauthenticated.
 
 Examples:
+  mesolith agent --master 127.0.0.1:5050 --work-dir DIR
   mesolith agent --master 10.0.0.1:5050,10.0.0.2:5050,10.0.0.3:5050 --work-dir DIR
   mesolith agent --master 10.0.0.1:5050 --work-dir DIR --resources 'cpus:8;mem:16384'
   mesolith agent list
@@ -106,6 +109,10 @@ impl Agent {
     pub(super) fn problems(&self) -> Vec<anyhow::Error> {
         let flags = self.config.0.iter();
         flags.flat_map(agent::validate).map(Into::into).collect()
+    }
+
+    pub(super) fn exposure(&self) -> Option<Exposure> {
+        self.config.0.as_ref().map(agent::Flags::exposure)
     }
 
     pub(super) fn notices(&self) -> Vec<String> {

@@ -13,6 +13,7 @@ use cli_client::interrupt::Interrupts;
 use cli_client::say::say;
 use cli_client::verbs::block_on;
 use identity::contexts::Contexts;
+use protocol_server::exposure::ExposureFlags;
 use tempfile::TempDir;
 
 use crate::local::{Cluster, Plan, Shape, check_own};
@@ -20,6 +21,7 @@ use crate::local::{Cluster, Plan, Shape, check_own};
 const EXAMPLES: &str = "\
 Masters listen on --port, +10, +20 and so on; agents likewise from --agent-port. Processes are not
 restarted, so you can kill one to test failover. Ctrl-C or SIGTERM stops the cluster and its tasks.
+The cluster listens on 127.0.0.1, and serves only root and the user who started it, also with sudo.
 
 Exit codes: with a COMMAND, those of `mesolith execute`; otherwise 0, or 1 if startup fails.
 
@@ -63,6 +65,9 @@ pub(crate) struct Local {
     /// Run this command as a task, then stop the cluster and exit with the task's status
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
+
+    #[command(flatten)]
+    exposure: ExposureFlags,
 }
 
 impl Local {
@@ -82,7 +87,8 @@ impl Local {
             port: self.port,
             agent_port: self.agent_port,
         };
-        let plan = Plan::new(shape, &work_dir)?.with_dns(self.dns_port)?;
+        let plan =
+            Plan::new(shape, &work_dir)?.with_dns(self.dns_port)?.with_exposure(self.exposure);
         plan.check_ports()?;
         let masters = plan.masters();
         let mut interrupts = Interrupts::new()?;

@@ -5,13 +5,16 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use protocol_server::exposure::Exposure;
 
 use crate::daemon::{self, ParentWatch};
 use crate::flags::StartupFlags;
 
 const EXAMPLES: &str = "\
 Start every initial master with the same --masters and its own empty --work-dir. The quorum forms
-when all of them are up; after that a majority is enough.
+when all of them are up; after that a majority is enough. Without authentication, a master serves only
+its own user on this host, so all but the first example also need the --authenticate-* flags or
+--allow-unauthenticated.
 
 Examples:
   mesolith master --work-dir DIR
@@ -36,6 +39,10 @@ pub(crate) struct Master {
 impl Master {
     pub(super) fn problems(&self) -> Vec<anyhow::Error> {
         self.config.check().into_iter().map(Into::into).collect()
+    }
+
+    pub(super) fn exposure(&self) -> Exposure {
+        self.config.exposure()
     }
 
     /// Returns one flag that is off by default and one that is on.

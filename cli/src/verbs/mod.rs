@@ -84,6 +84,16 @@ impl Arguments {
         }
     }
 
+    /// Describes a daemon's restriction to its own user, if it has no authentication.
+    pub(crate) fn restriction(&self) -> Option<String> {
+        let (daemon, exposure) = match &self.verb {
+            Verb::Master(master) => ("master", master.exposure()),
+            Verb::Agent(agent) => ("agent", agent.exposure()?),
+            _ => return None,
+        };
+        Some(format!("this {daemon} {}", exposure.restriction()?))
+    }
+
     pub(crate) fn logging_level(&self) -> LoggingLevel {
         self.global.logging_level.unwrap_or(match &self.verb {
             Verb::Master(_) => LoggingLevel::INFO,

@@ -1,4 +1,4 @@
-//! Client TLS, configured by the `LIBPROCESS_SSL_*` variables with the defaults of Mesos.
+//! Client TLS, configured by the `LIBPROCESS_SSL_*` variables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,6 +13,9 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 
 use crate::runtime::env;
 
+/// The daemons' variable. Mesos's `VERIFY_SERVER_CERT=false` is only its default, and does not turn verification off.
+const SKIP_VERIFY: &str = "MESOLITH_SSL_INSECURE_SKIP_VERIFY";
+
 #[derive(Clone)]
 pub(crate) struct Tls {
     connector: TlsConnector,
@@ -26,17 +29,11 @@ impl Tls {
         if !flag("ENABLED")? {
             return Ok(None);
         }
-        let verifies = flag("VERIFY_SERVER_CERT")?
-            || flag("VERIFY_CERT")?
-            || flag("REQUIRE_CLIENT_CERT")?
-            || flag("REQUIRE_CERT")?;
-        let config = if verifies {
-            Policy::Roots(roots()?).builder()
-        } else {
-            tracing::warn!(
-                "server certificates are not verified; set LIBPROCESS_SSL_VERIFY_SERVER_CERT=true"
-            );
+        let config = if env::flag(SKIP_VERIFY)? {
+            tracing::warn!("server certificates are not verified, because {SKIP_VERIFY} is set");
             Policy::Unverified(AnyServer::WithItsKey).builder()
+        } else {
+            Policy::Roots(roots()?).builder()
         };
         let config = match (text("CERT_FILE"), text("KEY_FILE")) {
             (None, None) => config.with_no_client_auth(),

@@ -1,7 +1,6 @@
 //! Authentication, authorization and rate limiting of clients.
 
 pub(crate) mod committed;
-mod exposure;
 mod frameworks;
 mod grants;
 pub(crate) mod peer;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use protocol::access::OperatorFlags;
+use protocol_server::exposure::ExposureFlags;
 
 /// Flags for credentials and access control lists.
 #[derive(Clone, Debug, clap::Args, serde::Serialize)]
@@ -56,4 +57,7 @@ pub struct AccessFlags {
     #[command(flatten)]
     #[serde(serialize_with = "protocol_server::listing::operators")]
     pub operators: OperatorFlags,
+    /// Access without authentication.
+    #[command(flatten)]
+    pub exposure: ExposureFlags,
 }

@@ -13,12 +13,12 @@ impl Flags {
     /// Blocks on DNS.
     pub(crate) fn resolve_addresses(&mut self) {
         self.masters = self.masters.iter().map(|address| canonical(address)).collect();
-        if self.ip.is_unspecified() && self.advertise_ip.is_none() {
+        if self.ip().is_unspecified() && self.advertise_ip.is_none() {
             self.choose_address(&interface_addresses(), lookup);
         }
         if self.hostname_lookup
             && self.hostname.is_none()
-            && !self.advertise_ip.unwrap_or(self.ip).is_loopback()
+            && !self.advertise_ip.unwrap_or(self.ip()).is_loopback()
         {
             self.hostname =
                 nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
@@ -28,7 +28,7 @@ impl Flags {
     /// Prefers this host's entry in `--masters`, then `--hostname`, then the first of `local`.
     fn choose_address(&mut self, local: &[IpAddr], lookup: impl Fn(&str) -> Vec<IpAddr>) {
         let (_, port) = self.advertised();
-        let listens_on_ipv6 = self.ip.is_ipv6();
+        let listens_on_ipv6 = self.ip().is_ipv6();
         let is_served = |ip: &IpAddr| listens_on_ipv6 || ip.is_ipv4();
         let is_local = |ip: &IpAddr| is_served(ip) && (ip.is_loopback() || local.contains(ip));
         let entries = self.masters.iter().filter_map(|address| split(address));
@@ -47,7 +47,7 @@ impl Flags {
 
     /// Returns the advertised IP address, without brackets, and port.
     pub(crate) fn advertised(&self) -> (String, u16) {
-        let ip = self.advertise_ip.unwrap_or(self.ip);
+        let ip = self.advertise_ip.unwrap_or(self.ip());
         let loopback =
             if ip.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
         let ip = if ip.is_unspecified() { loopback } else { ip };
@@ -82,7 +82,7 @@ impl Flags {
     pub(crate) fn is_at(&self, address: &str) -> bool {
         let (_, own_port) = self.advertised();
         let Some((host, port)) = split(address) else { return false };
-        let is_unknown = self.ip.is_unspecified() || host.parse::<IpAddr>().is_err();
+        let is_unknown = self.ip().is_unspecified() || host.parse::<IpAddr>().is_err();
         self.names().iter().any(|name| name == address) || (is_unknown && port == own_port)
     }
 
@@ -91,7 +91,7 @@ impl Flags {
         let (host, port) = self.advertised();
         let mut hosts = vec![host];
         hosts.extend(self.hostname.clone());
-        if self.ip.is_unspecified() || self.ip.is_loopback() {
+        if self.ip().is_unspecified() || self.ip().is_loopback() {
             hosts.push("localhost".to_owned());
         }
         hosts.into_iter().map(|host| join(&host, port)).collect()
@@ -145,6 +145,7 @@ mod tests {
             ("--masters 127.0.0.1:5050", "127.0.0.1", "127.0.0.1:5050"),
             ("--ip :: --masters [fd00::1]:5050", "fd00::1", "[fd00::1]:5050"),
         ] {
+            let flags = format!("--allow-unauthenticated {flags}");
             let mut config = parse(&flags.split_whitespace().collect::<Vec<_>>()).expect("flags");
             config.choose_address(&local, lookup);
             assert_eq!([config.advertised().0, config.address()], [ip, address], "{flags}");

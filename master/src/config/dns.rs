@@ -91,8 +91,8 @@ impl DnsFlags {
             problems.push("--dns-port must differ from --port".to_owned());
         }
         let is_own = |server: &SocketAddr| {
-            let is_local = config.ip.is_unspecified() && server.ip().is_loopback();
-            Some(server.port()) == self.dns_port && (server.ip() == config.ip || is_local)
+            let is_local = config.ip().is_unspecified() && server.ip().is_loopback();
+            Some(server.port()) == self.dns_port && (server.ip() == config.ip() || is_local)
         };
         if self.dns_resolvers.iter().any(is_own) {
             problems.push("--dns-resolvers must not name this master".to_owned());

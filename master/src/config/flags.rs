@@ -1,7 +1,7 @@
 //! The declaration of a master's flags.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,9 +23,10 @@ use super::{
 #[derive(Clone, Debug, clap::Args, serde::Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct Flags {
-    /// IP address to listen on; use :: for IPv6
-    #[arg(long, help_heading = "Network", env = "MESOLITH_IP", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
-    pub ip: IpAddr,
+    /// IP address to listen on; use :: for IPv6. Default: 0.0.0.0 with authentication or --allow-unauthenticated, else
+    /// 127.0.0.1
+    #[arg(long, help_heading = "Network", env = "MESOLITH_IP")]
+    pub ip: Option<IpAddr>,
     /// Port for the HTTP API, agents and other masters
     #[arg(long, help_heading = "Network", env = "MESOLITH_PORT", default_value_t = 5050)]
     pub port: u16,
@@ -245,6 +246,7 @@ impl Flags {
     /// Returns the problems that the flags' value parsers cannot detect. Runs at startup and for `--check`.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = self.dns.problems(self);
+        problems.extend(self.check_exposure().err().map(|error| error.to_string()));
         // The largest gRPC message must fit beside other traffic.
         if self.max_request_memory < 128 << 20 {
             problems.push("--max-request-memory must be at least 128MB".to_owned());
@@ -258,7 +260,8 @@ impl Flags {
 
     /// Lists the flags for `/flags`, with passwords masked.
     pub(crate) fn list(&self) -> BTreeMap<String, String> {
-        listing::list(self).into_iter().map(|(name, value)| (name, redacted(value))).collect()
+        let effective = Self { ip: Some(self.ip()), ..self.clone() };
+        listing::list(&effective).into_iter().map(|(name, value)| (name, redacted(value))).collect()
     }
 }
 

@@ -12,6 +12,7 @@ mod address;
 mod allocation;
 mod allowlists;
 mod dns;
+mod exposure;
 mod flags;
 mod history;
 mod migration;

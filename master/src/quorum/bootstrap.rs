@@ -73,6 +73,9 @@ pub enum FormError {
         /// Its format.
         theirs: u32,
     },
+    /// The journal belongs to a master that other hosts could reach.
+    #[error(transparent)]
+    Exposed(#[from] protocol_server::exposure::Exposed),
     /// The journal belongs to a member with another address.
     #[error(
         "the journal in {dir} belongs to {recorded} in the quorum {members}, but this master's address is \
@@ -274,6 +277,9 @@ pub(crate) fn check_address(
     members: &[MemberStatus],
 ) -> Result<(), FormError> {
     let own = members.iter().find(|member| member.node == node);
+    // On the loopback interface, the master would lose the agents that know it by the recorded address.
+    let recorded = own.map(|it| ("the journal's quorum", it.address.clone()));
+    config.exposure().check(config.ip, recorded.as_slice())?;
     let Some(own) = own.filter(|_| members.len() > 1) else { return Ok(()) };
     if config.is_at(&own.address) {
         return Ok(());

@@ -22,7 +22,7 @@ impl<'a> DnsPort<'a> {
     /// Returns `None` without `--dns-port`.
     pub(super) fn open(config: &Flags, flags: &'a DnsFlags) -> Result<Option<Self>, RunError> {
         let Some(port) = flags.dns_port else { return Ok(None) };
-        let address = SocketAddr::new(config.ip, port);
+        let address = SocketAddr::new(config.ip(), port);
         let listener =
             Listener::bind(address).map_err(|source| RunError::Listen { address, source })?;
         tracing::info!(%address, domain = %flags.dns_domain, "DNS server listening");

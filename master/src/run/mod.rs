@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use journal::{Identity, Journal, OpenError};
 use protocol::rpc::ConnectOptions;
 use protocol_server::daemon::{CancellationToken, run_until};
+use protocol_server::exposure::Gate;
 use protocol_server::security::{Security, Sources};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -119,7 +120,7 @@ async fn run_master(
     let access = Access::new(&config.access, &config.modules, Arc::clone(&security))?;
     let modules = MasterModules::start(&config.modules)?;
     let access = node::access(&config, access.with_modules(&config.modules, &modules.all)?);
-    access.warn_of_exposure();
+    config.exposure().log();
     let is_rejected = Arc::clone(&access.is_rejected_node);
     let reloads = Arc::clone(&security).watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
@@ -138,9 +139,10 @@ async fn run_master(
             relocations: crate::quorum::relocation::Relocations::default(),
             audit: crate::quorum::audit::AuditReceiver::default(),
         },
+        Gate::new(&config.exposure(), config.hostname.as_deref()),
         config.max_request_memory,
     );
-    let bound = SocketAddr::new(config.ip, config.port);
+    let bound = SocketAddr::new(config.ip(), config.port);
     tracing::info!(address = %config.address(), %bound, "master listening");
     let served = tokio::spawn(serve(
         listener,
@@ -207,7 +209,7 @@ fn security_sources(config: &Flags) -> Sources {
 }
 
 fn listen(config: &Flags) -> Result<TcpListener, RunError> {
-    let address = SocketAddr::new(config.ip, config.port);
+    let address = SocketAddr::new(config.ip(), config.port);
     let listen = || {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_reuseaddr(true)?;

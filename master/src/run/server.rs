@@ -19,6 +19,7 @@ use pki::Presented;
 use protocol::quorum::quorum_server::QuorumServer;
 use protocol::rpc;
 use protocol::tls::{Accepted, Tls};
+use protocol_server::exposure::{Admission, Gate};
 use protocol_server::http::IDLE_TIMEOUT;
 use protocol_server::limits::ActiveRequest;
 use tokio::net::TcpListener;
@@ -66,6 +67,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 pub(crate) struct Services {
     quorum: QuorumServer<QuorumService>,
     quorum_auth: QuorumAuth,
+    gate: Gate,
     pub(crate) features: FeatureGate,
     pub(crate) budget: Budget,
     pub(crate) keyring: keyring::Keyring,
@@ -86,6 +88,7 @@ impl Services {
     pub(crate) fn new(
         quorum_auth: QuorumAuth,
         quorum: QuorumService,
+        gate: Gate,
         max_request_memory: u64,
     ) -> Self {
         let tls = quorum.connect_options.tls.clone();
@@ -97,6 +100,7 @@ impl Services {
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,
+            gate,
             budget: Budget::new("--max-request-memory", max_request_memory as usize),
             tls,
             master: Arc::default(),
@@ -211,6 +215,15 @@ fn grpc(result: Result<Response<tonic::body::Body>, Infallible>) -> Response<Bod
     }
 }
 
+/// Rejects a request in the protocol of its client.
+fn forbidden(request: &Request<Incoming>, cause: &str) -> Response<Body> {
+    let path = request.uri().path();
+    if path.starts_with(QUORUM_PREFIX) || path.starts_with(AGENTS_PREFIX) {
+        return Status::permission_denied(cause).into_http::<tonic::body::Body>().map(boxed);
+    }
+    ApiError::Forbidden(cause.to_owned()).into_response()
+}
+
 fn overloaded() -> Response<Body> {
     let mut response =
         ApiError::Unavailable("Connection limit reached; retry later".to_owned()).into_response();
@@ -248,6 +261,7 @@ pub(crate) async fn serve(
                     tracing::debug!(%error, "cannot set TCP_NODELAY");
                 }
                 let Ok(local) = stream.local_addr() else { continue };
+                let admission = services.gate.admit(&stream);
                 let (services, tls) = (services.clone(), tls.clone());
                 let slot = capacity.admit(address.ip()).await;
                 let close = slot.connection.start_request().eviction();
@@ -274,6 +288,7 @@ pub(crate) async fn serve(
                                 address,
                                 presented: services.presented(&stream),
                                 is_exempt,
+                                admission,
                             };
                             let stream =
                                 select_protocol(stream, &client, local, &services, &slot, &socket)
@@ -305,6 +320,7 @@ struct Client {
     presented: Option<Arc<Presented>>,
     /// Whether it was accepted without the TLS that the port requires.
     is_exempt: bool,
+    admission: Admission,
 }
 
 /// Returns the connection if its first bytes are HTTP, and serves it to its end if they are v0.
@@ -321,6 +337,10 @@ async fn select_protocol(
     match tokio::time::timeout(IDLE_TIMEOUT, libprocess::sniff(stream)).await {
         Ok(Ok((Protocol::Http, stream))) => return Some(Box::new(stream)),
         Ok(Ok((Protocol::V0, _))) if slot.is_reserved || client.is_exempt => {}
+        Ok(Ok((Protocol::V0, _))) if client.admission.rejection().is_some() => {
+            let cause = client.admission.rejection().map(|it| &**it);
+            tracing::warn!(%peer, cause, "rejected a v0 connection");
+        }
         // A driver does not replace a closed connection, so it waits for the master to start.
         Ok(Ok((Protocol::V0, stream))) => loop {
             if let Some(open) = services.master.get() {
@@ -337,7 +357,7 @@ async fn select_protocol(
 
 async fn serve_http(
     stream: Box<Replay<Accepted<MeteredStream>>>,
-    Client { address, presented, is_exempt }: Client,
+    Client { address, presented, is_exempt, admission }: Client,
     services: Arc<Services>,
     slot: &Slot,
     socket: &Socket,
@@ -366,12 +386,14 @@ async fn serve_http(
         request.extensions_mut().insert(socket.clone());
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));
+        let rejection = admission.check(&request).err().map(|cause| forbidden(&request, cause));
         let request = Upload::wrap(request, socket, &active);
         Box::pin(async move {
             let restricted = services.master.get().filter(|_| is_exempt);
             let denial = restricted.and_then(|open| plaintext::admit(&open.master, &request).err());
-            let response = if let Some(error) = denial {
-                error.into_response()
+            let response = if let Some(response) = rejection.or(denial.map(ApiError::into_response))
+            {
+                response
             } else if is_allowed {
                 services.handle(request, &active, &handoff).await
             } else {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use journal::{Config, Journal, Machine, OpenError};
 use protocol::rpc::ConnectOptions;
+use protocol_server::exposure::{ExposureFlags, Gate};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -58,11 +59,12 @@ pub async fn open_journal(
         relocations: Relocations::default(),
         audit: crate::quorum::audit::AuditReceiver::default(),
     };
+    let gate = Gate::new(&ExposureFlags::default().without_authentication(), None);
     tokio::spawn(async move {
         serve(
             listener,
             None,
-            Services::new(QuorumAuth::Open, service, 256 << 20),
+            Services::new(QuorumAuth::Open, service, gate, 256 << 20),
             threads.handle(),
         )
         .await;

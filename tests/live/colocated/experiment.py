@@ -42,7 +42,6 @@ class Spark:
         variables = {
             "MESOS_NATIVE_JAVA_LIBRARY": library(site.mesolith),
             "LIBPROCESS_SSL_ENABLED": "1",
-            "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "1",
             "LIBPROCESS_SSL_CA_FILE": str(site.ca),
             "PYTHONPATH": str(packages),
             "PYSPARK_PYTHON": sys.executable,

@@ -45,7 +45,8 @@ class FragileCluster(Cluster):
         self.wait_leader()
 
     def _start_member(self, name, prefix, *flags):
-        self.define(name, PORT, *flags, ip=self.wire.address(name), prefix=["nsenter", f"--net=/run/netns/{name}", *prefix])
+        enter = ["env", "MESOLITH_ALLOW_UNAUTHENTICATED=true", "nsenter", f"--net=/run/netns/{name}"]
+        self.define(name, PORT, *flags, ip=self.wire.address(name), prefix=[*enter, *prefix])
         self.start(name)
 
     def __exit__(self, error=None, *rest):

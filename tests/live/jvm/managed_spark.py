@@ -25,7 +25,6 @@ def driver_environment(hosts: Hosts, mesolith: str, packages: Path) -> dict[str,
     return os.environ | {
         "MESOS_NATIVE_JAVA_LIBRARY": library(mesolith),
         "LIBPROCESS_SSL_ENABLED": "1",
-        "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "1",
         "LIBPROCESS_SSL_CA_FILE": str(hosts.masters()[0].work_dir / "node/ca.pem"),
         "PYTHONPATH": str(packages),
         "PYSPARK_PYTHON": sys.executable,

@@ -51,7 +51,7 @@ def check_state(faults: Faults, version: str) -> None:
 def run_tls(mesolith: str, rng: random.Random) -> None:
     with tempfile.TemporaryDirectory() as directory:
         trusted, other = certificate(Path(directory) / "trusted"), certificate(Path(directory) / "other")
-        settings = {"ENABLED": "true", "CERT_FILE": trusted, "KEY_FILE": f"{trusted}.key", "CA_FILE": trusted, "VERIFY_SERVER_CERT": "true"}
+        settings = {"ENABLED": "true", "CERT_FILE": trusted, "KEY_FILE": f"{trusted}.key", "CA_FILE": trusted}
         client = {f"LIBPROCESS_SSL_{name}": value for name, value in settings.items()}
         server = {"LIBPROCESS_SSL_REQUIRE_CLIENT_CERT": "true", "MESOLITH_EXECUTOR_ENVIRONMENT_VARIABLES": json.dumps(client)}
         with Cluster(mesolith, masters=1, agents=1) as cluster, mock.patch.dict(os.environ, client):
@@ -63,7 +63,8 @@ def run_tls(mesolith: str, rng: random.Random) -> None:
             command = (*java(NEW_JAR), "DriverTest", "task", cluster.addresses()[0])
             assert "not verified" not in jvm.run(cluster, command, {})
             untrusted = {"LIBPROCESS_SSL_CA_FILE": other, "MESOS_NATIVE_JAVA_LIBRARY": jvm.library(mesolith)}
-            assert "not verified" in jvm.run(cluster, command, untrusted | {"LIBPROCESS_SSL_VERIFY_SERVER_CERT": "0"})
+            assert "not verified" in jvm.run(cluster, command, untrusted | {"MESOLITH_SSL_INSECURE_SKIP_VERIFY": "true"})
+            untrusted["LIBPROCESS_SSL_VERIFY_SERVER_CERT"] = "0"
             with subprocess.Popen(command, env=os.environ | untrusted, stderr=subprocess.PIPE, text=True) as process:
                 assert any("invalid peer certificate" in line for line in process.stderr)
                 process.kill()

@@ -45,6 +45,7 @@ def imitate_firewalld(host: Host) -> Path:
 def start(host: Host, verb: str, *flags: str) -> subprocess.Popen:
     with open(host.hosts.directory / f"{host.name}-{verb}.log", "ab") as log:
         command = [*host.enter, host.hosts.mesolith, verb, f"--work-dir={host.work_dir}-{verb}", *flags]
+        command += [] if verb == "local" else ["--allow-unauthenticated"]
         return subprocess.Popen(command, stdout=log, stderr=log, env=host.environment())
 
 

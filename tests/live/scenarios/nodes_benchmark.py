@@ -81,7 +81,7 @@ def subscribe(master: Host, context: ssl.SSLContext) -> HTTPSConnection:
 
 def start_open(host: Host, *words: str) -> None:
     with open(host.work_dir.with_suffix(".log"), "ab") as log:
-        command = [*host.enter, host.hosts.mesolith, *words, f"--ip={host.ip}", f"--work-dir={host.work_dir}"]
+        command = [*host.enter, host.hosts.mesolith, *words, "--allow-unauthenticated", f"--ip={host.ip}", f"--work-dir={host.work_dir}"]
         if words[0] == "agent":
             host.hosts.runtime_dirs.append(Path("/dev/shm", host.hosts.directory.name))
             command.append(f"--runtime-dir={host.hosts.runtime_dirs[-1]}")

@@ -21,7 +21,8 @@ def run(mesolith: str, _: random.Random) -> None:
                 host.process.terminate()
                 host.process.wait(TIMEOUT)
             own = ["agent", f"--master={addresses}", f"--hostname={host.name}"] if host is agent else ["master", f"--masters={addresses}"]
-            command = [*host.enter, mesolith, *own, f"--ip={host.ip}", f"--work-dir={host.work_dir}/state", *flags]
+            command = [*host.enter, mesolith, *own, f"--ip={host.ip}", f"--work-dir={host.work_dir}/state"]
+            command += flags or ["--allow-unauthenticated"]
             with open(host.work_dir.with_suffix(".log"), "ab") as log:
                 host.process = subprocess.Popen(command, stderr=log, env=host.environment())
 

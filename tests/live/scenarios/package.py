@@ -49,6 +49,9 @@ def run(mesolith: str, rng: random.Random) -> None:
         enabled = root / "etc/systemd/system/multi-user.target.wants/mesos-slave.service"
         enabled.parent.mkdir(parents=True)
         enabled.symlink_to("/usr/lib/systemd/system/mesos-slave.service")
+        for settings, is_named in (("", True), ("MESOLITH_ALLOW_UNAUTHENTICATED=true\n", False)):
+            (root / "etc/default/mesos").write_text(settings)
+            assert ("--allow-unauthenticated" in cli(*dpkg, "--install", deb).stderr) == is_named
         cli(*dpkg, "--purge", "mesolith")
         assert not enabled.is_symlink()
         assert not (root / "usr/bin/mesolith").exists() and (root / "etc/mesos-slave/attributes").exists()

@@ -113,7 +113,7 @@ def rebinding(shared: Shared) -> None:
     for name, expected in [("page.test", 403), ("localhost", 201)]:
         host = f"{name}:{shared.open}"
         assert http(url, "POST", app, Host=host, Origin=f"http://{host}")[0] == expected, name
-    assert "run commands" in (shared.directory / f"{shared.open}.log").read_text()
+    assert "serves only its own user" in (shared.directory / f"{shared.open}.log").read_text()
 
 
 def root_with_group(mesolith: str, directory: Path) -> None:

@@ -13,8 +13,9 @@ use protocol::v1::{TaskState, TaskStatus};
 use tokio::time::sleep;
 
 use super::session::{Session, Subscription};
-use super::{Frontend, lock, ownership};
+use super::{Frontend, lock};
 use crate::http::executor::{self, ValidCall};
+use crate::http::ownership;
 
 /// Interval between attempts to submit an update while the framework's backlog is full.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -27,14 +28,16 @@ const UNKNOWN: &str = "the executor is not running on this agent";
 pub(super) struct Connection {
     frontend: Arc<Frontend>,
     origin: Origin,
+    /// Whether the agent serves the connection's user only as an executor.
+    is_stranger: bool,
     /// The container that is known to hold the other end.
     owner: Option<String>,
     pub(super) has_registered: bool,
 }
 
 impl Connection {
-    pub(super) fn new(frontend: Arc<Frontend>, origin: Origin) -> Self {
-        Self { frontend, origin, owner: None, has_registered: false }
+    pub(super) fn new(frontend: Arc<Frontend>, origin: Origin, is_stranger: bool) -> Self {
+        Self { frontend, origin, is_stranger, owner: None, has_registered: false }
     }
 
     pub(super) async fn receive(&mut self, envelope: &Envelope) -> Result<(), String> {
@@ -60,12 +63,12 @@ impl Connection {
         }
     }
 
-    /// Returns the executor's container. v0 has no tokens, so if executors must authenticate, the
-    /// connection has to come from that container.
+    /// Returns the executor's container. v0 has no tokens, so if executors must authenticate or the
+    /// connection is a stranger's, it has to come from that container.
     async fn authenticate(&mut self, key: &ExecutorKey) -> Result<String, String> {
         let container_id = self.frontend.container_of(key).ok_or(UNKNOWN)?;
         let api = &self.frontend.api;
-        if api.config.secrets.authenticate_http_executors
+        if (self.is_stranger || api.config.secrets.authenticate_http_executors)
             && self.owner.as_ref() != Some(&container_id)
         {
             if !ownership::is_owner(api, &container_id, self.origin.peer).await {
@@ -79,7 +82,10 @@ impl Connection {
     /// Shuts down an executor whose registration failed, unless the pid is a registered executor's.
     fn dismiss(&self, pid: &Pid) {
         let Frontend { sessions, dialer, own_pid, .. } = &*self.frontend;
-        if lock(sessions).values().all(|session| session.pid != *pid) {
+        // A stranger must not make the agent connect anywhere.
+        if (!self.is_stranger || self.owner.is_some())
+            && lock(sessions).values().all(|session| session.pid != *pid)
+        {
             dialer.notify(self.origin, own_pid, pid, ShutdownExecutor {});
         }
     }

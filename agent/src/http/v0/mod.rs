@@ -2,7 +2,6 @@
 //! validation; events return over a link to the executor's pid.
 
 mod connection;
-mod ownership;
 mod session;
 
 use std::collections::HashMap;
@@ -58,6 +57,7 @@ impl Frontend {
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Unpin,
         origin: Origin,
+        is_stranger: bool,
         mut pin: impl FnMut(),
     ) {
         let is_expected =
@@ -65,7 +65,7 @@ impl Frontend {
         let mut limit = if is_expected { MESSAGE_BYTES_MAX } else { UNREGISTERED_BYTES_MAX };
         let (stream, meter) = Meter::attach(stream, limit);
         let mut inbound = Inbound::new(stream, origin.peer.ip(), |id| id == AGENT_ID, limit);
-        let mut connection = Connection::new(self.clone(), origin);
+        let mut connection = Connection::new(self.clone(), origin, is_stranger);
         loop {
             let envelope = tokio::select! {
                 envelope = inbound.next(&self.log) => envelope,

@@ -19,7 +19,7 @@ check() {
 }
 
 start=$(cat /etc/systemd/system/mesolith-agent.service /etc/systemd/system/mesolith-master.service 2>/dev/null | grep -m 1 '^ExecStart=') ||
-  fail "the host has no units of \`mesolith init\` or \`mesolith join\`; upgrade it by hand, and pass --skip"
+  fail "the host has no units of \`mesolith init\` or \`mesolith join\`; upgrade it by hand, and pass --skip. Before a restart, --check shows whether its daemons need --allow-unauthenticated"
 path=$(echo "$start" | cut -d '"' -f 2)
 work_dir=$(echo "$start" | cut -d '"' -f 4)
 

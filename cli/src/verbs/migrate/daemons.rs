@@ -209,8 +209,10 @@ mod tests {
         let rows: Vec<_> =
             found.iter().map(|it| (it.daemon, it.id.as_str(), it.effect, it.hosts.len())).collect();
         let expected = [
+            (Some("master"), "--ip", FAILS, 1),
             (Some("master"), "--registry_strict", FAILS, 1),
             (Some("agent"), "--hooks", FAILS, 1),
+            (Some("agent"), "--ip", FAILS, 5),
             (Some("agent"), "--isolation", DIFFERS, 4),
         ];
         assert_eq!(rows, expected);

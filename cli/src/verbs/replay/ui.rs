@@ -7,6 +7,7 @@ use clap::Args;
 use cli_client::say::say;
 use cli_client::verbs::block_on;
 use master::config::AllocationFlags;
+use protocol_server::exposure::{ExposureFlags, Gate};
 use replay::Moment;
 use tokio::net::TcpListener;
 
@@ -17,16 +18,21 @@ pub(super) struct Ui {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// Address to serve on, without authentication. Port 0 selects a free port
+    /// Address to serve on; any but a loopback address requires --allow-unauthenticated. Port 0 selects a free port
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:0")]
     listen: SocketAddr,
 
     #[command(flatten)]
     allocation: AllocationFlags,
+
+    #[command(flatten)]
+    exposure: ExposureFlags,
 }
 
 impl Ui {
     pub(super) fn serve(&self) -> anyhow::Result<()> {
+        let exposure = self.exposure.without_authentication();
+        exposure.check(Some(self.listen.ip()), &[])?;
         let (newest, journal) =
             self.source.read(self.source.open()?, |it| Ok((it.past(Moment::Now)?, it)))?;
         block_on(async {
@@ -34,7 +40,9 @@ impl Ui {
                 .await
                 .with_context(|| format!("cannot listen on {}", self.listen))?;
             say(&format!("web UI: http://{}/ (press Ctrl-C to stop)", listener.local_addr()?));
-            Ok(master::serve_journal(listener, journal, newest, self.allocation.settings()).await?)
+            let gate = Gate::new(&exposure, None);
+            Ok(master::serve_journal(listener, gate, journal, newest, self.allocation.settings())
+                .await?)
         })
     }
 }

@@ -2,7 +2,6 @@
 
 pub mod gzip;
 pub mod query;
-pub mod rebinding;
 pub mod request_log;
 
 use std::time::Duration;

@@ -7,7 +7,6 @@ pub(crate) mod call;
 pub(crate) mod caller;
 pub(crate) mod change;
 mod compress;
-mod cross_site;
 pub(crate) mod document;
 pub(crate) mod leader;
 mod members;
@@ -27,7 +26,7 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, Request, Response};
 use hyper::body::Body as _;
-use protocol_server::http::rebinding;
+use protocol_server::exposure::pages;
 use protocol_server::http::request_log::RequestLog;
 
 use body::ApiError;
@@ -37,7 +36,6 @@ use caller::Authenticated;
 pub(crate) use caller::Peer;
 use route::{Feature, Route};
 
-use crate::auth::Realm;
 use crate::frontends::classic;
 use crate::frontends::classic::files;
 use crate::frontends::extensions::events;
@@ -78,7 +76,9 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     token::challenge(&master, &parts, &mut response);
     let mut response = response.map(|body| token::limit(&master, &parts, body));
     read::mark_now(&master, &mut response);
-    cross_site::restrict_reads(&parts, response.headers_mut());
+    if parts.method.is_safe() {
+        pages::restrict_reads(&parts.uri, response.headers_mut());
+    }
     let response = compress::compress(&master, &parts.headers, response).await;
     let mut response = members::while_authorized(&master, &parts, response);
     if is_head {
@@ -178,12 +178,7 @@ async fn admit(master: &Master, parts: &mut Parts) -> Result<Route, ApiError> {
     {
         parts.extensions.insert(Authenticated(principal));
         members::admit(master, realm, parts)?;
-    } else if !master.access.requires(Realm::ReadOnly) {
-        let (ip, hostname) = (master.config.ip, master.config.hostname.as_deref());
-        rebinding::check(ip, hostname, &parts.uri, &parts.headers)
-            .map_err(|cause| ApiError::Forbidden(cause.into()))?;
     }
-    cross_site::check(parts)?;
     Ok(route)
 }
 

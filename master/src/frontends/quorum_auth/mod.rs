@@ -56,7 +56,10 @@ impl QuorumAuth {
                     Some(_) => config.zookeeper.discovered.clone(),
                     None => Reloadable::new(config.masters.clone()),
                 };
-                let peers = PeerVerifier::new(access.clone(), initial, join_state);
+                let accepts_anonymous = config.access.exposure.allow_unauthenticated
+                    || config.exposure().is_restricted();
+                let peers =
+                    PeerVerifier::new(access.clone(), initial, join_state, accepts_anonymous);
                 options.credential = Some(peers.credential.clone());
                 Self::Callback(Arc::new(peers))
             }

@@ -61,6 +61,8 @@ pub(crate) struct PeerVerifier {
     join_state: watch::Receiver<JoinState>,
     verified: watch::Sender<VerifiedPeers>,
     probe_now: Notify,
+    /// Whether anonymous Raft traffic is accepted while a member has no authentication.
+    accepts_anonymous: bool,
 }
 
 impl PeerVerifier {
@@ -68,11 +70,21 @@ impl PeerVerifier {
         access: Access,
         configured: Reloadable<Vec<String>>,
         join_state: watch::Receiver<JoinState>,
+        accepts_anonymous: bool,
     ) -> Self {
         let token = Hash::from_bytes(rand::random()).to_string();
         let credential = Credential::new(PRINCIPAL, "");
         let (verified, probe_now) = Default::default();
-        let peers = Self { access, credential, token, configured, join_state, verified, probe_now };
+        let peers = Self {
+            access,
+            credential,
+            token,
+            configured,
+            join_state,
+            verified,
+            probe_now,
+            accepts_anonymous,
+        };
         peers.refresh_credential();
         peers
     }
@@ -83,7 +95,7 @@ impl PeerVerifier {
         let (token, proof) = secret.split_once('.').unwrap_or_default();
         let hash = blake3::hash(token.as_bytes());
         let admits = |peers: &VerifiedPeers| {
-            !peers.unauthenticated.is_empty()
+            (self.accepts_anonymous && !peers.unauthenticated.is_empty())
                 || peers.tokens.values().chain(&peers.inviter).any(|known| *known == hash)
         };
         if admits(&self.verified.borrow()) {
@@ -166,11 +178,12 @@ impl PeerVerifier {
             if !is_open {
                 peers.unauthenticated.remove(&address);
             } else if peers.unauthenticated.insert(address.clone()) {
-                tracing::warn!(
-                    address,
-                    "a member does not authenticate its peers; accepting anonymous Raft traffic \
-                     until it has authentication enabled"
-                );
+                let effect = if self.accepts_anonymous {
+                    "accepting anonymous Raft traffic until it has authentication enabled"
+                } else {
+                    "rejecting its Raft traffic; enable its authentication, or pass --allow-unauthenticated here"
+                };
+                tracing::warn!(address, "a member does not authenticate its peers; {effect}");
             }
             if let Some(Ok(hash)) = header(TOKEN_HASH).map(Hash::from_hex) {
                 peers.tokens.insert(address, hash);

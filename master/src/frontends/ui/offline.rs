@@ -2,21 +2,19 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use history::states::States;
 use history::{Journal, JournalError, Past};
-use http::header::HOST;
 use http::request::Parts;
-use http::uri::Authority;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use protocol::access::Rights;
+use protocol_server::exposure::Gate;
 use query::{Source, Viewer};
 use serde_json::json;
 use statemachine::{LeaderSettings, Time};
@@ -43,9 +41,10 @@ impl Source for JournalCopy {
     }
 }
 
-/// Serves the web UI for `journal`, whose last state is `newest`, without authentication.
+/// Serves the web UI for `journal`, whose last state is `newest`, to the clients that `gate` admits.
 pub fn serve_journal(
     listener: TcpListener,
+    gate: Gate,
     journal: Journal,
     newest: Past,
     settings: LeaderSettings,
@@ -56,11 +55,17 @@ pub fn serve_journal(
         let queries = Queries::start(Box::new(JournalCopy(Arc::new(journal), newest)), settings);
         loop {
             let (stream, _) = listener.accept().await?;
-            let queries = queries.clone();
+            let (queries, admission) = (queries.clone(), gate.admit(&stream));
             let service = service_fn(move |request: Request<Incoming>| {
+                let admitted =
+                    admission.check(&request).map_err(|it| ApiError::Forbidden(it.into()));
                 let (queries, parts) = (queries.clone(), request.into_parts().0);
                 async move {
-                    Ok::<_, Infallible>(assets::secure(handle(&queries, &parts, end).await, &[]))
+                    let response = match admitted {
+                        Ok(()) => handle(&queries, &parts, end).await,
+                        Err(error) => Err(error),
+                    };
+                    Ok::<_, Infallible>(assets::secure(response, &[]))
                 }
             });
             tokio::spawn(
@@ -77,12 +82,6 @@ async fn handle(
     parts: &Parts,
     end: Time,
 ) -> Result<Response<Body>, ApiError> {
-    // Any other name could be a web site that rebinds its DNS record to this address.
-    let authority = parts.headers.get(HOST).and_then(|it| Authority::try_from(it.as_bytes()).ok());
-    let host = authority.as_ref().map_or("", Authority::host).trim_matches(['[', ']']);
-    if host != "localhost" && host.parse::<IpAddr>().is_err() {
-        return Err(ApiError::Forbidden("Open this page by IP address or as localhost".into()));
-    }
     let Some(mut request) = reads::request(parts, Viewer::default()) else {
         return assets::handle(parts);
     };

@@ -173,6 +173,10 @@ fn envelope(head: &httparse::Request<'_, '_>) -> Request {
     let (to, name) = path
         .and_then(|path| path.strip_prefix('/')?.split_once('/'))
         .ok_or("expected POST /<process id>/<message name>")?;
+    // Browsers add this header to every POST, and no driver does.
+    if header(head, "origin").is_some() {
+        return Err("web pages may not send messages");
+    }
     let from = header(head, "libprocess-from")
         .or_else(|| header(head, "user-agent")?.strip_prefix("libprocess/"))
         .ok_or("the request has no Libprocess-From header")?;

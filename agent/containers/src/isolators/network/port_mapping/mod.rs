@@ -90,7 +90,7 @@ impl PortMapping {
             directory: config.work_dir.join(PORT_MAPPING),
             flags: config.network.clone(),
             relay: DnsRelay::new(config),
-            agent: format!("{}:{}", config.advertise_ip.unwrap_or(config.ip), config.port),
+            agent: format!("{}:{}", config.advertise_ip.unwrap_or(config.ip()), config.port),
             host_range,
             slices: Mutex::new(slices),
             containers: Mutex::default(),

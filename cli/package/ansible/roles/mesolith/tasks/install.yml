@@ -29,9 +29,10 @@
     src: defaults.j2
     dest: /etc/default/mesolith-{{ daemon.name }}
     mode: "0600"
+    # The variable stands in for the unit's --node-dir, whose files may not exist yet.
     validate: >-
-      bash -c 'set -a; . "$0"; exec mesolith {{ daemon.name }} --check --work-dir=/var/lib/mesolith/{{ daemon.name }}
-      {{ daemon.check }}' %s
+      bash -c 'set -a; . "$0"; MESOLITH_ALLOW_UNAUTHENTICATED=true exec mesolith {{ daemon.name }} --check
+      --work-dir=/var/lib/mesolith/{{ daemon.name }} {{ daemon.check }}' %s
   # Flags can contain secrets.
   diff: false
   vars:

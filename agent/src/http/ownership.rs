@@ -1,5 +1,5 @@
-//! Checks through procfs that a TCP connection comes from a container. This stands in for the
-//! authentication token, which v0 executors do not send.
+//! Checks through procfs that a connection comes from a container. This stands in for the authentication token, which v0
+//! executors do not send, and which no executor has without `--jwt-secret-key`.
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use crate::http::{Api, views};
+use super::{Api, views};
 
 /// An executor can connect before the agent has learned its process id.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,15 +21,7 @@ static SCANS: Semaphore = Semaphore::const_new(2);
 
 /// Checks whether the container's main process or a descendant holds the socket at `peer`.
 pub(super) async fn is_owner(api: &Api, container_id: &str, peer: SocketAddr) -> bool {
-    let deadline = Instant::now() + START_TIMEOUT;
-    let pid = loop {
-        let pid = views::pid(&api.data.read(), container_id);
-        match pid {
-            Some(pid) => break pid,
-            None if Instant::now() < deadline => sleep(START_POLL).await,
-            None => return false,
-        }
-    };
+    let Some(pid) = main_process(api, container_id).await else { return false };
     let (_permit, agent) = (SCANS.acquire().await, api.address);
     let scan = move || {
         let sockets = sockets_at(pid, peer, agent.port());
@@ -38,6 +30,23 @@ pub(super) async fn is_owner(api: &Api, container_id: &str, peer: SocketAddr) ->
         !sockets.is_empty() && sockets.iter().all(|socket| held.contains(socket))
     };
     tokio::task::spawn_blocking(scan).await.unwrap_or(false)
+}
+
+/// Checks whether a process is the container's main process or a descendant.
+pub(super) async fn has_process(api: &Api, container_id: &str, pid: u32) -> bool {
+    let Some(main) = main_process(api, container_id).await else { return false };
+    std::iter::successors(Some(pid), |pid| parent(*pid)).any(|ancestor| ancestor == main)
+}
+
+async fn main_process(api: &Api, container_id: &str) -> Option<u32> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        let pid = views::pid(&api.data.read(), container_id);
+        if pid.is_some() || Instant::now() >= deadline {
+            return pid;
+        }
+        sleep(START_POLL).await;
+    }
 }
 
 /// Lists the sockets from `local` to `remote_port` in the network namespace of `pid`, named as in
