@@ -237,7 +237,7 @@ fn compare_shares(options: &Options) -> u64 {
             result.as_ref().is_ok_and(|shares| shares.iter().all(Share::is_fair) == bug.is_none());
         let text =
             result.map(|shares| shares.iter().map(Share::to_string).collect::<Vec<_>>().join(", "));
-        let planted = bug.map(|name| format!(" with {name}")).unwrap_or_default();
+        let planted = bug.map_or_default(|name| format!(" with {name}"));
         print_line(format_args!("seed {seed}{planted}: {}", text.unwrap_or_else(|error| error)));
         if !is_expected {
             print_line(format_args!("  unexpected, in {mix:?}"));
@@ -388,7 +388,7 @@ fn run_seeds(options: &Options) -> Result<u64, PlanError> {
         if outcome.violation.is_some() {
             let path = PathBuf::from(format!("failure-{seed}.json"));
             shrink(&plan, options.bug, options.shrink).write(&path)?;
-            let bug = options.bug.map(|bug| format!(" --bug {bug:?}")).unwrap_or_default();
+            let bug = options.bug.map_or_default(|bug| format!(" --bug {bug:?}"));
             print_line(format_args!(
                 "to replay: cargo run --release -p proptests -- --trace --plan {}{bug}",
                 path.display()

@@ -62,7 +62,7 @@ fn absolute(text: &str, now: Duration) -> Option<Timestamp> {
         None => (text, ""),
     };
     let (clock, precision) = match clock.split(':').collect::<Vec<_>>()[..] {
-        [""] => ("00:00:00".to_owned(), Duration::from_secs(86_400)),
+        [""] => ("00:00:00".to_owned(), Duration::from_hours(24)),
         ["", ..] => return None,
         [hour, minute] => (format!("{hour:0>2}:{minute}:00"), Duration::from_secs(60)),
         [hour, minute, second] => {
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn common_spellings_name_the_same_time() {
-        let now = UNIX_EPOCH + Duration::from_secs(86_400 + 7200);
+        let now = UNIX_EPOCH + Duration::from_hours(26);
         let seconds = |text| parse(text, now).map(|time| time.since_epoch.as_secs());
         for text in [
             "1970-01-02T03:00:00Z",

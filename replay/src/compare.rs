@@ -126,7 +126,7 @@ fn is_same(journals: &[Journal], index: u64) -> Result<bool, JournalError> {
 /// Returns the chain hash up to a retained entry.
 fn hash(journal: &Journal, index: u64) -> Result<Hash, JournalError> {
     let entry: Option<Entry> = journal.reader.entries(index..=index).next().transpose()?;
-    Ok(entry.map(|entry| entry.hash).unwrap_or_default())
+    Ok(entry.map_or_default(|entry| entry.hash))
 }
 
 impl Comparison {

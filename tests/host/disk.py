@@ -1,4 +1,4 @@
-"""Builds the guests' base disk: the host's Debian release with systemd, sshd and the cloud kernel."""
+"""Builds the guests' base disk: a Debian release with systemd, sshd and the cloud kernel."""
 
 import hashlib
 import platform
@@ -7,12 +7,13 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+HOST_RELEASE = platform.freedesktop_os_release()["VERSION_CODENAME"]
 HOOK = Path(__file__).with_name("customize")
 PACKAGES = [
     *("systemd-sysv", "udev", "kmod", "ifupdown", "iproute2", "procps", "openssh-server"),
     # The kernel depends on an initramfs tool, and this one takes no time. The guest boots without an initramfs.
     *("linux-image-cloud-amd64", "tiny-initramfs"),
-    *("iptables", "nftables", "restic", "rsync", "wireguard-tools"),
+    *("apparmor", "iptables", "nftables", "restic", "rsync", "wireguard-tools"),
 ]
 # These slow down the build, so only a disk for Ansible has them.
 ANSIBLE_PACKAGES = ["apt", "ca-certificates", "python3-apt"]
@@ -20,11 +21,10 @@ ANSIBLE_PACKAGES = ["apt", "ca-certificates", "python3-apt"]
 APT_SETTINGS = ["Acquire::http::Proxy", "Acquire::https::Proxy", "Acquire::Check-Valid-Until", "Acquire::Check-Date"]
 
 
-def base_image(cache: Path, for_ansible: bool) -> Path:
+def base_image(cache: Path, release: str, for_ansible: bool) -> Path:
     """Returns a directory with `root.raw`, `vmlinuz` and root's SSH `key`. Builds it unless it is cached."""
-    release = platform.freedesktop_os_release()["VERSION_CODENAME"]
-    kind = "ansible" if for_ansible else "minimal"
-    image = cache / f"{kind}-{release}-{hashlib.sha256(Path(__file__).read_bytes() + HOOK.read_bytes()).hexdigest()[:12]}"
+    kind = f"{'ansible' if for_ansible else 'minimal'}-{release}"
+    image = cache / f"{kind}-{hashlib.sha256(Path(__file__).read_bytes() + HOOK.read_bytes()).hexdigest()[:12]}"
     if not image.exists():
         print(f"building {image}", flush=True)
         with tempfile.TemporaryDirectory(dir=cache) as work:
@@ -42,7 +42,7 @@ def build(release: str, packages: list[str], root: Path, image: Path) -> None:
     options = [f"--aptopt={setting}" for setting in (*settings, 'Acquire::Retries "5"')]
     options += ["--dpkgopt=force-unsafe-io", "--variant=essential", f"--include={','.join(packages)}", f"--customize-hook={HOOK}"]
     # The mount namespace takes mmdebstrap's mounts with it if the build is interrupted.
-    command = ["unshare", "--mount", "mmdebstrap", *options, release, root, mirror(release)]
+    command = ["unshare", "--mount", "mmdebstrap", *options, release, root, mirror(HOST_RELEASE)]
     built = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     if built.returncode:
         raise RuntimeError(f"cannot build the guest:\n{built.stdout}")

@@ -13,9 +13,9 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from disk import base_image
+from disk import HOST_RELEASE, base_image
 from payload import build_payload
-from scenarios import ansible, isolation, managed, network, nodes, package, power, shared_host, sharing, units, wireguard
+from scenarios import ansible, isolation, managed, network, nodes, package, power, shared_host, sharing, tenant, units, wireguard
 from testbed import Testbed
 
 SCENARIOS = {
@@ -37,6 +37,7 @@ SCENARIOS = {
     "shared-host": shared_host.run,
     "sharing": sharing.run,
     "wireguard": wireguard.run,
+    "tenant": tenant.run,
     "ansible": ansible.run,
 }
 SHORT = ["install", "oom", "restart"]
@@ -78,6 +79,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("scenario", nargs="*", help=f"of {', '.join(SCENARIOS)}; all by default")
     parser.add_argument("--short", action="store_true", help=f"run {', '.join(SHORT)}, as CI does")
+    parser.add_argument("--release", default=HOST_RELEASE, help="the guests' Debian release, such as trixie; the host's by default")
     arguments = parser.parse_args()
     names = (SHORT if arguments.short else []) + arguments.scenario or list(SCENARIOS)
     if unknown := [name for name in names if name not in SCENARIOS]:
@@ -95,7 +97,7 @@ def main() -> None:
         started = time.monotonic()
         with ThreadPoolExecutor() as pool:
             packaging = pool.submit(build_payload, Path(work), os.environ.get("MESOLITH"))
-            image, payload = base_image(cache, "ansible" in names), packaging.result()
+            image, payload = base_image(cache, arguments.release, "ansible" in names), packaging.result()
         print(f"prepared the disks ({time.monotonic() - started:.1f} s)", flush=True)
         with contextlib.closing(Testbed(Path(work), image, payload)) as testbed:
             results = [run_scenario(name, testbed) for name in names]

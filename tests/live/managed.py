@@ -42,7 +42,7 @@ def ip(line: str, *prefix: str) -> None:
 class Host:
     """A network namespace with a work directory."""
 
-    def __init__(self, hosts: "Hosts", number: int) -> None:
+    def __init__(self, hosts: Hosts, number: int) -> None:
         self.hosts, self.name, self.ip = hosts, f"host{number}", f"10.77.0.{number}"
         self.work_dir, self.address = hosts.directory / self.name, f"{self.ip}:5050"
         # The certificate and key of the node, and of the administrator if it is a master.

@@ -2,12 +2,15 @@
 
 import argparse
 import contextlib
+import functools
 import json
 import socket
 import statistics
 import subprocess
+import sys
 import threading
 import time
+import timeit
 from collections.abc import Callable, Iterator
 
 from daemons import wait
@@ -53,21 +56,41 @@ def connect_manually(own: Host, other: Host, number: int) -> str:
     return namespace
 
 
+def iperf(namespace: str, target: str) -> float:
+    command = [*enter(namespace), "iperf3", "--client", target, "--time=1", "--json"]
+    report = wait("iperf3", lambda: json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["end"])
+    return report["sum_received"]["bits_per_second"] / 1e9
+
+
 def throughput(client: str, server: str, address: str, plain: list[Host]) -> None:
     near, far = connect_manually(*plain, 1), connect_manually(*plain[::-1], 2)
     for namespace in (server, far, plain[1].netns):
         subprocess.Popen([*enter(namespace), "iperf3", "--server"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-    def iperf(namespace: str, target: str) -> float:
-        command = [*enter(namespace), "iperf3", "--client", target, "--time=1", "--json"]
-        report = wait("iperf3", lambda: json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["end"])
-        return report["sum_received"]["bits_per_second"] / 1e9
 
     compare("iperf3 in Gbit/s", {
         "service address": lambda: iperf(client, address),
         "manual link between containers": lambda: iperf(near, "10.78.2.2"),
         "manual link between the hosts": lambda: iperf(plain[0].netns, "10.78.0.2"),
     })
+
+
+def encryption(hosts: Hosts, client: str, server: str, address: str) -> None:
+    """Compares the tunnels of one cluster, in alternation. The iperf3 server of `throughput` still runs."""
+    echo = "import socket\ns = socket.create_server(('', 7))\nwhile c := s.accept()[0]:\n    while c.recv(1): c.send(b'!')"
+    subprocess.Popen([*enter(server), sys.executable, "-c", echo])
+
+    def round_trip() -> float:
+        with wait("the echo server", lambda: socket.create_connection((address, 7), timeout=10)) as connection:
+            times = timeit.repeat(lambda: connection.send(b"?") and connection.recv(1), number=1, repeat=2000)
+        return 1e6 * statistics.median(times)
+
+    def through(setting: str, measure: Callable[[], float]) -> float:
+        hosts.cli("network", "configure", f"--encryption={setting}")
+        return measure()
+
+    measures = {"iperf3 in Gbit/s": lambda: iperf(client, address), "round trip in µs": lambda: within(client, round_trip).result()}
+    for what, measure in measures.items():
+        compare(what, {"WireGuard": functools.partial(through, "on", measure), "VXLAN": functools.partial(through, "off", measure)})
 
 
 @contextlib.contextmanager
@@ -180,6 +203,7 @@ def main() -> None:
         address = {it["id"]: it["address"] for it in overview(hosts)["services"]}
         client, server = namespace_of(a, "/client"), namespace_of(b, "/server")
         throughput(client, server, address["/server"], plain)
+        encryption(hosts, client, server, address["/server"])
         idle = [it for name, it in address.items() if name.startswith("/idle/")]
         connection_rate(hosts, client, server, address["/server"], idle)
         with endpoints_for(idle, a, b, c):

@@ -20,5 +20,5 @@ pub(crate) use listed_as;
 
 /// Returns the command-line name of an enum's value.
 pub(crate) fn choice(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+    value.to_possible_value().map_or_default(|it| it.get_name().to_owned())
 }

@@ -26,7 +26,7 @@ fn flags_are_read_with_underscores_or_dashes() {
     )
     .expect("valid flags");
     assert_eq!(config.master, Masters(vec!["a:1".to_owned(), "b:2".to_owned()]));
-    assert_eq!(config.gc.gc_delay, Duration::from_secs(2 * 86_400));
+    assert_eq!(config.gc.gc_delay, Duration::from_hours(48));
     assert_eq!(config.executors.executor_registration_timeout, Duration::from_secs(5));
     assert_eq!(config.list()["work_dir"], "/w");
 }

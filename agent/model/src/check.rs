@@ -6,7 +6,7 @@ use std::time::Duration;
 use task_checks::{Plan, Probe, Timing};
 
 /// Maximum delay, interval or timeout, which keeps deadlines from overflowing.
-pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
+pub const LONGEST: Duration = Duration::from_hours(8760);
 /// The pauses between the probes of a port grow to this interval.
 const PORT_TIMING: Timing = Timing { delay_ms: 0, interval_ms: 10_000, timeout_ms: 1000 };
 

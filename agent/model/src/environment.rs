@@ -187,7 +187,7 @@ mod tests {
             sandbox: "/s",
             allocation_role: Some("r"),
             shutdown_grace: Duration::from_secs(5),
-            recovery_timeout: Duration::from_secs(900),
+            recovery_timeout: Duration::from_mins(15),
         });
         variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }

@@ -58,7 +58,7 @@ impl DiskSource {
         match source.r#type() {
             Type::Path => {
                 let root = source.path.as_ref().and_then(|path| path.root.as_ref());
-                Some(Self::Shared(root.map(PathBuf::from).unwrap_or_default()))
+                Some(Self::Shared(root.map_or_default(PathBuf::from)))
             }
             Type::Mount => {
                 let root = source.mount.as_ref().and_then(|mount| mount.root.as_ref());

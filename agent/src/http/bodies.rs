@@ -46,7 +46,7 @@ pub(super) fn count(reply: Reply, eviction: CancellationToken) -> Reply {
     }
     let (head, body) = reply.into_parts();
     let bytes = body.collect().now_or_never().and_then(Result::ok);
-    let bytes = bytes.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let bytes = bytes.map_or_default(http_body_util::Collected::to_bytes);
     let mut part = BodyBudget::new(eviction);
     part.set(bytes.len());
     let chunks = unfold((bytes, part), |(mut rest, part): (Bytes, BodyBudget)| async move {

@@ -51,7 +51,7 @@ pub(super) fn state(api: &Api, caller: &Caller) -> Result<Value, Box<Reply>> {
     let flags = if can_view_flags { flags_value(api) } else { json!({}) };
     let logs = ["log_dir", "external_log_file"];
     let logs = logs.map(|name| (name.to_owned(), flags.get(name).cloned()));
-    let info = data.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
+    let info = data.state.info.as_ref().map_or_default(|info| info.0.clone());
     let total = total(&data, &info);
     let used = used(&data);
     let frameworks = data.state.frameworks.iter();
@@ -260,7 +260,7 @@ fn executor(
 }
 
 fn task(key: &TaskKey, task: &Task, agent_id: &str) -> Value {
-    let info = task.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
+    let info = task.info.as_ref().map_or_default(|info| info.0.clone());
     let executor_id = task.executor_id.as_deref().filter(|_| !task.is_command);
     let mut rendered = json!({
         "id": key.task_id,

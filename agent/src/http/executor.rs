@@ -36,7 +36,7 @@ use crate::runtime::channels::{self, OutletReceiver};
 /// Events that an executor may leave unread before its stream is closed.
 const STREAM_LIMIT: usize = 65_536;
 /// Interval between heartbeats on an event stream.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(30);
 /// Maximum size of a task status, and of its fields other than message and data. The masters' journal stores it.
 const STATUS_BYTES_MAX: usize = 1 << 20;
 const METADATA_BYTES_MAX: usize = 8 << 10;

@@ -72,7 +72,7 @@ fn containerizer(counts: &ContainerizerCounters, metrics: &mut Metrics) {
 }
 
 fn resources(data: &AgentData, metrics: &mut Metrics) {
-    let total = data.state.info.as_ref().map(|info| info.resources.clone()).unwrap_or_default();
+    let total = data.state.info.as_ref().map_or_default(|info| info.resources.clone());
     let used = used(data);
     let (revocable, non_revocable): (Vec<v1::Resource>, Vec<v1::Resource>) =
         used.into_iter().partition(|resource| resource.revocable.is_some());

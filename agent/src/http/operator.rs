@@ -228,7 +228,7 @@ fn state_response(api: &Api, caller: &Caller, kind: call::Type) -> Result<Respon
             R::GetFrameworks
         }
         T::GetAgent => {
-            let mut info = data.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
+            let mut info = data.state.info.as_ref().map_or_default(|info| info.0.clone());
             info.id = data.state.identity.as_ref().map(|it| it.agent_id.as_str().into());
             let Draining { config: drain_config, started } = data.live.draining;
             response.get_agent = Some(response::GetAgent {

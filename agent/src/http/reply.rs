@@ -129,8 +129,7 @@ pub(super) fn compress(reply: Reply, is_allowed: bool) -> Reply {
     let (mut head, body) = reply.into_parts();
     head.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     let body = futures::FutureExt::now_or_never(body.collect());
-    let buffered =
-        body.and_then(Result::ok).map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let buffered = body.and_then(Result::ok).map_or_default(http_body_util::Collected::to_bytes);
     let compressed = gzip::compress(&buffered);
     Response::from_parts(
         head,

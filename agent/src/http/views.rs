@@ -270,7 +270,7 @@ pub(super) fn get_tasks(data: &AgentData) -> GetTasks {
 
 /// Converts a task to v1. A command task has no executor id.
 pub(super) fn task(key: &TaskKey, task: &Task, agent_id: &str) -> v1::Task {
-    let info = task.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
+    let info = task.info.as_ref().map_or_default(|info| info.0.clone());
     let executor_id = task.executor_id.as_deref().filter(|_| !task.is_command);
     let in_flight = task.unacknowledged.first().or(task.statuses.last().map(|it| &it.0));
     let statuses =

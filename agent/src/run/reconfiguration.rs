@@ -71,7 +71,7 @@ fn difference(all: &[String], excluded: &[String]) -> String {
 
 fn describe(info: &AgentInfo) -> Vec<String> {
     let resource = |it: &Resource| {
-        let role = it.reservations.last().map(|it| format!("({})", it.role())).unwrap_or_default();
+        let role = it.reservations.last().map_or_default(|it| format!("({})", it.role()));
         format!(
             "{}{role}:{}",
             it.name,

@@ -324,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_shortens_the_age() {
-        let week = Duration::from_secs(7 * 86_400);
+        let week = Duration::from_hours(168);
         assert_eq!(allowed_age(week, 0.1, 0.0), week.mul_f64(0.9));
         assert_eq!(allowed_age(week, 0.1, 0.9), Duration::ZERO);
         assert_eq!(allowed_age(week, 0.1, 1.0), Duration::ZERO);

@@ -53,9 +53,9 @@ impl Health {
 
     /// Checks the disks periodically. Never returns.
     pub(crate) async fn monitor(&self) {
-        for round in 1_u64.. {
+        for round in (1..=CHECKS_PER_WRITE).cycle() {
             sleep(INTERVAL).await;
-            self.update(round.is_multiple_of(CHECKS_PER_WRITE)).await;
+            self.update(round == CHECKS_PER_WRITE).await;
         }
     }
 

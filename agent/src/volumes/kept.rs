@@ -28,7 +28,7 @@ const ORIGIN: &str = ".origin";
 /// The volume's record of uploaded files.
 const MERGES: &str = ".merges";
 /// How long replaced data is retained.
-const RETENTION: Duration = Duration::from_secs(7 * 86_400);
+const RETENTION: Duration = Duration::from_hours(168);
 
 /// Held while a copy is pinned or deleted.
 static PINNING: Mutex<()> = Mutex::new(());

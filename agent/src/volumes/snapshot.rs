@@ -29,7 +29,7 @@ const MANIFESTS: &str = ".manifests";
 const BASE_LIST: &str = ".list";
 /// Another backup may still be writing a newer file among the manifests.
 const DRAFT_AGE_MAX: Duration = Duration::from_secs(3600);
-const DUMP_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+const DUMP_TIMEOUT: Duration = Duration::from_hours(6);
 /// The order for the first backup of a volume can overtake the operation that creates it.
 const CREATION_MAX: Duration = Duration::from_secs(20);
 

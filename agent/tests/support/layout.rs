@@ -15,7 +15,7 @@ pub(crate) fn add(layout: &Path, tag: Option<&str>, words: &str) -> Value {
     let (archive, digest) = (files.path().join("tiny.tar"), files.path().join("digest"));
     save_with(&json!({ "Cmd": [words] }), &archive);
     std::fs::create_dir_all(layout).expect("created");
-    let tag = tag.map(|tag| format!(":{tag}")).unwrap_or_default();
+    let tag = tag.map_or_default(|tag| format!(":{tag}"));
     let copied = Command::new(SKOPEO)
         .args(["copy", "--insecure-policy", "--digestfile"])
         .arg(&digest)

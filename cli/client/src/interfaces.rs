@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 
 pub fn interfaces() -> Vec<InterfaceAddress> {
-    getifaddrs().map(Iterator::collect).unwrap_or_default()
+    getifaddrs().map_or_default(Iterator::collect)
 }
 
 pub fn ip_of(interface: &InterfaceAddress) -> Option<IpAddr> {

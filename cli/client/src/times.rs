@@ -7,7 +7,7 @@ use protocol::time_text::{self, Timestamp};
 /// This many years fit into a `Duration`. `humantime` panics on some that overflow.
 const UNITS_MAX: f64 = 1e11;
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// A time this far ahead is still the present, because clocks differ.
 const SKEW: Duration = Duration::from_secs(60);
 
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_time_of_day_is_the_latest_such_time() {
-        let (now, hour) = (UNIX_EPOCH + DAY + Duration::from_secs(3 * 3600), 3_600_000);
+        let (now, hour) = (UNIX_EPOCH + DAY + Duration::from_hours(3), 3_600_000);
         assert_eq!(
             ["23:00", "02:00"].map(|text| start_at(text, now)),
             [Ok(23 * hour), Ok(26 * hour)]

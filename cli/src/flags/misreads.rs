@@ -123,7 +123,7 @@ fn image_gc_keys(text: &str) -> Vec<String> {
 }
 
 fn obsolete_acl_fields(text: &str) -> Vec<String> {
-    let fields = text.parse::<Acls>().map(|acls| acls.obsolete_fields()).unwrap_or_default();
+    let fields = text.parse::<Acls>().map_or_default(|acls| acls.obsolete_fields());
     fields.iter().map(|field| format!("ignored: '{field}' is obsolete")).collect()
 }
 

@@ -130,7 +130,7 @@ fn remove_unreadable(settings: &mut Settings<'_>) -> Vec<FlagFinding> {
 /// Reports valid settings that have another effect in Mesolith. `--check` has no notice for them, because they are
 /// normal in a Mesolith configuration.
 fn report_differences(settings: &mut Settings<'_>) {
-    let value = |name: &str| settings.get(name).map(|it| it.value.clone()).unwrap_or_default();
+    let value = |name: &str| settings.get(name).map_or_default(|it| it.value.clone());
     let lists = |name: &str, item: &str| value(name).split(',').any(|it| it.trim() == item);
     let differences = [
         (

@@ -92,7 +92,7 @@ impl Cluster {
         ClusterError::Died {
             name: exit.name,
             how: exit.how,
-            log: member.map(|member| tail(&member.log)).unwrap_or_default(),
+            log: member.map_or_default(|member| tail(&member.log)),
         }
     }
 }

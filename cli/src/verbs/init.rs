@@ -1,5 +1,6 @@
 //! `mesolith init`: makes this host the first node of a managed cluster.
 
+use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -18,8 +19,10 @@ use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::{login, packages, start};
 
-/// The validity of the first join tokens.
-const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
+/// The first join tokens, with their hosts and their validity in hours. That for masters controls the cluster, and stays in
+/// the terminal's history.
+const FIRST_TOKENS: [(Role, &str, u64); 2] =
+    [(Role::Agent, "each further agent", 24), (Role::Master, "two further masters", 2)];
 const CERTIFICATE_LIFETIME_MS: u64 = 90 * 24 * 3_600_000;
 
 /// The file that marks a host on which `--restore` may be repeated.
@@ -168,20 +171,14 @@ async fn announce(mut host: Host) -> anyhow::Result<()> {
     }
     let commands = login::as_administrator(&host, async |leader| {
         let mut commands = String::new();
-        for (role, hosts) in
-            [(Role::Agent, "each further agent"), (Role::Master, "two further masters")]
-        {
-            let created = leader
-                .call(routes::CREATE_JOIN_TOKEN.with(&NewToken { role, ttl_ms: TOKEN_TTL_MS }))
-                .await?;
+        for (role, hosts, hours) in FIRST_TOKENS {
+            let request = NewToken { role, ttl_ms: hours * 3_600_000 };
+            let created = leader.call(routes::CREATE_JOIN_TOKEN.with(&request)).await?;
             let token = created.token.unwrap_or_default();
-            commands.extend([
-                "# Within 24 hours, run as root on ",
-                hosts,
-                ":\nmesolith join ",
-                &token,
-                "\n",
-            ]);
+            writeln!(
+                commands,
+                "# Within {hours} hours, run as root on {hosts}:\nmesolith join {token}"
+            )?;
         }
         Ok(commands)
     });

@@ -79,7 +79,7 @@ fn collect_keys(flags: &KeyFlags, backup: &Path) -> anyhow::Result<Zeroizing<Str
             "warning: the values of the key {missing} stay unreadable until `mesolith secret key import`"
         ));
     }
-    let own = own.map(|it| it.export(&BTreeSet::new())).unwrap_or_default();
+    let own = own.map_or_default(|it| it.export(&BTreeSet::new()));
     Ok(Zeroizing::new(format!("{}\n{}", *given, *own)))
 }
 

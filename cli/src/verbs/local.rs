@@ -1,6 +1,5 @@
 //! `mesolith local`: runs a cluster on this host.
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -121,8 +120,7 @@ impl Local {
             (false, false) => {}
         }
         if self.command.is_empty() {
-            let never: Infallible = cluster.watch().await;
-            match never {}
+            match cluster.watch().await {}
         }
         let work = Work::default();
         tokio::select! {

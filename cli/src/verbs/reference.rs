@@ -88,7 +88,7 @@ fn write_table(page: &mut String, args: &[&Arg]) -> fmt::Result {
 fn synopsis(arg: &Arg) -> String {
     let value = arg.get_value_names().and_then(<[_]>::first).map_or("VALUE", |name| name.as_str());
     let Some(long) = arg.get_long() else { return value.to_owned() };
-    let short = arg.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
+    let short = arg.get_short().map_or_default(|short| format!("-{short}, "));
     match (arg.get_action().takes_values(), arg.is_require_equals_set()) {
         (false, _) => format!("{short}--{long}"),
         (true, true) => format!("{short}--{long}[={value}]"),
@@ -117,7 +117,7 @@ fn description(arg: &Arg) -> String {
 
 /// Joins help text into one line, and escapes markup outside code spans.
 fn markdown(help: Option<&impl ToString>) -> String {
-    let help = help.map(ToString::to_string).unwrap_or_default();
+    let help = help.map_or_default(ToString::to_string);
     let line = help.split_whitespace().collect::<Vec<_>>().join(" ");
     let (mut text, mut in_code) = (String::new(), false);
     for c in line.trim_end_matches('.').chars() {

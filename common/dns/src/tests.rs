@@ -300,6 +300,6 @@ fn domains_and_servers_are_validated() {
         text.parse::<Domain>().expect_err(text);
     }
     let parsed = ["10.0.0.2", "::1", "[::1]:54", "host", "10.0.0.2:0"]
-        .map(|text| parse_server(text).map(|it| it.to_string()).unwrap_or_default());
+        .map(|text| parse_server(text).map_or_default(|it| it.to_string()));
     assert_eq!(parsed, ["10.0.0.2:53", "[::1]:53", "[::1]:54", "", ""]);
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use crate::layout::{DELETION_MARK, Log, segment, segments};
 
 /// The age at which lines are deleted.
-pub const AGE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
+pub const AGE_MAX: Duration = Duration::from_hours(336);
 
 /// Returns the bytes of a log.
 pub fn size(log: &Log) -> u64 {

@@ -227,7 +227,7 @@ impl Table {
 
     pub fn into_series(mut self) -> Vec<Series> {
         let all = self.series.into_iter().map(|(key, cells)| Series {
-            hostname: self.hosts.remove(&key).map(|(_, name)| name).unwrap_or_default(),
+            hostname: self.hosts.remove(&key).map_or_default(|(_, name)| name),
             workload: key.workload,
             instance: key.instance,
             reserved: None,

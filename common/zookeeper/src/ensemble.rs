@@ -14,7 +14,7 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(4);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Servers negotiate a far lower timeout; this only keeps the request within the protocol's range.
-const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+const SESSION_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
 static WORLD_READ_CREATOR_ALL: [Acl; 2] = [
     Acl::new_const(Permission::READ, "world", "anyone"),

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 try:
     import grpc
@@ -20,9 +20,9 @@ except ImportError as error:
     sys.exit(f"{sys.argv[0]}: {error}; run `{sys.executable} -m pip install grpcio protobuf`")
 
 # Message classes are created at run time. Their fields are listed in v1.proto.
-Message: TypeAlias = Any
-Fields: TypeAlias = dict[str, object]
-Handler: TypeAlias = Callable[[Message], Fields | None]
+type Message = Any
+type Fields = dict[str, object]
+type Handler = Callable[[Message], Fields | None]
 
 PACKAGE = "mesolith.modules.v1"
 

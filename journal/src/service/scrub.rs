@@ -13,7 +13,7 @@ use crate::types::error::{OpenError, Report};
 /// The pause after each file, as a multiple of the time it took to read.
 const PAUSE_FACTOR: u32 = 20;
 /// The pause between two rounds.
-const ROUND_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+const ROUND_PAUSE: Duration = Duration::from_hours(24);
 
 /// Verifies all segments and snapshots in rounds, until it is aborted.
 pub(crate) async fn scrub(core: &JournalContext, run: &RaftInstance) {

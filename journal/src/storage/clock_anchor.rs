@@ -41,11 +41,11 @@ mod tests {
     #[test]
     fn only_an_intact_anchor_from_this_boot_is_used() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (path, time) = (dir.path().join(FILE), UNIX_EPOCH + Duration::from_secs(86_400));
+        let (path, time) = (dir.path().join(FILE), UNIX_EPOCH + Duration::from_hours(24));
         assert_eq!(load(dir.path()), None);
         save(dir.path(), time).expect("saved");
         let loaded = load(dir.path()).expect("the same boot");
-        assert!((time..time + Duration::from_secs(86_400)).contains(&loaded));
+        assert!((time..time + Duration::from_hours(24)).contains(&loaded));
         let content = fs::read_to_string(&path).expect("readable");
         fs::write(&path, content.replace(" 86400000", " 96400000")).expect("written");
         assert_eq!(load(dir.path()), None);

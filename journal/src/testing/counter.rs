@@ -44,9 +44,7 @@ impl Machine for Counter {
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes).map_err(|error| ApplyError(error.to_string()))?;
-        let numbers = bytes
-            .chunks_exact(8)
-            .map(|chunk| u64::from_le_bytes(chunk.try_into().unwrap_or_default()));
+        let numbers = bytes.as_chunks::<8>().0.iter().map(|chunk| u64::from_le_bytes(*chunk));
         *self.0.lock() = numbers.collect();
         Ok(())
     }

@@ -54,7 +54,7 @@ impl FailingDisk {
             std::thread::sleep(Duration::from_millis(5));
         }
         let spend = |left: u64| (left != u64::MAX).then(|| left.saturating_sub(1));
-        match self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, spend) {
+        match self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, spend) {
             Ok(left) => left,
             Err(unlimited) => unlimited,
         }

@@ -67,7 +67,7 @@ async fn an_interrupted_snapshot_transfer_leaves_no_files() {
     assert!(result.expect_err("rejected").contains("the sender died"));
     let left = std::fs::read_dir(quorum.dir(1)).expect("readable");
     let left = left.filter(|file| {
-        let path = file.as_ref().map(std::fs::DirEntry::path).unwrap_or_default();
+        let path = file.as_ref().map_or_default(std::fs::DirEntry::path);
         path.extension().is_some_and(|it| it == "tmp")
     });
     assert_eq!(left.count(), 0);

@@ -12,7 +12,7 @@ use crate::runtime::env;
 use crate::transport::client::Endpoint;
 use crate::transport::tls::Tls;
 
-const DEFAULT_RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const DEFAULT_RECOVERY_TIMEOUT: Duration = Duration::from_mins(15);
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 pub(crate) struct Config {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use platform_state::namespaces::{FIRST_ADMINISTRATOR, Level, is_node};
-use platform_state::people::is_metrics_reader;
+use platform_state::people::{is_metrics_reader, is_sso};
 use protocol::access::{Acls, Action, Rights};
 use statemachine::Principal;
 
@@ -90,7 +90,9 @@ impl Access {
         let platform = self.platform();
         let is_managed =
             self.is_managed || platform.as_ref().is_some_and(|it| it.nodes.is_managed());
-        let stranger = if is_managed { Standing::Limited(Vec::new()) } else { Standing::Unknown };
+        // An operator has listed each principal of `--credentials`, but not the users of an identity provider.
+        let is_limited = is_managed || principal.is_some_and(|name| is_sso(name));
+        let stranger = if is_limited { Standing::Limited(Vec::new()) } else { Standing::Unknown };
         match (principal, platform) {
             (Some(name), _) if is_metrics_reader(name) => Standing::MetricsReader,
             (Some(name), _) if is_managed && is_node(name) => Standing::Node,

@@ -37,7 +37,7 @@ impl Flags {
         let host = own.map(str::to_owned).or_else(|| self.hostname.clone());
         let is_name = |host: &String| host != "localhost" && host.parse::<IpAddr>().is_err();
         let name = host.clone().filter(is_name);
-        let mut candidates = host.as_deref().map(lookup).unwrap_or_default();
+        let mut candidates = host.as_deref().map_or_default(lookup);
         // Many distributions map the host name to a loopback address.
         candidates.retain(|ip| name.is_none() || !ip.is_loopback());
         candidates.sort_by_key(|ip| !is_local(ip));

@@ -7,7 +7,7 @@ use dns::Domain;
 use ipnet::IpNet;
 use protocol::duration_text;
 
-const TTL_MAX: Duration = Duration::from_secs(86_400);
+const TTL_MAX: Duration = Duration::from_hours(24);
 
 /// Whether and how this master answers DNS queries.
 #[derive(Clone, Debug, clap::Args, serde::Serialize)]

@@ -57,7 +57,7 @@ impl Flags {
             root_submissions: self.root_submissions,
             roles: self.allowlists.roles.clone().map(FromIterator::from_iter),
             whitelist: self.allowlists.whitelist.as_ref().map(|it| it.hosts.get()),
-            weights: self.weights.as_ref().map(Weights::thousandths).unwrap_or_default(),
+            weights: self.weights.as_ref().map_or_default(Weights::thousandths),
             agent_memory_ms: milliseconds(self.registry_max_agent_age),
             agents_remembered: self.registry_max_agent_count,
             removal_limit: self.agent_removal_rate_limit.map(RemovalRate::limit),

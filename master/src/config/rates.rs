@@ -46,7 +46,7 @@ pub enum RateLimitsError {
 }
 
 /// The interval of the lowest valid rate.
-const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const INTERVAL_MAX: Duration = Duration::from_hours(87600);
 
 impl FromStr for RateLimits {
     type Err = RateLimitsError;

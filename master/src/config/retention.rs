@@ -163,7 +163,7 @@ mod tests {
         let config = parse(&["--journal-max-age=2weeks", "--journal_max_bytes=100"]);
         let config = config.expect("flags");
         let retention = config.journal.settings(Path::new("d"), 1).retention;
-        let max_age = Some(Duration::from_secs(14 * 86_400));
+        let max_age = Some(Duration::from_hours(336));
         assert_eq!(retention, Retention { max_age, max_bytes: Some(100) });
         let listed = protocol_server::listing::list(&config);
         assert_eq!(listed["journal_max_bytes"], "100");

@@ -147,7 +147,7 @@ fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Fetched {
             Some(Entry { uid, gid, mtime, link, ..entry(path, &file.digest, file.mode) })
         });
         let checkout = volume.and_then(|it| it.checkout.clone()).unwrap_or_default();
-        let prunes = volume.map(|volume| volume.prunes.clone()).unwrap_or_default();
+        let prunes = volume.map_or_default(|volume| volume.prunes.clone());
         let layout = Some(Layout { is_writable: !mount.read_only, subpath, checkout, prunes });
         return Fetched { is_directory: true, entries: entries.collect(), layout };
     }

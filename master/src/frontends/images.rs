@@ -168,7 +168,7 @@ fn describe(master: &Master, context: Context<'_>) -> api::Images {
         for (tag, id) in tagged.chain(untagged.map(|id| (None, id))) {
             let Some(image) = repository.images.get(id) else { continue };
             let (bytes, hosts) = master.images.status(&blobs(name, id, &image.layers));
-            let suffix = tag.map(|it| format!(":{it}")).unwrap_or_default();
+            let suffix = tag.map_or_default(|it| format!(":{it}"));
             images.push(api::Image {
                 name: name.to_string(),
                 tag: tag.map(ToString::to_string),

@@ -18,7 +18,7 @@ pub(crate) async fn enroll(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     let Call { master, parts, .. } = *call;
     if call.is(&routes::AUTHORITY) {
         let state = nodes::state(master);
-        let chain = state.authority().map(|it| it.chain.to_string()).unwrap_or_default();
+        let chain = state.authority().map_or_default(|it| it.chain.to_string());
         return Ok(respond(
             &routes::AUTHORITY,
             &Cluster { chain, ..enroll::cluster(master, &state)? },

@@ -123,7 +123,7 @@ fn select(
 ) -> Selection {
     let (context, mut selection) = (snapshot.context(master, permissions), Selection::new(query));
     let own = context.state.framework.and_then(|id| context.view.cluster.frameworks.get(&id));
-    selection.framework = own.map(|it| it.wire_id.to_string()).unwrap_or_default();
+    selection.framework = own.map_or_default(|it| it.wire_id.to_string());
     let has_statistics = permissions.check(Action::GetEndpoints, Some("/containers")).is_ok();
     if has_statistics && permissions.can_view_all() {
         return selection;

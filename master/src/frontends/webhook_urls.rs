@@ -5,7 +5,7 @@ use platform_state::webhooks::url_context;
 use scheduler_api::permissions::is_administrator;
 use scheduler_api::{Attachment, Error, Request};
 use serde_json::Value;
-use statemachine::FeatureLevel;
+use statemachine::cluster::FeatureLevel;
 
 use crate::auth::Permissions;
 use crate::service::keys;
@@ -23,7 +23,7 @@ pub(super) async fn attachment(
     };
     let machines = master.committed.machines();
     let is_operator = prefix_of_job(name).is_some_and(|it| permissions.is_operator_of(it));
-    if machines.cluster.state.cluster.feature_level < FeatureLevel::UNDO_RELEASES
+    if machines.cluster.state.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS
         || !is_operator && !is_administrator(permissions)
         || request.flag("dryRun", false)?
     {

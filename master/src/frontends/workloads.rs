@@ -148,15 +148,7 @@ async fn serve(
         PendingChange { api, request, body: Bytes::new(), key: None, permissions }
     } else {
         let key = change::workload_key(parts, &body);
-        let sealing = async {
-            let leader = (master, term);
-            match compose::source::attachment(leader, &permissions, &resolved, body.clone()).await?
-            {
-                None => webhook_urls::attachment(leader, &permissions, &resolved, &body).await,
-                source => Ok(source),
-            }
-        };
-        let attachment = match sealing.await {
+        let attachment = match sealed_field((master, term), &permissions, &resolved, &body).await {
             Ok(attachment) => attachment,
             Err(error) => return Ok(respond(error.into())),
         };
@@ -198,4 +190,17 @@ pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {
         }
     }
     response
+}
+
+/// Seals the field of a JSON body that the journal must not have in plaintext.
+async fn sealed_field(
+    leader: (&Master, u64),
+    permissions: &crate::auth::Permissions,
+    request: &Request,
+    body: &Bytes,
+) -> Result<Option<scheduler_api::Attachment>, Error> {
+    match compose::source::attachment(leader, permissions, request, body.clone()).await? {
+        None => webhook_urls::attachment(leader, permissions, request, body).await,
+        source => Ok(source),
+    }
 }

@@ -84,7 +84,7 @@ impl FeatureGate {
 
     /// Returns the committed feature level.
     pub(crate) fn current(&self) -> FeatureLevel {
-        self.committed.get().map(|it| it.load().state.cluster.feature_level).unwrap_or_default()
+        self.committed.get().map_or_default(|it| it.load().state.cluster.feature_level)
     }
 
     /// Returns the level that this master advertises to the leader.

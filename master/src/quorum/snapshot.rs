@@ -122,7 +122,7 @@ mod tests {
         write(&world.state, &mut framed).expect("written");
         assert!(framed.starts_with(&FRAMED_SNAPSHOT));
         for bytes in [framed, world.state.encode()] {
-            assert!(read(&mut &bytes[..]).expect("valid").0 == world.state);
+            assert_eq!(read(&mut &bytes[..]).expect("valid").0, world.state);
             for length in [20, bytes.len() / 2, bytes.len() - 8] {
                 assert!(read(&mut &bytes[..length]).is_err());
             }

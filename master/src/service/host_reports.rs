@@ -28,8 +28,7 @@ pub(super) fn gather(master: &Master, state: &State, view: View<'_>) -> HostRepo
     };
     for &id in view.cluster.agents.keys() {
         let network = feed.report(id, |all| &all.network);
-        let encrypted_links =
-            network.as_ref().map(|it| it.encrypted_links.clone()).unwrap_or_default();
+        let encrypted_links = network.as_ref().map_or_default(|it| it.encrypted_links.clone());
         let (network_error, warnings) =
             network.map(|status| (status.error.unwrap_or_default(), status.warnings)).unzip();
         let report = AgentReport {

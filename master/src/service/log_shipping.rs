@@ -44,7 +44,7 @@ impl Source for ShippingSource {
         };
         let own =
             machines.scheduler.framework.and_then(|id| machines.cluster.state.frameworks.get(&id));
-        let framework = own.map(|own| own.wire_id.to_string()).unwrap_or_default();
+        let framework = own.map_or_default(|own| own.wire_id.to_string());
         table.set(
             SHIPPING_KEY,
             &Receiver { url: url.to_owned(), since: since.0 * 1000, framework, headers },

@@ -30,7 +30,7 @@ impl Source for UsageSource {
         if self.is_published {
             let frameworks = &machines.cluster.state.frameworks;
             let own = machines.scheduler.framework.and_then(|id| frameworks.get(&id));
-            let framework = own.map(|own| own.wire_id.to_string()).unwrap_or_default();
+            let framework = own.map_or_default(|own| own.wire_id.to_string());
             table.set(KEY, &Budgets { framework, memory, disk, weights: weights(machines) });
         } else {
             table.remove(KEY);

@@ -157,7 +157,7 @@ impl Wire for BuiltinWire {
     }
 
     fn probed_ports(&self, task: &Task) -> scheduler_core::model::PortStates {
-        scheduler_render::check_report(task).map(|report| report.ports).unwrap_or_default()
+        scheduler_render::check_report(task).map_or_default(|report| report.ports)
     }
 
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {

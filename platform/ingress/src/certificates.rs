@@ -7,7 +7,6 @@ use rcgen::{
 use time::OffsetDateTime;
 use tokio_rustls::rustls;
 use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
@@ -129,7 +128,7 @@ pub fn certificates_only(text: &str) -> Result<String, Error> {
 pub(crate) fn load(chain: &str, key: &str) -> Result<CertifiedKey, Error> {
     let chain = parse_chain(chain)?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| Error::Key)?;
-    CertifiedKey::from_der(chain, key, &ring::default_provider()).map_err(|error| match error {
+    CertifiedKey::from_der(chain, key, &http_client::tls::provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => Error::Mismatch,
         rustls::Error::InvalidCertificate(_) => Error::Chain,
         _ => Error::Key,

@@ -56,7 +56,7 @@ impl Counts {
         self.slots.iter().for_each(|(_, it)| minute.add(it));
         self.failure.take_if(|it| now.duration_since(it.last_error_at) >= FAILURE_RETENTION);
         let earlier = self.streak.take().filter(|(_, at)| now.duration_since(*at) < WINDOW);
-        let mut streak = earlier.map(|(it, _)| it).unwrap_or_default();
+        let mut streak = earlier.map_or_default(|(it, _)| it);
         streak.add(gain);
         self.streak = (gain.errors() == gain.requests()).then_some((streak, now));
         // Clients that wait send few requests, which the minute's earlier successes would outweigh.
@@ -106,7 +106,7 @@ impl Statistics {
 
     /// Returns all counted traffic of a service.
     pub fn total(&self, service: &str) -> Traffic {
-        self.services.get(service).map(|it| it.total).unwrap_or_default()
+        self.services.get(service).map_or_default(|it| it.total)
     }
 
     /// Returns the traffic since a service's requests began to fail, unless later ones have succeeded.

@@ -51,7 +51,7 @@ impl Directory {
             let path = |alias: &String| format!("{}/{}", of.group(), alias.to_ascii_lowercase());
             of.aliases.iter().map(|it| (path(it), id.to_owned())).collect()
         };
-        for pair in self.workloads.get(id).map(pairs).unwrap_or_default() {
+        for pair in self.workloads.get(id).map_or_default(pairs) {
             self.aliases.remove(&pair);
         }
         self.aliases.extend(workload.iter().flat_map(pairs));

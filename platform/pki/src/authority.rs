@@ -115,7 +115,7 @@ impl Authority {
 
     /// Returns the SHA-256 hash of the first certificate in PEM text, by which tokens and people identify a CA.
     pub fn hash(certificate: &str) -> String {
-        pem_certificates(certificate).first().map(|it| fingerprint(it)).unwrap_or_default()
+        pem_certificates(certificate).first().map_or_default(|it| fingerprint(it))
     }
 
     /// Issues a node's certificate for a `SubjectPublicKeyInfo`, and returns it with its chain in PEM.

@@ -7,7 +7,6 @@ use rcgen::{KeyPair, PublicKeyData};
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 
 use super::*;
@@ -50,8 +49,10 @@ fn a_node_follows_any_number_of_rotations_but_no_other_cluster() {
 fn verifies(trusted: &Authority, chain: &str, name: &str, at: Time) -> bool {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem_certificates(&trusted.certificate));
-    let verifier =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(default_provider()));
+    let verifier = WebPkiServerVerifier::builder_with_provider(
+        Arc::new(roots),
+        Arc::new(http_client::tls::provider()),
+    );
     let (chain, name) = (pem_certificates(chain), ServerName::try_from(name).expect("a name"));
     let at = UnixTime::since_unix_epoch(Duration::from_millis(at.0));
     verifier

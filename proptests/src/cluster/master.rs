@@ -140,7 +140,7 @@ impl Master {
         if lock(&self.process.disk.0).power == Power::Off {
             return self.restart(env);
         }
-        let status = self.services.as_ref().map(|it| it.journal.status()).unwrap_or_default();
+        let status = self.services.as_ref().map_or_default(|it| it.journal.status());
         if std::mem::replace(&mut self.appended, status.last_index) > status.applied
             || self.term().is_none()
         {

@@ -126,7 +126,7 @@ impl Host {
             Keeper::new(self.duties.clone(), |_| self.deadline_ms, rng.next_u64(), now_ms)
         });
         while self.orders.front().is_some_and(|(due, _)| *due <= tick) {
-            let orders = self.orders.pop_front().map(|(_, orders)| orders).unwrap_or_default();
+            let orders = self.orders.pop_front().map_or_default(|(_, orders)| orders);
             keeper.follow(&orders);
             if let Some(duties) = keeper.next_duties(&orders) {
                 self.duties = duties.clone();

@@ -89,7 +89,7 @@ impl Lineage {
         run: u64,
         attempt: &Attempt,
     ) -> Result<(), Violation> {
-        let due = job.active.get(&run).map(|it| it.due).unwrap_or_default();
+        let due = job.active.get(&run).map_or_default(|it| it.due);
         let expected = self.commands.get(&(job.name.clone(), run, due));
         let (Some(Command::Shell(expected)), Some(task)) =
             (expected, state.task(cluster, &attempt.task))

@@ -247,12 +247,14 @@ impl Adapter<Subnets> for Platform {
                 agent: *agent,
                 range,
                 address: stream.address,
-                public_key: None,
+                public_key: Some(format!("{:a>43}=", agent.0)),
                 subnet: None,
+                encrypted_links: agents.values().map(|other| other.address).collect(),
             })
         });
         network::Reports {
             activation: Activation::OnDemand,
+            allows_plaintext: false,
             tunnels: tunnels.collect(),
             routes: Vec::new(),
         }

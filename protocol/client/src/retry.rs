@@ -6,7 +6,7 @@ use http::HeaderMap;
 use http::header::RETRY_AFTER;
 
 /// The longest delay that is returned, so that adding it to a time cannot overflow.
-const DELAY_MAX: Duration = Duration::from_secs(7 * 86_400);
+const DELAY_MAX: Duration = Duration::from_hours(168);
 
 /// Returns the delay in `Retry-After`, which is a number of seconds or a date (RFC 9110, section 10.2.3).
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {

@@ -18,7 +18,11 @@ async fn serve(has_its_key: bool) -> (String, CertificateDer<'static>) {
     let key = if has_its_key { own.signing_key } else { KeyPair::generate().expect("a key") };
     let key = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into())).expect("a key");
     let pair = SingleCertAndKey::from(CertifiedKey::new(vec![certificate.clone()], key));
-    let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(pair));
+    let config = ServerConfig::builder_with_provider(crate::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(pair));
     let acceptor = TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();

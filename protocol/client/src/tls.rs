@@ -6,11 +6,17 @@ use tokio_rustls::rustls::client::WantsClientCert;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use tokio_rustls::rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms, ring};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
+
+/// Returns the cryptography of all TLS connections.
+#[expect(deprecated, reason = "a post-quantum key exchange needs a second cryptography stack")]
+pub fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
 
 /// The servers that a client accepts.
 #[derive(Debug)]
@@ -29,7 +35,7 @@ impl Policy {
     /// Starts a configuration, to which the caller adds its own certificate or none.
     #[expect(clippy::missing_panics_doc, reason = "it does not depend on the input")]
     pub fn builder(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        let builder = ClientConfig::builder_with_provider(ring::default_provider().into())
+        let builder = ClientConfig::builder_with_provider(provider().into())
             .with_safe_default_protocol_versions()
             .expect("ring has cipher suites for the default versions");
         let mut roots = RootCertStore::empty();
@@ -64,7 +70,7 @@ pub enum AnyServer {
 }
 
 fn algorithms() -> WebPkiSupportedAlgorithms {
-    ring::default_provider().signature_verification_algorithms
+    provider().signature_verification_algorithms
 }
 
 macro_rules! verify_signatures {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::Error as PemError;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -29,7 +28,7 @@ impl Authorities {
     /// Loads a CA file and a CA directory. With neither, trusts the public CAs and the locations in
     /// OpenSSL's `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Self, TlsError> {
-        let source = file.or(directory).map(Path::to_owned).unwrap_or_default();
+        let source = file.or(directory).map_or_default(Path::to_owned);
         let mut trusted = Self { roots: RootCertStore::empty(), certificates: Vec::new(), source };
         if let Some(file) = file {
             trusted.roots = roots(Some(file))?;
@@ -73,14 +72,14 @@ impl Authorities {
 
     /// Creates a verifier of server certificates. Fails if nothing is trusted.
     pub fn server_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, TlsError> {
-        let (roots, provider) = (self.roots.clone().into(), ring::default_provider().into());
+        let (roots, provider) = (self.roots.clone().into(), http_client::tls::provider().into());
         let inner = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
         let inner = inner.map_err(|error| TlsError::unusable(&self.source, &error.to_string()))?;
         Ok(Arc::new(Verifier { inner, trusted: self.certificates.clone() }))
     }
 
     pub(super) fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-        let (roots, provider) = (self.roots.clone().into(), ring::default_provider().into());
+        let (roots, provider) = (self.roots.clone().into(), http_client::tls::provider().into());
         let inner = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
         let inner = inner.map_err(|error| TlsError::unusable(&self.source, &error.to_string()))?;
         Ok(Arc::new(Verifier { inner, trusted: self.certificates.clone() }))

@@ -8,7 +8,7 @@ use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
 /// How long before expiry a certificate causes a warning.
-const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
+const EXPIRY_WARNING: Duration = Duration::from_hours(336);
 
 /// Facts about one certificate.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::{CipherSuite, SupportedCipherSuite};
 
 /// The supported TLS 1.2 suites, each with its OpenSSL name and the keywords that select it.
@@ -58,7 +58,7 @@ impl Policy {
     }
 
     pub(super) fn provider(&self) -> Arc<CryptoProvider> {
-        let mut provider = ring::default_provider();
+        let mut provider = http_client::tls::provider();
         if let Some(CipherList(allowed)) = &self.ciphers {
             let is_tls13 = |it: &SupportedCipherSuite| it.tls13().is_some();
             provider.cipher_suites.retain(|it| is_tls13(it) || allowed.contains(&it.suite()));

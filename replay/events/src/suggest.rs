@@ -54,7 +54,7 @@ impl Unknown {
             rows.values().flatten().map(|row| row.clone().shortened(cluster)).collect();
         let mut similar = near_ids(name, rows.iter().flat_map(|row| field.named(row)), cluster);
         if field == Field::Agent && similar.is_empty() {
-            let text = |row: &Facts, name| row.get(name).map(Fact::to_string).unwrap_or_default();
+            let text = |row: &Facts, name| row.get(name).map_or_default(Fact::to_string);
             let hosts = rows.iter().filter(|row| row.get("hostname").is_some());
             let hosts: BTreeMap<_, _> =
                 hosts.map(|row| (text(row, "hostname"), text(row, "agent_id"))).collect();

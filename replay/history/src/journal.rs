@@ -118,7 +118,7 @@ impl Journal {
         }
         // An archive has no identity file, but its entries name the cluster.
         let recorded = self.last().and_then(|last| self.cluster_in(self.first(), last));
-        recorded.map(|id| id.to_string()).unwrap_or_default()
+        recorded.map_or_default(|id| id.to_string())
     }
 
     /// Checks that the entries before each gap belong to this cluster. The hash chain does not span gaps.

@@ -55,7 +55,7 @@ impl Names {
         }
         let newest = journal.base(u64::MAX)?;
         let since = newest.as_ref().map_or(0, |base| base.index + 1).max(journal.first());
-        let mut names = newest.map(|base| Self::later(&base.state)).unwrap_or_default();
+        let mut names = newest.map_or_default(|base| Self::later(&base.state));
         for batch in journal.batches_left(since..=u64::MAX) {
             let (_, batch) = batch?;
             let events = batch.records.iter().flat_map(|record| &record.events);

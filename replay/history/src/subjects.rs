@@ -63,7 +63,7 @@ fn subjects(payload: &[u8]) -> Vec<Subject> {
     }
     let batch = others.iter().any(is_relevant).then(|| Batch::decode(payload).ok()).flatten();
     let scheduled = scheduler_core::Entry::scheduler_records(payload).unwrap_or_default();
-    found.extend(topics(&batch.map(|it| it.records).unwrap_or_default(), &scheduled));
+    found.extend(topics(&batch.map_or_default(|it| it.records), &scheduled));
     found.sort_unstable();
     found.dedup();
     found

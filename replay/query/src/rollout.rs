@@ -282,7 +282,7 @@ impl Recorder {
     fn sample(&mut self, states: &States, id: &Path) {
         let Some(followed) = self.services.get_mut(id) else { return };
         let service = states.scheduler.services.get(id);
-        let counts = service.map(|it| followed.count(states, it)).unwrap_or_default();
+        let counts = service.map_or_default(|it| followed.count(states, it));
         if followed.counts.replace(counts) == Some(counts) {
             return;
         } else if self.rollout.samples.len() >= SAMPLES_MAX {

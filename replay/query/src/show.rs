@@ -158,7 +158,7 @@ pub fn show_entry(
         let changes = changes(&before.cluster, &after.cluster);
         (LineRenderer::after(&before.cluster), after.cluster, Some(changes))
     } else {
-        let newest = journal.base(u64::MAX)?.map(|base| base.state).unwrap_or_default();
+        let newest = journal.base(u64::MAX)?.map_or_default(|base| base.state);
         (LineRenderer::knowing(Names::anywhere(journal)?), newest, None)
     };
     let (at, place) = (batch.at, Place { index, term: 0, committed });

@@ -34,7 +34,7 @@ impl<'a> Simulation<'a> {
             now: self.now,
             is_delegated: self.is_delegated,
         };
-        self.engine.as_mut().map(|engine| run(engine, &mut cluster)).unwrap_or_default()
+        self.engine.as_mut().map_or_default(|engine| run(engine, &mut cluster))
     }
 
     pub(super) fn observe(&mut self, events: &[Event]) {

@@ -123,7 +123,7 @@ impl Simulation<'_> {
 
     fn lose_tasks(&mut self, agent: AgentId) {
         self.evacuate(agent);
-        let tasks = self.state.agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
+        let tasks = self.state.agents.get(&agent).map_or_default(|it| it.tasks.clone());
         for key in tasks {
             if let Some(run) = self.stop(&key)
                 && !self.was_on(run, agent)

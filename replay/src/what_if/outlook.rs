@@ -101,10 +101,8 @@ impl Scenario {
         let (period, end, engine) =
             ((record.from, record.to), simulated.now.max(record.to), simulated.engine);
         let happened = by_workload(&record.script.ledger, record.to);
-        let would_have = engine
-            .as_ref()
-            .map(|engine| by_workload(&engine.ledger, record.to))
-            .unwrap_or_default();
+        let would_have =
+            engine.as_ref().map_or_default(|engine| by_workload(&engine.ledger, record.to));
         let workloads = compare(&happened, &would_have, period, end);
         let all = |others: &[Run], own: RunsByWorkload| {
             others.iter().cloned().chain(own.into_values().flatten()).collect::<Vec<_>>()
@@ -117,7 +115,7 @@ impl Scenario {
             would_have: measure(&all(&simulated.runs, would_have), &simulated.totals, period, end),
         };
         let (estimated_tasks, rejected_requests) =
-            engine.map(|engine| (engine.estimates, engine.rejections)).unwrap_or_default();
+            engine.map_or_default(|engine| (engine.estimates, engine.rejections));
         let peaks = record.script.overuse_mb.iter().filter(|(agent, _)| fleet.gone.contains(agent));
         let omitted_memory_mb = peaks.map(|(_, megabytes)| megabytes).sum();
         Ok(Outlook { forecast, workloads, estimated_tasks, omitted_memory_mb, rejected_requests })

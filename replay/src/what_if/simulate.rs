@@ -197,7 +197,7 @@ impl<'a> Simulation<'a> {
     /// Removes an agent. Its runs become pending for their remaining duration.
     fn remove_agent(&mut self, agent: AgentId) {
         self.evacuate(agent);
-        let tasks = self.state.agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
+        let tasks = self.state.agents.get(&agent).map_or_default(|it| it.tasks.clone());
         for key in tasks {
             if let Some(run) = self.stop(&key) {
                 self.runs[run].held.clear();

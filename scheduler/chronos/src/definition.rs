@@ -141,7 +141,7 @@ pub(crate) fn listed_schedule(job: &Job) -> Option<String> {
     let Recurrence::Interval { period, start, .. } = &schedule.rule else { return None };
     let calendar = Calendar::new(schedule).ok().filter(|_| !job.spec.is_suspended)?;
     let remaining = job.next.map_or(Some(0), |it| calendar.remaining(it));
-    let remaining = remaining.map(|it| it.to_string()).unwrap_or_default();
+    let remaining = remaining.map_or_default(|it| it.to_string());
     Some(format!("R{remaining}/{}/{period}", calendar.format(job.next.unwrap_or(*start))))
 }
 

@@ -24,8 +24,8 @@ pub(crate) fn chronos(context: Context<'_>, job: &Job) -> Value {
     view.set("successCount", totals.successes);
     view.set("errorCount", totals.errors);
     view.set("errorsSinceLastSuccess", totals.errors_since_success);
-    view.set("lastSuccess", totals.last_success.map(timestamp).unwrap_or_default());
-    view.set("lastError", totals.last_error.map(timestamp).unwrap_or_default());
+    view.set("lastSuccess", totals.last_success.map_or_default(timestamp));
+    view.set("lastError", totals.last_error.map_or_default(timestamp));
     for field in ["executor", "executorFlags"] {
         view.set(field, "");
     }

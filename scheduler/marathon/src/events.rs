@@ -221,9 +221,9 @@ impl<'a> Stream<'a> {
             return Some(());
         }
         let app = apps::definition(self.context, service, version, Visibility::Basic);
-        let old = before
-            .map(|it| document(id, &self.context.shown(id, &it.spec))["healthChecks"].clone())
-            .unwrap_or_default();
+        let old = before.map_or_default(|it| {
+            document(id, &self.context.shown(id, &it.spec))["healthChecks"].clone()
+        });
         let new = app["healthChecks"].clone();
         self.push(
             "api_post_event",

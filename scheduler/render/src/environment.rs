@@ -151,10 +151,7 @@ pub(crate) fn add_peers(
             return peer_name(launch.run.number, rank);
         }
         let address = cluster.agents.get(agent).map(|it| &*it.description.address);
-        address
-            .and_then(protocol::address::split)
-            .map(|(host, _)| host.to_owned())
-            .unwrap_or_default()
+        address.and_then(protocol::address::split).map_or_default(|(host, _)| host.to_owned())
     };
     let peers: Vec<String> = launch.peers.iter().zip(0..).map(address).collect();
     if let Some(first) = peers.first() {

@@ -36,8 +36,7 @@ pub(crate) fn of(
         // The agent rejects a volume without an id.
         MountSource::Group(volume) => {
             let id = shared.agent.and_then(|agent| group_volume_on(agent, volume)?.volume_id());
-            let (role, id) =
-                id.map(|(role, id)| (role.to_string(), id.to_string())).unwrap_or_default();
+            let (role, id) = id.map_or_default(|(role, id)| (role.to_string(), id.to_string()));
             Some(Mount::Group(GroupVolume { role, id, no_copy: volume.no_copy }))
         }
         _ => None,

@@ -206,7 +206,7 @@ fn with_unit(value: Value, unit: &str) -> Value {
 /// Removes the field at a dotted path, and the objects that are then empty.
 fn take(fields: &mut Value, path: &str) -> Value {
     let Some((key, rest)) = path.split_once('.') else { return fields.extract(path) };
-    let value = fields.get_mut(key).map(|inner| take(inner, rest)).unwrap_or_default();
+    let value = fields.get_mut(key).map_or_default(|inner| take(inner, rest));
     if fields[key] == json!({}) {
         fields.extract(key);
     }

@@ -120,7 +120,7 @@ impl Exclusions {
     }
 
     pub(super) fn holds_on(&self, agent: AgentId) -> &[Hold] {
-        self.holds.get(&agent).map(Vec::as_slice).unwrap_or_default()
+        self.holds.get(&agent).map_or_default(Vec::as_slice)
     }
 
     /// Returns why an agent is excluded.

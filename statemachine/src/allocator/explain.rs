@@ -252,7 +252,7 @@ impl Explainer<'_> {
         if let Some(until) = until {
             return Verdict::Refused(until);
         }
-        let next = self.next.get(&agent.id).map(Vec::as_slice).unwrap_or_default();
+        let next = self.next.get(&agent.id).map_or_default(Vec::as_slice);
         if !next.is_empty() && self.context.settings.draws() {
             Verdict::Drawn
         } else if next.contains(&client.key()) {

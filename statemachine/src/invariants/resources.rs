@@ -84,7 +84,7 @@ impl<'a> Recount<'a> {
     fn bucket(&mut self, agent: AgentId, bucket: usize) -> &mut Resources {
         let before = || {
             let agent = self.before.agents.get(&agent);
-            agent.map(|agent| [agent.used.clone(), agent.offered.clone()]).unwrap_or_default()
+            agent.map_or_default(|agent| [agent.used.clone(), agent.offered.clone()])
         };
         &mut self.agents.entry(agent).or_insert_with(before)[bucket]
     }

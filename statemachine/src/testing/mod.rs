@@ -268,7 +268,7 @@ impl World {
     /// Returns a framework's outstanding offers, in order.
     pub fn offers(&self, framework: FrameworkId) -> Vec<OfferId> {
         let framework = self.state.frameworks.get(&framework);
-        framework.map(|framework| framework.offers.iter().copied().collect()).unwrap_or_default()
+        framework.map_or_default(|framework| framework.offers.iter().copied().collect())
     }
 
     /// Accepts offers with `operations`, without filtering the unused resources.

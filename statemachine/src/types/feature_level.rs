@@ -19,10 +19,11 @@ impl FeatureLevel {
     pub const CONDITIONS: Self = Self(7);
     /// The level of the previous release. An election raises a lower one to it, so no decision is made below it.
     pub const MINIMUM: Self = Self(7);
-    /// Adds the release that rolls back a project without releases, together with its data.
-    pub const UNDO_RELEASES: Self = Self(8);
+    /// Adds owners of secrets, the choice of a plaintext network, sealed webhook URLs, issuers of tokens, and the release
+    /// that rolls back a project without releases.
+    pub const SAFE_DEFAULTS: Self = Self(8);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::UNDO_RELEASES;
+    pub const LATEST: Self = Self::SAFE_DEFAULTS;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

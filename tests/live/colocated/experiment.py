@@ -7,15 +7,13 @@ its tenant and limited to a third of the core. The shared host has all three, an
 import itertools
 import json
 import os
-import shlex
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from jvm import CACHE, JVM_OPTIONS, library, python_package
+from jvm import CACHE, JVM_OPTIONS, library, pyspark_runtime
 from managed import GATEWAY, Host, Hosts
 from scenarios.eviction import cgroup
 from tenants.site import Site
@@ -30,25 +28,22 @@ class Spark:
     """A driver outside the cluster, with one executor."""
 
     def __init__(self, site: Site, host: Host) -> None:
-        packages, names = python_package("pyspark==3.5.9"), site.directory / "hosts"
+        names = site.directory / "hosts"
         names.write_text(f"{host.ip} {host.name}\n127.0.0.1 localhost {os.uname().nodename}\n")
         credential = json.loads(site.admin.run("framework", "create", "spark", "--user", "root").stdout)
         settings = {f"mesos.{key}": value for key, value in credential.items()}
-        settings |= {"mesos.role": "spark", "mesos.executor.home": packages / "pyspark", "cores.max": 1, "ui.enabled": "false"}
+        settings |= {"mesos.role": "spark", "cores.max": 1, "ui.enabled": "false"}
         settings |= {"driver.host": GATEWAY, "executorEnv.SPARK_LOCAL_IP": host.ip}
         java = " ".join([*JVM_OPTIONS, f"-Djdk.net.hosts.file={names}"])
         settings |= {f"{side}.extraJavaOptions": java for side in ("driver", "executor")}
-        options = [word for name, value in settings.items() for word in ("--conf", f"spark.{name}={value}")]
         variables = {
             "MESOS_NATIVE_JAVA_LIBRARY": library(site.mesolith),
             "LIBPROCESS_SSL_ENABLED": "1",
             "LIBPROCESS_SSL_CA_FILE": str(site.ca),
-            "PYTHONPATH": str(packages),
-            "PYSPARK_PYTHON": sys.executable,
-            "PYSPARK_SUBMIT_ARGS": shlex.join([*options, "pyspark-shell"]),
+            **pyspark_runtime.variables(settings),
             "SPARK_LOCAL_IP": GATEWAY,
         }
-        command = [sys.executable, Path(__file__).with_name("spark_driver.py"), f"mesos://{site.host.address}"]
+        command = [pyspark_runtime.PYTHON, Path(__file__).with_name("spark_driver.py"), f"mesos://{site.host.address}"]
         with open(site.directory / "spark.log", "wb") as log:
             self.driver = subprocess.Popen(command, env=os.environ | variables, cwd=site.directory, text=True,
                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)

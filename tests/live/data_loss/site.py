@@ -86,7 +86,7 @@ class Site:
             "XDG_CONFIG_HOME": str(hosts.directory / principal),
         }
 
-    def add_team(self, namespace: str, principal: str) -> "Site":
+    def add_team(self, namespace: str, principal: str) -> Site:
         other = copy.copy(self)
         other.log_in(namespace, principal)
         return other

@@ -15,7 +15,6 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 from unittest import mock
 
 from builtin import User
@@ -31,10 +30,8 @@ JVM_OPTIONS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 WAIT_SECONDS = 120
 PROGRAM_SECONDS = 900
 
-T = TypeVar("T")
 
-
-def wait(what: str, condition: Callable[[], T | None]) -> T:
+def wait[T](what: str, condition: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < deadline:
         with suppress(OSError):
@@ -89,7 +86,7 @@ def library(mesolith: str) -> str:
 
 
 @contextmanager
-def published_cluster(mesolith: str, **variables: str) -> Iterator["Faults"]:
+def published_cluster(mesolith: str, **variables: str) -> Iterator[Faults]:
     """Starts ZooKeeper, three masters with --zk and an agent."""
     with ZooKeeper() as zookeeper:
         # The long timeouts keep a loaded machine from looking like an outage.

@@ -55,10 +55,10 @@ class FilerPath:
             assert response.status < 300, (method, self.path, response.status)
             return response.read()
 
-    def __truediv__(self, name: str) -> "FilerPath":
+    def __truediv__(self, name: str) -> FilerPath:
         return FilerPath(f"{self.path.rstrip('/')}/{name}")
 
-    def iterdir(self) -> list["FilerPath"]:
+    def iterdir(self) -> list[FilerPath]:
         return [FilerPath(it["FullPath"]) for it in json.loads(self.request("GET"))["Entries"]]
 
     def read_bytes(self) -> bytes:

@@ -6,7 +6,7 @@ import shutil
 from unittest import SkipTest
 
 from contained import run_package
-from jvm import python_package
+from jvm import pyspark_runtime
 
 TOOLS = {"busybox": "busybox-static", "cc": "gcc", "nft": "nftables"}
 
@@ -23,6 +23,6 @@ def run_latency(mesolith: str, _: random.Random) -> None:
 
 
 def run_experiment(mesolith: str, _: random.Random) -> None:
-    python_package("pyspark==3.5.9")
+    pyspark_runtime.install()
     for layout in ("static", "shared"):
         measure(mesolith, layout, {"java": "default-jre-headless"})

@@ -45,7 +45,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         user.cluster.verify("master-1")
 
 
-def check_management(user: User, marathon: "Marathon") -> None:
+def check_management(user: User, marathon: Marathon) -> None:
     """Restarts reuse both adopted volumes, and a new instance gets a new one."""
     user.run("service", "restart", "db")
     user.run("service", "scale", "db", "3")

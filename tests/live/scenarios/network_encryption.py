@@ -1,30 +1,56 @@
-"""A cluster that sends plaintext switches to WireGuard once every encrypted link works, unless an operator has chosen plaintext."""
+"""No packet between the hosts of a new cluster reveals a request. One that sends plaintext switches once every encrypted link works."""
 
+import contextlib
 import json
 import random
-import shutil
-from unittest import SkipTest
+import socket
 
-from daemons import wait
+from daemons import require, wait
+from docker_run.images import save_all
 from managed import Hosts
-from overlay import overview, wait_joined
+from overlay import define, overview, service, shared, wait_joined
 
+ALL_PROTOCOLS = socket.htons(socket.ETH_P_ALL)
+MARKER = "marker-of-a-cookie"
 WALL = "table ip wall { chain in { type filter hook input priority 0; udp dport 51873 drop; }; }"
 
 
 def run(mesolith: str, rng: random.Random) -> None:
-    missing = [it for it in ("nft", "wg") if not shutil.which(it)]
-    if missing:
-        raise SkipTest(f"needs {', '.join(missing)}")
+    require(nft="nftables", busybox="busybox-static")
     for flags, tunnel in (([], "WireGuard"), (["--no-encryption"], "VXLAN")):
         with Hosts(mesolith, 2) as hosts:
             a, b = hosts
+            save_all(hosts.registry)
             b.join(a.init(*flags)[0])
             wait_joined(hosts)
             assert f"through {tunnel}" in hosts.cli("network", "show") and "warning" not in b.log(), b.log()
             assert ("msl-wg" in b.run("ip", "link").stdout) == (not flags)
+            assert is_readable_on_the_wire(hosts) == bool(flags)
     with Hosts(mesolith, 2) as hosts:
         check_switch(hosts)
+
+
+def is_readable_on_the_wire(hosts: Hosts) -> bool:
+    """Sends a marker between containers on two hosts, and searches for it in the frames of the link."""
+    a, b = hosts
+    (shared(hosts) / "marker").write_text(MARKER)
+    client = "until [ -e /shared/go ] && wget -qO /shared/copy http://server/marker; do sleep 0.2; done; exec sleep 1d"
+    define(hosts, service(hosts, "/server", "exec httpd -f -p 80 -h /shared", on=a), service(hosts, "/client", client, on=b))
+    frames, copy = [], shared(hosts) / "copy"
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, ALL_PROTOCOLS) as link:
+        link.bind((b.name, 0))
+        (shared(hosts) / "go").touch()
+
+        def has_arrived() -> bool:
+            is_copied = copy.exists() and copy.read_text() == MARKER
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    frames.append(link.recv(1 << 16))
+            return is_copied
+
+        wait("the response", has_arrived)
+    assert frames
+    return any(MARKER.encode() in frame for frame in frames)
 
 
 def check_switch(hosts: Hosts) -> None:

@@ -2,10 +2,8 @@
 
 import os
 import random
-import shlex
-import sys
 
-from jvm import HERE, JVM_OPTIONS, get, published_cluster, python_package, wait
+from jvm import HERE, JVM_OPTIONS, get, published_cluster, pyspark_runtime, wait
 
 
 def run_coarse(mesolith: str, rng: random.Random) -> None:
@@ -35,12 +33,11 @@ def run_preempted(mesolith: str, rng: random.Random) -> None:
 
 def run_job(mesolith: str, coarse: bool, job: str = "spark_job.py", overrides: dict | None = None, **variables: str) -> list[dict]:
     """Runs the job, which checks its own result, and returns the Mesos tasks."""
-    packages = python_package("pyspark==3.5.9")
+    pyspark_runtime.install()
     with published_cluster(mesolith, **variables) as faults:
         cluster = faults.cluster
         settings = {
             "mesos.coarse": str(coarse).lower(),
-            "mesos.executor.home": packages / "pyspark",
             "mesos.mesosExecutor.cores": 0.5,
             "cores.max": 1,
             "executor.memory": "512m",
@@ -52,13 +49,10 @@ def run_job(mesolith: str, coarse: bool, job: str = "spark_job.py", overrides: d
             "ui.enabled": "false",
             "ui.showConsoleProgress": "false",
         } | (overrides or {})
-        options = [word for name, value in settings.items() for word in ("--conf", f"spark.{name}={value}")]
         master = faults.zookeeper.url() if coarse else ",".join(cluster.addresses())
         faults.run(
-            *(sys.executable, str(HERE / job), f"mesos://{master}", "live"),
-            PYTHONPATH=str(packages),
-            PYSPARK_PYTHON=sys.executable,
-            PYSPARK_SUBMIT_ARGS=shlex.join([*options, "pyspark-shell"]),
+            *(pyspark_runtime.PYTHON, str(HERE / job), f"mesos://{master}", "live"),
+            **pyspark_runtime.variables(settings),
             SPARK_LOCAL_IP="127.0.0.1",
         )
         (framework,) = wait("the teardown", lambda: get(cluster, "/frameworks")["completed_frameworks"])

@@ -14,7 +14,7 @@ from builtin import http
 from client import Client
 from daemons import wait
 from docker_run.images import build_layer, save
-from jvm import CACHE, python_package
+from jvm import CACHE, pyspark_runtime
 from jvm.managed_spark import driver_environment
 from tenants.site import Site, site_of
 
@@ -158,11 +158,11 @@ def save_python_image(registry: Path, programs: Path) -> None:
 
 
 def run_spark(mesolith: str, rng: random.Random) -> None:
-    packages = python_package("pyspark==3.5.9")
+    pyspark_runtime.install()
     with site_of(mesolith, 1) as site:
         application(site)
-        environment = driver_environment(site.hosts, mesolith, packages)
+        environment = driver_environment(site.hosts, mesolith)
         program = f"import pyspark; print(pyspark.SparkContext('mesos://{site.host.address}', 'sum').range(101).sum())"
-        output = subprocess.check_output([sys.executable, "-c", program], env=environment, cwd=site.directory, timeout=240)
+        output = subprocess.check_output([pyspark_runtime.PYTHON, "-c", program], env=environment, cwd=site.directory, timeout=240)
         assert output.split()[-1] == b"5050", output
         site.healthy("zebra/web")

@@ -11,21 +11,11 @@ from unittest import SkipTest
 
 from managed import Hosts
 from reader import ROOT, Reader
-from shop.images import DATA, IMAGES, POSTGRES, PYTHON, save_all
+from shop.images import POSTGRES, TUTORIAL_IMAGES, save_all
 
 TUTORIALS = ["application", "bad-release", "killed-leader", "batch-pipeline", "shared-cluster", "lost-host"]
 TOOLS = {"busybox": "busybox-static", "curl": "curl", "nft": "nftables", "openssl": "openssl", "pebble": "pebble"}
 TOOLS |= {"restic": "restic", "rsync": "rsync"}
-START_POSTGRES = f"""
-[ -e {DATA}/PG_VERSION ] || {{
-    initdb -A trust --pwfile "$POSTGRES_PASSWORD_FILE" --no-sync && echo 'host all all all scram-sha-256' >>{DATA}/pg_hba.conf
-}}
-exec postgres -h '*' -k /tmp -c jit=off
-"""
-STAND_INS = {
-    "python:3.13": (["/usr/bin/python3", f"/usr/lib/{PYTHON.name}", POSTGRES / "bin/pg_isready"], {}),
-    "postgres:17": (IMAGES["postgres"][0], IMAGES["postgres"][1] | {"Cmd": ["sh", "-c", START_POSTGRES]}),
-}
 
 
 def one_host(mesolith: str) -> list[str]:
@@ -42,7 +32,7 @@ def three_hosts(mesolith: str, pages: list[str]) -> list[str]:
     example = ROOT / "docs/examples/shop"
     assert (example / "compose.yaml").read_text() in (ROOT / "docs/tutorials/application.md").read_text()
     with Hosts(mesolith, 3) as hosts, contextlib.ExitStack() as stack:
-        save_all(hosts.registry, STAND_INS)
+        save_all(hosts.registry, TUTORIAL_IMAGES)
         reader = Reader(hosts)
         stack.callback(reader.start_pebble(hosts.all, "shop.example.org").close)
         reader.cwd.write_text(str(shutil.copytree(example, hosts.directory / "shop")))

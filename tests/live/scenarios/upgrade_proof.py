@@ -6,13 +6,11 @@ After each host, the cluster must have the same tasks and processes, serve the a
 import filecmp
 import json
 import subprocess
-import sys
-from pathlib import Path
 from random import Random
 
 from cluster import is_running
 from daemons import require, wait
-from jvm import HERE, python_package
+from jvm import HERE, pyspark_runtime
 from jvm.managed_spark import driver_environment
 from managed import Host, Hosts
 from released.application import processes
@@ -64,12 +62,12 @@ class Array:
 class Spark:
     """A job whose only executor holds the output of a shuffle, and runs one task throughout."""
 
-    def __init__(self, hosts: Hosts, mesolith: str, packages: Path) -> None:
+    def __init__(self, hosts: Hosts, mesolith: str) -> None:
         self.directory = hosts.directory / "spark"
         self.directory.mkdir()
-        command = [sys.executable, HERE / "spark_gated.py", "mesos://" + ",".join(host.address for host in hosts.masters())]
+        command = [pyspark_runtime.PYTHON, HERE / "spark_gated.py", "mesos://" + ",".join(host.address for host in hosts.masters())]
         with open(self.directory / "driver.log", "wb") as log:
-            environment = driver_environment(hosts, mesolith, packages)
+            environment = driver_environment(hosts, mesolith)
             self.driver = subprocess.Popen(command, env=environment, cwd=self.directory, stdout=log, stderr=log)
         wait("Spark's task", lambda: self.check_alive() and (self.directory / "started").exists(), SPARK_SECONDS)
 
@@ -87,9 +85,9 @@ class Spark:
 
 
 class Upgrade(RollingCluster):
-    def __init__(self, hosts: Hosts, mesolith: str, packages: Path) -> None:
+    def __init__(self, hosts: Hosts, mesolith: str) -> None:
         super().__init__(hosts)
-        self.spark, self.array = Spark(hosts, mesolith, packages), Array(hosts)
+        self.spark, self.array = Spark(hosts, mesolith), Array(hosts)
         self.processes, self.tasks = processes(), self.running_tasks()
         assert len(self.tasks) == sum(map(len, self.processes.values())) + 1, self.tasks
         hosts.mesolith = mesolith
@@ -145,10 +143,10 @@ class Upgrade(RollingCluster):
 
 def run(mesolith: str, agents_first: bool) -> None:
     previous = require_previous()
-    require(busybox="busybox-static", nft="nftables", java="default-jdk-headless")
-    packages = python_package("pyspark==3.5.9")
+    require(busybox="busybox-static", nft="nftables")
+    pyspark_runtime.install()
     with Hosts(previous, 5) as hosts:
-        upgrade = Upgrade(hosts, mesolith, packages)
+        upgrade = Upgrade(hosts, mesolith)
         steps = [upgrade.upgrade_masters, upgrade.upgrade_agents]
         for step in reversed(steps) if agents_first else steps:
             step()

@@ -35,6 +35,17 @@ IMAGES = {
         {"Cmd": ["sh", "-c", START_POSTGRES], "User": "postgres", "StopSignal": "SIGINT"},
     ),
 }
+START_TUTORIAL_POSTGRES = f"""
+[ -e {DATA}/PG_VERSION ] || {{
+    initdb -A trust --pwfile "$POSTGRES_PASSWORD_FILE" --no-sync && echo 'host all all all scram-sha-256' >>{DATA}/pg_hba.conf
+}}
+exec postgres -h '*' -k /tmp -c jit=off
+"""
+# They stand in for the official images that the tutorials name.
+TUTORIAL_IMAGES = {
+    "python:3.13": (["/usr/bin/python3", f"/usr/lib/{PYTHON.name}", POSTGRES / "bin/pg_isready"], {}),
+    "postgres:17": (IMAGES["postgres"][0], IMAGES["postgres"][1] | {"Cmd": ["sh", "-c", START_TUTORIAL_POSTGRES]}),
+}
 
 
 def files_of(roots: list) -> set[Path]:

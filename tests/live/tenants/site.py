@@ -22,7 +22,7 @@ MASTER_PORT, AGENT_PORT = 5050, 5051
 class Caller:
     """A client with a token, a certificate, or neither."""
 
-    def __init__(self, site: "Site", name: str, token: str | None = None, certificate: tuple[Path, Path] | None = None) -> None:
+    def __init__(self, site: Site, name: str, token: str | None = None, certificate: tuple[Path, Path] | None = None) -> None:
         self.site, self.name, self.token, self.certificate = site, name, token, certificate
         self.context = site.hosts.context(certificate)
         self.connections: dict[int, http.client.HTTPSConnection] = {}

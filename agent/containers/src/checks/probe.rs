@@ -29,7 +29,7 @@ async fn build_request(
     let (program, arguments) = command_line(&info, None).map_err(|error| error_chain(&error))?;
     let environment = environment::merge(context.environment.clone(), &info);
     let environment = environment.map_err(|error| error_chain(&error))?;
-    let of_hook = hook.map(|it| it.environment.clone()).unwrap_or_default();
+    let of_hook = hook.map_or_default(|it| it.environment.clone());
     Ok(Request {
         directory: context.directory.clone().into(),
         words: std::iter::once(program).chain(arguments).collect(),

@@ -56,7 +56,7 @@ impl Runner {
 
     /// Ends the runner, and returns the end of the last output without the secrets.
     pub(super) fn finish(&mut self, secrets: &[Vec<u8>]) -> String {
-        self.0.take().map(|it| it.output.finish(secrets)).unwrap_or_default()
+        self.0.take().map_or_default(|it| it.output.finish(secrets))
     }
 }
 

@@ -128,9 +128,7 @@ pub(crate) fn command_line(
 ) -> Result<CommandLine, IsolateError> {
     let Some(value) = command.value.clone().filter(|value| !value.is_empty()) else {
         let image = image.filter(|_| !command.shell());
-        return from_argv(
-            image.map(|image| image.arguments(&command.arguments)).unwrap_or_default(),
-        );
+        return from_argv(image.map_or_default(|image| image.arguments(&command.arguments)));
     };
     if command.shell() {
         from_argv(vec!["/bin/sh".to_owned(), "-c".to_owned(), value])

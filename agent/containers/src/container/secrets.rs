@@ -99,7 +99,7 @@ pub fn references(
     info: Option<&v1::ContainerInfo>,
 ) -> Vec<v1::secret::Reference> {
     let mut command = command.cloned().unwrap_or_default();
-    let mut settings = info.map(adapter::read).unwrap_or_default();
+    let mut settings = info.map_or_default(adapter::read);
     all_secrets(&mut command, &mut settings).filter_map(|secret| secret.reference.take()).collect()
 }
 

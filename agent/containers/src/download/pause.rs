@@ -9,7 +9,7 @@ use http::StatusCode;
 use super::DownloadError;
 
 /// The longest pause. It is the window of Docker Hub's limit.
-const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
+const PAUSE_MAX: Duration = Duration::from_hours(6);
 
 /// The end of a pause, and the status that requested it.
 #[derive(Debug, Default)]

@@ -135,7 +135,7 @@ impl Registry {
         password: &str,
     ) -> Result<Image, ImageError> {
         let login = self.login(password);
-        let logins = Some(&login[..]).filter(|_| !password.is_empty());
+        let logins = (!password.is_empty()).then_some(&login[..]);
         let request =
             ImageRequest { name, may_be_cached: true, logins, is_for_docker: true, owner };
         images.get(request, "container").await

@@ -107,7 +107,7 @@ impl Transition<'_> {
         let limit =
             task.filter(|_| task_key.is_some()).and_then(|task| task.max_completion_time.as_ref());
         let own = task_key.as_ref().and_then(|task| self.state.tasks.get(task));
-        let mut message = own.map(|task| task.message(Some(&executor.info))).unwrap_or_default();
+        let mut message = own.map_or_default(|task| task.message(Some(&executor.info)));
         let task_info = own.and_then(|task| task.info.as_ref());
         message.is_typed = task_info.is_some_and(|info| Form::of(info) == Form::Typed);
         Some(ContainerLaunch {

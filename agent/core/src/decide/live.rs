@@ -22,7 +22,7 @@ use crate::outlet::Outlet;
 /// Delay before an unacknowledged update is resent. It doubles with each retry.
 pub(crate) const UPDATE_RETRY_FIRST: Duration = Duration::from_secs(10);
 /// Maximum delay between retries.
-pub(crate) const UPDATE_RETRY_MAX: Duration = Duration::from_secs(10 * 60);
+pub(crate) const UPDATE_RETRY_MAX: Duration = Duration::from_mins(10);
 
 /// The state that is lost when the agent restarts.
 #[derive(Debug, Default)]

@@ -121,7 +121,7 @@ impl Transition<'_> {
     /// Builds the `ContainerStatus` that every update of a running container carries.
     pub(super) fn container_status(&self, container_id: &str) -> v1::ContainerStatus {
         let live = self.live.containers.get(container_id);
-        let joined = live.map(|live| live.networks.clone()).unwrap_or_default();
+        let joined = live.map_or_default(|live| live.networks.clone());
         let protocol = if self.settings.ip.contains(':') { Protocol::IPv6 } else { Protocol::IPv4 };
         let address = v1::network_info::IpAddress {
             protocol: Some(protocol.into()),

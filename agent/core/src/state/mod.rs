@@ -228,7 +228,7 @@ impl State {
         }
         let task = self.task_in(key, container_id);
         let task = task.and_then(|task| self.tasks.get(&task)?.info.as_deref());
-        task.map(|task| task.resources.clone()).unwrap_or_default()
+        task.map_or_default(|task| task.resources.clone())
     }
 
     /// Returns a container's resources and limits.
@@ -238,12 +238,11 @@ impl State {
         }
         let task = self.task_in(key, container_id);
         let task = task.and_then(|task| self.tasks.get(&task)?.info.as_deref());
-        task.map(|task| Allocation {
+        task.map_or_default(|task| Allocation {
             resources: task.resources.clone(),
             limits: Limits::of(task),
             unreserved: 0,
         })
-        .unwrap_or_default()
     }
 
     /// Returns the combined resources and limits of an executor and its non-terminal tasks.

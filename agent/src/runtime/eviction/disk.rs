@@ -367,7 +367,7 @@ impl DiskMonitor {
     /// Returns the end of the cause of an eviction for the host's shortage.
     fn circumstances(&self) -> String {
         let describe = |used| format!(", while files outside tasks and volumes used {used}MB");
-        let mut text = self.outside_mb.map(describe).unwrap_or_default();
+        let mut text = self.outside_mb.map_or_default(describe);
         if lacks_inodes(&self.disk.work_dir) {
             text.push_str(" (the disk lacks inodes, so each file counts as its share of the size)");
         }

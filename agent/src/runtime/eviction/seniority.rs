@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// How long a service without a container keeps its seniority, as during a restart or an update.
 const ABSENCE: Duration = Duration::from_secs(300);
 /// How long an evicted service counts as newer than every job, so that a leak does not keep displacing all of them.
-const DEMOTION: Duration = Duration::from_secs(24 * 3600);
+const DEMOTION: Duration = Duration::from_hours(24);
 
 /// Containers are identified by numbers that rise with their start times.
 #[derive(Debug, Default)]

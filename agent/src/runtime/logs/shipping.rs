@@ -67,7 +67,7 @@ impl Shipper<'_> {
                 since: Some(receiver.since),
                 ..Query::default()
             },
-            positions: saved.map(|it| it.positions).unwrap_or_default(),
+            positions: saved.map_or_default(|it| it.positions),
             bytes_max: READ_BYTES,
             ..Request::default()
         };

@@ -78,7 +78,7 @@ impl Latest {
 
     fn add_reading(&mut self, id: &str, key: &Key, reading: &Reading) {
         let seconds = (self.frame.end - self.frame.start).div_ceil(1000);
-        let earlier = self.readings.get(id).map(|(_, earlier)| *earlier).unwrap_or_default();
+        let earlier = self.readings.get(id).map_or_default(|(_, earlier)| *earlier);
         let oom_kills = reading.oom_kills.saturating_sub(self.counted_kills(id));
         // The victim has freed its memory before the sample.
         let spike = if oom_kills > 0 { reading.peak_bytes } else { 0 };

@@ -34,8 +34,7 @@ impl Leader {
     pub(crate) async fn kill(&self, task: &Task, grace: Option<Duration>) -> anyhow::Result<()> {
         let [framework, task] = [&task.framework_id.value, &task.task_id.value]
             .map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC));
-        let grace =
-            grace.map(|it| format!("&gracePeriod={}ms", it.as_millis())).unwrap_or_default();
+        let grace = grace.map_or_default(|it| format!("&gracePeriod={}ms", it.as_millis()));
         let form = format!("frameworkId={framework}&taskId={task}{grace}");
         let headers = [("content-type", "application/x-www-form-urlencoded")];
         let sent = self.post_once("/kill-task", &headers, (&new_key(), form.as_bytes())).await;

@@ -34,7 +34,7 @@ impl Leader {
     ) -> Result<HeldAgents, HeldError> {
         let encode = |it: &String| utf8_percent_encode(it, NON_ALPHANUMERIC).to_string();
         let names = |agents: &[String]| agents.iter().map(encode).collect::<Vec<_>>().join(",");
-        let form = agents.map(|agents| format!("agentId={}", names(agents))).unwrap_or_default();
+        let form = agents.map_or_default(|agents| format!("agentId={}", names(agents)));
         let headers = [("content-type", "application/x-www-form-urlencoded")];
         let (address, reply) =
             self.post_once(HELD_PATH, &headers, (&new_key(), form.as_bytes())).await?;

@@ -195,9 +195,7 @@ fn hint(error: &HttpError) -> String {
     if matches!(error, HttpError::Exchange(..)) && trust::trust().is_none() {
         return format!("; {LOGIN_HINT}");
     }
-    super::context::selected()
-        .map(|(name, _)| format!(", or the context {name}"))
-        .unwrap_or_default()
+    super::context::selected().map_or_default(|(name, _)| format!(", or the context {name}"))
 }
 
 /// Returns a new idempotency key.

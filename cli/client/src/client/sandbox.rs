@@ -191,7 +191,7 @@ impl Sandbox {
         let mut offset = known;
         if known + data.len() as u64 != size {
             offset = size.saturating_sub(CHUNK_BYTES);
-            data = files.read(name, offset).await?.map(|chunk| chunk.data).unwrap_or_default();
+            data = files.read(name, offset).await?.map_or_default(|chunk| chunk.data);
         }
         let start = data.iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
         Ok(Some((offset + start as u64, data.split_off(start))))
@@ -280,7 +280,7 @@ impl Files {
         while let Some(Chunk { file, size: mut end, .. }) = self.read(&path, 0).await? {
             while end > 0 {
                 let start = end.saturating_sub(CHUNK_BYTES);
-                let data = self.read(&path, start).await?.map(|it| it.data).unwrap_or_default();
+                let data = self.read(&path, start).await?.map_or_default(|it| it.data);
                 for (index, byte) in data.iter().take((end - start) as usize).enumerate().rev() {
                     // The last byte ends a line even without a newline.
                     if std::mem::take(&mut is_last_byte) || *byte == b'\n' {

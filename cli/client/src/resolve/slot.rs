@@ -112,7 +112,7 @@ pub(super) async fn find(
         agent_id: attempt.agent_id.as_str().into(),
         state: state.into(),
         statuses: vec![status],
-        ..sibling.map(|(task, _)| task.clone()).unwrap_or_default()
+        ..sibling.map_or_default(|(task, _)| task.clone())
     };
     Ok(Some((task, state.is_terminal())))
 }

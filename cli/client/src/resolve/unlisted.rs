@@ -84,7 +84,7 @@ pub(crate) async fn fate(leader: &Leader, object: &str, name: &str) -> Option<St
             && ["deleted", "removed", "unreachable"].contains(&&*it.kind)
     };
     let end = incidents.iter().chain(&actions).filter(is_end).max_by_key(|it| it.index)?;
-    let reason = end.reason.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+    let reason = end.reason.as_ref().map_or_default(|it| format!(" ({it})"));
     let text = format!(
         "it {}{} at {} UTC{reason}; see `mesolith why {}`",
         end.summary,

@@ -77,7 +77,7 @@ fn describe(workload: &DrainedWorkload) -> String {
                 let is_backoff = *reason_code == Some(ReasonCode::Backoff);
                 if is_backoff { "backing off after a failure" } else { text }
             });
-            let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
+            let reason = reason.map_or_default(|it| format!(": {it}"));
             let remedy = if *reason_code == Some(ReasonCode::Placement) {
                 "; add capacity, or end the wait with `agent drain --max-grace-period`"
             } else {

@@ -156,7 +156,7 @@ fn row((state, agent): (&'static str, Agent)) -> AgentRow {
         mem: usage("mem"),
         disk: usage("disk"),
         port: agent.agent_info.port(),
-        agent_id: agent.agent_info.id.map(|id| id.value).unwrap_or_default(),
+        agent_id: agent.agent_info.id.map_or_default(|id| id.value),
         hostname: agent.agent_info.hostname,
         active: agent.active,
     }

@@ -34,8 +34,7 @@ impl Row for Condition {
                 &text
                     .as_deref()
                     .and_then(|text| text.get(..19))
-                    .map(|text| format!("{text}Z"))
-                    .unwrap_or_default(),
+                    .map_or_default(|text| format!("{text}Z")),
             )
         };
         vec![

@@ -130,7 +130,7 @@ fn row(role: &str, verdict: &str, agents: &[&AgentExplanation]) -> WhyRow {
     if agents.len() > NAMED_MAX {
         hosts.push("…");
     }
-    let why = agents.first().map(|agent| agent.message.as_str()).unwrap_or_default();
+    let why = agents.first().map_or_default(|agent| agent.message.as_str());
     let differ = agents.iter().any(|agent| agent.message != why);
     WhyRow {
         role: role.into(),

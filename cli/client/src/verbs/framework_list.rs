@@ -81,7 +81,7 @@ fn row(framework: Framework, state: &'static str) -> FrameworkRow {
     let role = info.role;
     let roles = if info.roles.is_empty() { role.into_iter().collect() } else { info.roles };
     FrameworkRow {
-        framework_id: info.id.map(|id| id.value).unwrap_or_default(),
+        framework_id: info.id.map_or_default(|id| id.value),
         name: info.name,
         state,
         roles,

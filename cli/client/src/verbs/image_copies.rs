@@ -9,7 +9,7 @@ use crate::client::{Leader, is_unavailable};
 use crate::say::say;
 
 /// How long a removal waits for the copies.
-const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
+const COPY_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Sends the request that `remove` makes, until the leader has decided it.
 pub(super) async fn await_copies<T>(

@@ -216,8 +216,7 @@ async fn warn_about_unknown(leader: &Leader, machines: &[MachineId]) {
     let known: Vec<_> = known.map(|machine| key(&machine)).collect();
     for (hostname, ip) in machines.iter().map(key).filter(|it| !known.contains(it)) {
         let similar = known.iter().find(|it| it.0 == hostname || it.1 == ip);
-        let tip =
-            similar.map(|it| format!("; did you mean {}/{}?", it.0, it.1)).unwrap_or_default();
+        let tip = similar.map_or_default(|it| format!("; did you mean {}/{}?", it.0, it.1));
         say(&format!("warning: no registered agent matches {hostname}/{ip}{tip}"));
     }
 }

@@ -109,7 +109,7 @@ impl Network {
 }
 
 fn optional(value: Option<impl ToString>) -> String {
-    or_dash(&value.map(|it| it.to_string()).unwrap_or_default())
+    or_dash(&value.map_or_default(|it| it.to_string()))
 }
 
 impl Row for Step {

@@ -39,7 +39,7 @@ pub(super) async fn configure(leader: &Leader, settings: &Configuration) -> anyh
             if count == 0 && !outside.is_empty() {
                 bail!("the settings have changed, but no host is on the network");
             }
-            let range = now.range.map(|it| it.to_string()).unwrap_or_default();
+            let range = now.range.map_or_default(|it| it.to_string());
             say(&format!(
                 "the network {range} works with these settings on {count} of {} hosts",
                 now.hosts.len()

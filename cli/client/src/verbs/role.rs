@@ -200,7 +200,7 @@ impl Set {
             names.retain(|name| agent.total_resources.iter().all(|it| it.name != *name));
         }
         for name in names {
-            let tip = near_miss::resource(name).map(|tip| format!(": {tip}")).unwrap_or_default();
+            let tip = near_miss::resource(name).map_or_default(|tip| format!(": {tip}"));
             say(&format!("warning: no agent has '{name}'{tip}"));
         }
     }

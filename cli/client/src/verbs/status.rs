@@ -285,14 +285,14 @@ fn list(counts: &Counts) -> String {
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unhealthy = self.unhealthy_tasks.filter(|count| *count > 0);
-        let unhealthy = unhealthy.map(|count| format!(" ({count} unhealthy)")).unwrap_or_default();
+        let unhealthy = unhealthy.map_or_default(|count| format!(" ({count} unhealthy)"));
         let takeover = self.takeover.as_ref();
         details::fields(
             out,
             &[
                 ("Cluster", self.cluster.as_deref().unwrap_or_default()),
                 ("Leader", self.leader.as_str()),
-                ("Masters", &self.masters.as_ref().map(list).unwrap_or_default()),
+                ("Masters", &self.masters.as_ref().map_or_default(list)),
                 ("Agents", &list(&self.agents)),
                 ("Frameworks", &list(&self.frameworks)),
                 ("Tasks", &list(&self.tasks).replace("running", &format!("running{unhealthy}"))),

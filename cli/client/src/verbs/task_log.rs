@@ -100,7 +100,7 @@ impl TaskLog {
         let (began, framework) =
             (Instant::now(), self.selector.framework.as_deref().unwrap_or_default());
         loop {
-            output.print(leader, framework, std::slice::from_ref(task)).await?;
+            let _ = output.print(leader, framework, std::slice::from_ref(task)).await?;
             match output.take_failure() {
                 None => return Ok(()),
                 Some(error) if waits && error.is_transient() && began.elapsed() < AGENT_TIMEOUT => {

@@ -74,7 +74,7 @@ fn probe(check: &HealthCheck) -> String {
             "{} port {}{}",
             http.scheme.as_deref().unwrap_or("http").to_uppercase(),
             http.port,
-            http.path.as_ref().map(|path| format!(", path {path}")).unwrap_or_default()
+            http.path.as_ref().map_or_default(|path| format!(", path {path}"))
         ),
         (_, Some(tcp), _) => format!("TCP port {}", tcp.port),
         (.., command) => format!("command: {}", command.as_ref().map_or("", |it| it.value())),
@@ -99,7 +99,7 @@ impl fmt::Display for Report {
                 ("State", task.state),
                 ("Reason", task.reason.unwrap_or_default()),
                 ("Message", task.message.as_deref().unwrap_or_default()),
-                ("Exit code", &task.exit_code.map(|code| code.to_string()).unwrap_or_default()),
+                ("Exit code", &task.exit_code.map_or_default(|code| code.to_string())),
                 ("Healthy", task.healthy.map_or("", |it| if it { "yes" } else { "no" })),
                 ("Health check", self.health_check.as_deref().unwrap_or_default()),
                 ("Check failure", self.health_message.as_deref().unwrap_or_default()),

@@ -65,7 +65,7 @@ pub(super) fn health_failure(task: &Task) -> Option<String> {
 
 fn from_status(status: &TaskStatus) -> Update {
     Update {
-        time: status.timestamp.map(details::time).unwrap_or_default(),
+        time: status.timestamp.map_or_default(details::time),
         state: status.state().as_str_name(),
         source: status.source.map_or("", |_| status.source().as_str_name()).into(),
         reason: status.reason.map(|_| status.reason().as_str_name().into()),

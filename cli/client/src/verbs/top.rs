@@ -234,7 +234,7 @@ impl Top {
                 usage.missing.is_empty(),
                 "cannot read the usage: no agent that responded has samples"
             );
-            let subject = self.name.map(|it| format!(" of '{it}'")).unwrap_or_default();
+            let subject = self.name.map_or_default(|it| format!(" of '{it}'"));
             say(&format!(
                 "no samples{subject} in this period; agents take one every ten seconds, and --since looks further back"
             ));

@@ -58,7 +58,7 @@ pub(super) fn rows(agent_id: &str, held: &[Resource]) -> Vec<VolumeRow> {
             role: role(resource).to_owned(),
             volume_id: volume_id(resource)?.clone(),
             size: holdings::amount(resource),
-            path: mount.map(|it| it.container_path.clone()).unwrap_or_default(),
+            path: mount.map_or_default(|it| it.container_path.clone()),
             disk: disk_root(resource).unwrap_or_default().to_owned(),
             shared: resource.shared.is_some(),
             tasks: Vec::new(),

@@ -60,8 +60,8 @@ impl Period {
     pub async fn fetch(&self, leader: &Leader, name: Option<&str>) -> anyhow::Result<Report> {
         let parameters = [
             ("name", name.unwrap_or_default().to_owned()),
-            ("since", self.since.map(|it| it.to_string()).unwrap_or_default()),
-            ("at", self.end().map(|it| moment_text(Time(it))).unwrap_or_default()),
+            ("since", self.since.map_or_default(|it| it.to_string())),
+            ("at", self.end().map_or_default(|it| moment_text(Time(it)))),
             ("limit", self.limit.to_string()),
         ];
         leader.query("incidents", &parameters).await

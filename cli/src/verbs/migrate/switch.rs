@@ -84,7 +84,7 @@ impl Migrate {
         for Finding { kind, id, reason, .. } in &blocking {
             say(&format!("warning: {kind} {id}: {reason}"));
         }
-        let mut import = survey.registry.as_ref().map(Registry::marks).unwrap_or_default();
+        let mut import = survey.registry.as_ref().map_or_default(Registry::marks);
         for member in survey.members.iter().filter_map(members::Member::agent_id) {
             let flags = survey.daemons.agent_flags(member).into_iter().flatten();
             let flags = flags.filter(|(name, _)| FEATURE_FLAGS.contains(&name.as_str()));

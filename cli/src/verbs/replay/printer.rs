@@ -98,7 +98,7 @@ fn cells(line: &Line) -> io::Result<Vec<String>> {
         line.event.to_string(),
     ];
     let fact = |names: [&str; 2]| names.into_iter().find_map(|name| line.facts.get(name));
-    cells.extend(ID_COLUMNS.map(|(_, names)| fact(names).map(Fact::to_string).unwrap_or_default()));
+    cells.extend(ID_COLUMNS.map(|(_, names)| fact(names).map_or_default(Fact::to_string)));
     let has_column = |name: &str| ID_COLUMNS.iter().any(|(_, names)| names.contains(&name));
     let rest = line.facts.0.iter().filter(|(name, _)| !has_column(name)).cloned().collect();
     let mut cells: Vec<_> = cells.iter().map(|cell| plain::csv_cell(cell)).collect();

@@ -136,7 +136,7 @@ impl Remote {
     ) -> anyhow::Result<Listing<T>> {
         let (endpoint, name) = if from.is_some() { ("diff", "to") } else { ("state", "at") };
         let page = |from: Option<Moment>, to, offset: usize| {
-            let from = from.map(moment).unwrap_or_default();
+            let from = from.map_or_default(moment);
             self.get::<Listing<T>>(
                 endpoint,
                 &[

@@ -317,7 +317,7 @@ fn write(
 /// Formats items of one kind as a table, omitting empty columns.
 pub(super) fn listing(rows: Vec<Facts>, cluster: &str) -> String {
     let rows: Vec<_> = rows.into_iter().map(|row| row.shortened(cluster)).collect();
-    let text = |row: &Facts, name: &str| row.get(name).map(Fact::to_string).unwrap_or_default();
+    let text = |row: &Facts, name: &str| row.get(name).map_or_default(Fact::to_string);
     // All items of a kind have the same facts in the same order.
     let names = rows.iter().take(1).flat_map(|row| row.0.iter().map(|(name, _)| &**name));
     let has_value = |name: &&str| rows.iter().any(|row| !text(row, name).is_empty());

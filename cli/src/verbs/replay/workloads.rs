@@ -97,5 +97,5 @@ impl Workloads {
 
 /// Returns the id of a service or the name of a job, which is its first fact.
 fn name(row: &Facts) -> String {
-    row.0.first().map(|(_, fact)| fact.to_string()).unwrap_or_default()
+    row.0.first().map_or_default(|(_, fact)| fact.to_string())
 }

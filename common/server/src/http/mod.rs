@@ -11,7 +11,7 @@ use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, Head
 
 /// How long a connection may wait for its next request. It is long because clients such as pymesos
 /// fail a call if their idle connection has been closed.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+pub const IDLE_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// The request header with which a master confines a relayed request to one executor: a query with `framework`,
 /// `executor` and `volumes`.

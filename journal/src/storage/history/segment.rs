@@ -69,7 +69,7 @@ impl Segment {
         let read = || -> Result<_, redb::Error> {
             let meta = transaction.open_table(META)?;
             let get = |name| -> Result<Vec<u8>, redb::Error> {
-                Ok(meta.get(name)?.map(|value| value.value().to_vec()).unwrap_or_default())
+                Ok(meta.get(name)?.map_or_default(|value| value.value().to_vec()))
             };
             let marks = (get(key::BASE)?, get(key::LAST)?, get(key::CLOSED_AT_MS)?);
             Ok((marks, get(key::CHECK)?))

@@ -49,7 +49,7 @@ impl Writer {
         let readers = path.with_file_name(READERS);
         let readers = Readers::new(File::create(&readers).map_err(OpenError::io(&readers))?);
         // A new tail, or one from an older version, has no incarnation.
-        let unnamed = Some(member.incarnation).filter(|_| state.incarnation.is_none());
+        let unnamed = state.incarnation.is_none().then_some(member.incarnation);
         let writer = Self { tail, queue, fault, readers, written, unnamed };
         #[cfg(feature = "simulation")]
         if runtime::is_simulated() {

@@ -7,7 +7,8 @@ use platform_state::people::{self, Command, Kind, Token};
 use protocol::access::authorization;
 use routes::types::Empty;
 use scheduler_api::permissions::{check_administrator, is_administrator};
-use statemachine::{FeatureLevel, Principal};
+use statemachine::Principal;
+use statemachine::cluster::FeatureLevel;
 
 use super::request::{Sender, generate};
 use crate::frontends::http::body::{ApiError, Body};
@@ -52,10 +53,10 @@ pub(super) async fn issue(
         sender.check_covers(call.master, &principal)?;
     }
     let level = call.master.committed.load().state.cluster.feature_level;
-    if people::is_metrics_reader(&principal) && level < FeatureLevel::UNDO_RELEASES {
+    if people::is_metrics_reader(&principal) && level < FeatureLevel::SAFE_DEFAULTS {
         return Err(ApiError::BadRequest(format!(
             "a token for metrics requires feature level {}; finish upgrading the masters",
-            FeatureLevel::UNDO_RELEASES
+            FeatureLevel::SAFE_DEFAULTS
         )));
     }
     let mut bearer = generate()?;
@@ -81,7 +82,7 @@ pub(super) async fn issue(
             .find(authorization(&call.parts.headers))
             .is_some(),
         is_administrator: is_administrator(&sender.permissions),
-        records_issuers: level >= FeatureLevel::UNDO_RELEASES,
+        records_issuers: level >= FeatureLevel::SAFE_DEFAULTS,
     };
     match call.commit_as(&sender.principal, command).await {
         Err(_) if call.created(&bearer).is_ok() => {

@@ -57,7 +57,7 @@ fn canonical(path: Option<&str>) -> Result<String, ApiError> {
         .map(str::parse::<Path>)
         .transpose()
         .map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    Ok(parsed.map(|it| it.as_str().trim_end_matches('/').to_owned()).unwrap_or_default())
+    Ok(parsed.map_or_default(|it| it.as_str().trim_end_matches('/').to_owned()))
 }
 
 fn authorized(call: &Call<'_>, selection: &Selection) -> Result<String, ApiError> {

@@ -142,7 +142,7 @@ impl Renderer<'_> {
             for service in group.service_names() {
                 let services = group.services(&service, usize::MAX).unwrap_or_default();
                 let answer = Answer { addresses: Vec::new(), services };
-                let port = service.1.map(|port| format!("_{port}.")).unwrap_or_default();
+                let port = service.1.map_or_default(|port| format!("_{port}."));
                 let protocol = if service.0 == Protocol::Tcp { "tcp" } else { "udp" };
                 for task in entry.names.iter().filter_map(|it| it.strip_suffix(framework)) {
                     let name = format!("{port}_{task}_{protocol}.{framework}{tail}");

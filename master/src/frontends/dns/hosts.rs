@@ -24,7 +24,7 @@ impl Hosts {
         match host.parse::<IpAddr>() {
             Ok(address) if address.is_unspecified() => Vec::new(),
             Ok(address) => vec![address],
-            Err(_) => self.0.get(host).map(|(addresses, _)| addresses.clone()).unwrap_or_default(),
+            Err(_) => self.0.get(host).map_or_default(|(addresses, _)| addresses.clone()),
         }
     }
 

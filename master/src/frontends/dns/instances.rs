@@ -34,11 +34,11 @@ pub(super) fn records(
                     let own = index
                         .find(&name)
                         .find(|(key, _)| instance.tasks.iter().any(|it| it.id == key.task));
-                    own.map(|(_, it)| it.addresses.clone()).unwrap_or_default()
+                    own.map_or_default(|(_, it)| it.addresses.clone())
                 } else {
                     let agent = state.agents.get(&instance.agent);
                     let host = agent.and_then(|it| split(&it.description.address));
-                    host.map(|(host, _)| hosts.addresses(host)).unwrap_or_default()
+                    host.map_or_default(|(host, _)| hosts.addresses(host))
                 };
                 addresses.sort_unstable();
                 records.insert(format!("{number}.{name}"), addresses);

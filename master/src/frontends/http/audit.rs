@@ -117,7 +117,7 @@ pub(super) async fn note_refusal(
         return response;
     }
     let (head, body) = response.into_parts();
-    let text = body.collect().await.map(Collected::to_bytes).unwrap_or_default();
+    let text = body.collect().await.map_or_default(Collected::to_bytes);
     let (principal, detail) = match (is_forbidden, &workload) {
         (false, _) => rejected_credentials(master, parts),
         // The workload's namespace reads this, and the message lists the client's own namespaces.

@@ -23,7 +23,7 @@ pub(super) async fn convert(response: Response<Body>) -> Response<Body> {
         body::boxed(Limited::new(original, routes::LARGE)).collect(),
     )
     .await;
-    let text = text.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default();
+    let text = text.ok().and_then(Result::ok).map_or_default(Collected::to_bytes);
     let mut problem = Problem::read(head.status.as_u16(), &text);
     if head.headers.contains_key(OUTCOME) {
         problem.code = ErrorCode::OutcomeUnknown;

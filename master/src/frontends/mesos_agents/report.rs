@@ -44,7 +44,7 @@ pub(super) fn hello(message: ReregisterSlave, pid: &Pid, is_tls: bool) -> Result
         capabilities: message.capabilities,
         tasks: message.tasks.iter().map(task_report).collect(),
         executors: message.executors.iter().map(executor_report).collect(),
-        session_id: process.map(|it| it.to_string()).unwrap_or_default(),
+        session_id: process.map_or_default(|it| it.to_string()),
         ip: pid.host().to_owned(),
         oversubscribed: revocable_in_use(&message.tasks, &message.executors),
         checkpointed_resources: message.checkpointed_resources.clone(),

@@ -91,7 +91,7 @@ impl PeerVerifier {
 
     /// Checks whether an `Authorization` header, which may be empty, identifies a peer.
     pub(super) async fn verify(&self, header: &str) -> bool {
-        let secret = Credential::from_header(header).map(|it| it.secret()).unwrap_or_default();
+        let secret = Credential::from_header(header).map_or_default(|it| it.secret());
         let (token, proof) = secret.split_once('.').unwrap_or_default();
         let hash = blake3::hash(token.as_bytes());
         let admits = |peers: &VerifiedPeers| {

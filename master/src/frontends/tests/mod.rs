@@ -71,7 +71,7 @@ fn owned_state(state: &State, framework: FrameworkId) -> impl PartialEq + use<> 
 fn scheduler_command(world: &mut World, mut call: scheduler::Call) -> Option<Command> {
     use scheduler::call::Type;
     let r#type = validate::scheduler_call(&call).ok()?;
-    let wire_id = call.framework_id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
+    let wire_id = call.framework_id.as_ref().map_or_default(|id| id.value.clone());
     if let (Type::Subscribe, Some(subscribe)) = (r#type, call.subscribe.take()) {
         // A SUBSCRIBE with the bystander's id is a legitimate failover.
         let command = read_subscribe(&subscribe, world.session()).ok()?;

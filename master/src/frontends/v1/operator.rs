@@ -110,7 +110,7 @@ async fn cluster_view(
         agent_id: parameter(query, "agent_id"),
     };
     let filter = Some(filter).filter(|filter| *filter != TaskFilter::default());
-    let selection = filter.as_ref().map(|filter| format!(" with {filter:?}")).unwrap_or_default();
+    let selection = filter.as_ref().map_or_default(|filter| format!(" with {filter:?}"));
     let subject = format!("{} as {}{selection}", r#type.as_str_name(), encoding.as_str());
     let view = document::View { subject, content_type: encoding.as_str(), has_opening: false };
     document::respond(master, parts, view, move |source| {

@@ -240,7 +240,7 @@ impl<T> Host for IterationHost<'_, T> {
             self.core.demand.resume(earlier);
         }
         let reply = self.turn.decided.last().map_or(Ok(Reply::Done), |it| it.outcome.clone())?;
-        Ok((reply, self.turn.records.get(recorded).map(|it| it.events.clone()).unwrap_or_default()))
+        Ok((reply, self.turn.records.get(recorded).map_or_default(|it| it.events.clone())))
     }
 
     fn author(&self) -> Option<&statemachine::Principal> {

@@ -212,8 +212,7 @@ fn a_reason_is_recorded_only_with_a_change() {
         let mut core = leader();
         let caller = Caller { reason: Some("sale".into()), ..Caller::default() };
         let work = Work::Command(Input { caller, ..input(1, command) });
-        let payload =
-            core.iterate(Time(1001), 1, [work]).0.map(|it| it.payload).unwrap_or_default();
+        let payload = core.iterate(Time(1001), 1, [work]).0.map_or_default(|it| it.payload);
         let records = scheduler_core::Entry::scheduler_records(&payload).expect("decodable");
         records.iter().filter_map(history::notes::reason_of).collect::<String>()
     };

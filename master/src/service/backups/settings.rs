@@ -91,7 +91,7 @@ pub(super) async fn seal(
     // The location for pruning must never outlast its repository: a restored copy would delete from the original.
     let storage = stored.as_ref().filter(|it| *it.repository == *repository).map(|it| it.storage);
     let (deletion, pruning) =
-        deletion(settings, storage.map(|it| (it.deletion, known.pruning)).unwrap_or_default())?;
+        deletion(settings, storage.map_or_default(|it| (it.deletion, known.pruning)))?;
     let secrets = Secrets { key: settings.key.clone().unwrap_or(known.key), environment, pruning };
     if secrets.key.chars().count() < KEY_CHARS_MIN {
         return Err(format!("a recovery key of at least {KEY_CHARS_MIN} characters is required"));

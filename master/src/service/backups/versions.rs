@@ -16,7 +16,7 @@ pub(crate) fn check(master: &Master, state: &State, view: View<'_>, findings: &m
         return;
     };
     let variables =
-        settings::repositories(master, policy).map(|it| it.volumes.environment).unwrap_or_default();
+        settings::repositories(master, policy).map_or_default(|it| it.volumes.environment);
     let requirement = Requirement::of(policy.storage.format, variables.keys());
     for agent in view.cluster.agents.values().filter(|it| it.unreachable_since.is_none()) {
         let causes = master.feed.report(agent.id, |all| &all.host).map(|record| {

@@ -106,7 +106,7 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
     let hosts = states.scheduler.platform.network.hosts.iter().map(|(id, host)| {
         let agent = states.cluster.agents.get(id);
         let host = Host {
-            name: agent.map(|it| it.description.hostname.to_string()).unwrap_or_default(),
+            name: agent.map_or_default(|it| it.description.hostname.to_string()),
             address: host.address,
             subnet: host.subnet,
             public_key: host.public_key.as_deref().map(str::to_owned),

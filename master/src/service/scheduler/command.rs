@@ -133,7 +133,7 @@ fn task_command(
                 framework,
                 task: kill.task_id.value.into(),
                 agent: kill.agent_id.map(|id| state.named_agent(&id.value)),
-                policy: kill.kill_policy.map(|it| it.encode_to_vec()).unwrap_or_default().into(),
+                policy: kill.kill_policy.map_or_default(|it| it.encode_to_vec()).into(),
             }
             .into()
         }

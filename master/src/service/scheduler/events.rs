@@ -95,8 +95,7 @@ fn offers_event(state: &State, framework: FrameworkId, offers: &[Arc<Offer>]) ->
     let capabilities = state
         .frameworks
         .get(&framework)
-        .map(|framework| framework.description.capabilities)
-        .unwrap_or_default();
+        .map_or_default(|framework| framework.description.capabilities);
     let offers = offers.iter().filter_map(|offer| offer::write(state, offer, capabilities));
     let offers = event::Offers { offers: offers.collect() };
     Event { offers: Some(offers), ..of_type(Type::Offers) }

@@ -88,7 +88,7 @@ pub(crate) fn read(
     }
     Ok(Register {
         agent,
-        process: Some(hello.session_id.as_str().into()).filter(|_| !hello.session_id.is_empty()),
+        process: (!hello.session_id.is_empty()).then(|| hello.session_id.as_str().into()),
         description,
         session,
         tasks: hello

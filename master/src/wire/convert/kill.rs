@@ -33,7 +33,7 @@ mod tests {
     }
 
     fn check(given: Option<i64>, max: Option<u64>, expected: Option<i64>) {
-        let bytes = given.map(|it| policy(it).encode_to_vec()).unwrap_or_default();
+        let bytes = given.map_or_default(|it| policy(it).encode_to_vec());
         assert_eq!(kill_policy(None, &bytes, max), expected.map(policy), "{given:?} {max:?}");
     }
 

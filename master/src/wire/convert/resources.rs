@@ -79,7 +79,7 @@ fn read_disk(disk: &DiskInfo) -> Disk {
 }
 
 fn encoded(message: Option<&impl Message>) -> bytes::Bytes {
-    message.map(Message::encode_to_vec).unwrap_or_default().into()
+    message.map_or_default(Message::encode_to_vec).into()
 }
 
 /// Converts resources to the reservation stack format, allocated to `role` if it is given.

@@ -51,7 +51,7 @@ export function paged<L, T>(
 interface FieldProps {
   name: string;
   label: string;
-  type?: string;
+  type?: "number";
   defaultValue?: string;
   required?: boolean;
   placeholder?: string;
@@ -60,12 +60,13 @@ interface FieldProps {
   rows?: number;
 }
 
-export function Field({ label, rows, ...props }: FieldProps): VNode {
+export function Field({ label, rows, type, ...props }: FieldProps): VNode {
   const shared = { autocapitalize: "off", autocomplete: "off", spellcheck: false, ...props } as const;
+  const input = type ? <input type={type} step="any" {...shared} /> : <input {...shared} />;
   return (
     <label>
       {label}
-      {rows ? <textarea rows={rows} {...shared} /> : <input step="any" {...shared} />}
+      {rows ? <textarea rows={rows} {...shared} /> : input}
     </label>
   );
 }

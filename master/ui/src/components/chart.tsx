@@ -19,7 +19,7 @@ const DAY_MS = 86_400_000;
 
 export function Chart({ times, series, format, max, height }: Props): VNode {
   const container = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot>(undefined);
   const data: uPlot.AlignedData = [times, ...series.map((it) => it.values)];
   useLayoutEffect(() => {
     const element = container.current!;

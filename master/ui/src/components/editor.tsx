@@ -126,7 +126,7 @@ function Draft({
   latest?: Current;
   restart: () => void;
 }): VNode {
-  const edited = useRef<Document>();
+  const edited = useRef<Document>(undefined);
   const review = (form: HTMLFormElement): Promise<Planned> => {
     const document = (edited.current = parseDefinition(String(new FormData(form).get("definition"))));
     if (nameOf(kind, document) !== name) throw new Error(`An edit cannot rename a ${kind}. Create another one, and then remove ${name}.`);

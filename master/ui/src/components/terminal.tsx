@@ -28,7 +28,8 @@ function sizeOf(screen: HTMLElement): Size {
 function Shell({ task: { framework_id, task_id } }: { task: Task }): VNode {
   const [emulator] = useState(() => new Emulator({ allowProposedApi: true, rows: ROWS, scrollback: SCROLLBACK_LINES }));
   const [[, setDrawn], [state, setState]] = [useState(0), useState("Connecting…")];
-  const [screen, keyboard, session] = [useRef<HTMLPreElement>(null), useRef<HTMLTextAreaElement>(null), useRef<Session>()];
+  const [screen, keyboard] = [useRef<HTMLPreElement>(null), useRef<HTMLTextAreaElement>(null)];
+  const session = useRef<Session>(undefined);
   useLayoutEffect(() => screen.current?.scrollTo(0, screen.current.scrollHeight));
   useEffect(() => {
     const [controller, element] = [new AbortController(), screen.current!];

@@ -85,7 +85,7 @@ function name({ role }: Role): VNode {
   const { sort, search } = route().query;
   const depth = sort || search ? 0 : role.split("/").length - 1;
   return (
-    <span class={depth ? "child" : "name"} style={{ marginLeft: Math.max(0, depth - 1) * 20 }}>
+    <span class={depth ? "child" : "name"} style={{ marginLeft: `${Math.max(0, depth - 1) * 20}px` }}>
       {role}
     </span>
   );

@@ -166,8 +166,7 @@ async fn the_device_flow_adapts_to_what_a_provider_requires() {
             // The code is the challenge, so that the provider needs no state.
             let code = |challenge: String| format!("code.{challenge}");
             if path == "/token" {
-                let expected =
-                    code(form.get("code_verifier").map(|it| challenge(it)).unwrap_or_default());
+                let expected = code(form.get("code_verifier").map_or_default(|it| challenge(it)));
                 let is_valid = field("device_code") == expected;
                 return json!({"error": if is_valid { "authorization_pending" } else { "invalid_grant" }});
             }

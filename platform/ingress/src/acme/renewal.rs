@@ -8,9 +8,9 @@ use super::{Client, Error, other};
 use crate::certificates;
 
 /// The pause between two requests about a certificate, unless the server names another.
-pub const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+pub const CHECK_INTERVAL: Duration = Duration::from_hours(6);
 /// The limits on the pause that a server names.
-const CHECK_INTERVALS: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(86_400)];
+const CHECK_INTERVALS: [Duration; 2] = [Duration::from_secs(60), Duration::from_hours(24)];
 /// A certificate is kept at least this long, so that a server whose windows all lie in the past causes no loop of orders.
 const AGE_MIN_SECONDS: u64 = 2 * 3600;
 

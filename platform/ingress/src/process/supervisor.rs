@@ -58,8 +58,7 @@ pub async fn supervise(
     publish: impl Fn(&Report),
 ) {
     let file = std::fs::metadata(&options.executable);
-    let build =
-        file.map(|it| format!("{}:{}:{}", it.ino(), it.size(), it.mtime())).unwrap_or_default();
+    let build = file.map_or_default(|it| format!("{}:{}:{}", it.ino(), it.size(), it.mtime()));
     let mut supervisor = Supervisor {
         foreign: ForeignPorts::new(&options.directory),
         options,

@@ -69,7 +69,7 @@ impl ResolvesServerCert for Certificates {
 }
 
 pub(super) fn acceptor(certificates: Arc<Certificates>) -> io::Result<TlsAcceptor> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(http_client::tls::provider()))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .with_no_client_auth()

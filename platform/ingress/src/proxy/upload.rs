@@ -156,7 +156,7 @@ impl Upload {
 
     /// Returns a reference that lasts while the body is being sent.
     pub(super) fn downgrade(&self) -> Weak<RefCell<State>> {
-        self.0.as_ref().map(Rc::downgrade).unwrap_or_default()
+        self.0.as_ref().map_or_default(Rc::downgrade)
     }
 }
 

@@ -23,7 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 pub(crate) const HOST: &str = "shop.test";
 /// Bounds every wait.
@@ -96,7 +96,7 @@ impl Fixture {
         let mut roots = RootCertStore::empty();
         let root = CertificateDer::from_pem_slice(self.authority.chain.as_bytes()).expect("PEM");
         roots.add(root).expect("a root");
-        let config = ClientConfig::builder_with_provider(crypto::ring::default_provider().into());
+        let config = ClientConfig::builder_with_provider(http_client::tls::provider().into());
         let config = config.with_safe_default_protocol_versions().expect("versions");
         let mut config = config.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];

@@ -41,8 +41,7 @@ impl Supervisor {
         executable: PathBuf,
         cluster_dns: Option<(String, Ipv4Addr)>,
     ) -> Self {
-        let version =
-            fs::metadata(&executable).map(|it| (it.size(), it.mtime())).unwrap_or_default();
+        let version = fs::metadata(&executable).map_or_default(|it| (it.size(), it.mtime()));
         Self {
             work_dir: work_dir.to_owned(),
             executable,

@@ -111,5 +111,5 @@ fn decode(route: &RouteMessage) -> Option<(Ipv4Net, u32, Option<u32>)> {
 
 fn name(index: u32) -> String {
     let name = (index > 0).then(|| nix::net::if_::if_indextoname(index).ok()).flatten();
-    name.map(|it| it.to_string_lossy().into_owned()).unwrap_or_default()
+    name.map_or_default(|it| it.to_string_lossy().into_owned())
 }

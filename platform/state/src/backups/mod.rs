@@ -263,8 +263,8 @@ impl Volume {
 
     /// Names it as `OWNER/NAME`, with the index of an instance, or a framework's as `ROLE:ID@HOST`.
     pub fn describe(&self) -> String {
-        let index = self.index.map(|it| format!("#{it}")).unwrap_or_default();
-        let host = self.host.as_ref().map(|it| format!("@{it}")).unwrap_or_default();
+        let index = self.index.map_or_default(|it| format!("#{it}"));
+        let host = self.host.as_ref().map_or_default(|it| format!("@{it}"));
         match (&*self.owner, self.resource.role()) {
             ("", Some(role)) => format!("{role}:{}{host}", self.name),
             (owner, _) => format!("{}/{}{index}", owner.trim_end_matches('/'), self.name),

@@ -97,7 +97,7 @@ pub(crate) fn decide(
 
 fn change(state: &State, project: &Arc<str>, records: &[Record]) -> Result<Vec<Event>, Rejection> {
     let all = &state.projects;
-    let mut changed = all.get(project).map(|known| Project::clone(known)).unwrap_or_default();
+    let mut changed = all.get(project).map_or_default(|known| Project::clone(known));
     let mut events = Vec::new();
     for record in records {
         record

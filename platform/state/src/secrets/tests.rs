@@ -35,7 +35,7 @@ proptest! {
         let (mut state, mut model, mut key) = (State::default(), BTreeMap::new(), 1);
         for (step, (kind, name, plaintext)) in steps.into_iter().enumerate() {
             let name = format!("shop/{name}");
-            let values = state.secrets.secrets.get(&*name).map(|it| it.values.clone()).unwrap_or_default();
+            let values = state.secrets.secrets.get(&*name).map_or_default(|it| it.values.clone());
             match kind {
                 0..3 => {
                     let same_as = values.iter().find(|(_, it)| it.bytes[0] == plaintext).map(|it| *it.0);

@@ -96,8 +96,7 @@ impl State {
 
 impl Webhook {
     fn set_outage(&mut self, outage: &Arc<Outage>, joined: &[Member], left: &[Arc<str>]) {
-        let mut members =
-            self.outages.remove(&outage.number).map(|open| open.members).unwrap_or_default();
+        let mut members = self.outages.remove(&outage.number).map_or_default(|open| open.members);
         members.extend(joined.iter().map(|member| (member.key.clone(), member.clone())));
         for key in left {
             members.remove(key);

@@ -100,7 +100,7 @@ impl Hosts {
 
 /// Returns the scheme, host and port of a URL.
 pub fn origin_of(url: &str) -> String {
-    Url::parse(url).map(|it| it.origin().ascii_serialization()).unwrap_or_default()
+    Url::parse(url).map_or_default(|it| it.origin().ascii_serialization())
 }
 
 /// Returns the entry that allows exactly the host and port of a URL.

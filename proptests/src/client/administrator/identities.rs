@@ -102,7 +102,7 @@ pub(super) fn token(state: &people::State, rng: &mut Rng) -> Option<Order> {
                 presented: parent.map(|it| it.0.clone()),
                 has_password: false,
                 is_administrator: parent.is_none(),
-                records_issuers: false,
+                records_issuers: true,
             };
             (command, created)
         }

@@ -21,7 +21,7 @@ pub(super) fn settings(number: u8, generation: Generation, subnet: u8) -> Settin
         registration_timeout: Duration::from_secs(60),
         reregistration_timeout: Duration::from_secs(2),
         shutdown_grace: Duration::from_secs(5),
-        recovery_timeout: Duration::from_secs(900),
+        recovery_timeout: Duration::from_mins(15),
         environment: Vec::new(),
         host_environment: Vec::new(),
         session_id: format!("{number}.{generation}"),

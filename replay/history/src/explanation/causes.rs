@@ -169,7 +169,7 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
             parts.push(format!("{} more", groups.len() - LISTED_MAX));
         }
         let origin = (self.find_origin)(&Setting::Constraints);
-        let origin = origin.map(|origin| format!(", set {origin}")).unwrap_or_default();
+        let origin = origin.map_or_default(|origin| format!(", set {origin}"));
         format!(": {}{origin}", parts.join(", or "))
     }
 
@@ -231,7 +231,7 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
         let mut parts = Vec::new();
         for &Usage { role, name, consumed, quota } in usages.iter().take(LISTED_MAX) {
             let origin = (self.find_origin)(&Setting::Quota(role.clone()));
-            let origin = origin.map(|origin| format!(", set {origin}")).unwrap_or_default();
+            let origin = origin.map_or_default(|origin| format!(", set {origin}"));
             parts.push(format!(
                 "role '{role}' consumes {consumed} of its {kind} of {quota} {name}{origin}"
             ));

@@ -191,7 +191,7 @@ pub fn explain_with(
     let has_none = framework.is_some_and(|it| it.description.roles.is_empty());
     Explanation {
         obstacle: has_none.then(|| "the framework is not subscribed to any role".into()),
-        framework_id: framework.map(|it| it.wire_id.to_string()).unwrap_or_default(),
+        framework_id: framework.map_or_default(|it| it.wire_id.to_string()),
         roles: exclusions.explain(state, context, question).into_iter().map(role).collect(),
     }
 }

@@ -200,12 +200,12 @@ impl<'a> View<'a> {
         if weight.is_none() && quota.is_none() && held.is_none() && reserved.is_none() {
             subscribers?;
         }
-        let sum = |sum: Option<&Quantities>| sum.map(ToString::to_string).unwrap_or_default();
+        let sum = |sum: Option<&Quantities>| sum.map_or_default(ToString::to_string);
         Some(
             new.text("role", &**role)
                 .text("weight", weight.map_or(1.0, |weight| *weight as f64 / 1000.0).to_string())
-                .text("guarantees", quota.map(|it| amounts(&it.guarantees)).unwrap_or_default())
-                .text("limits", quota.map(|it| amounts(&it.limits)).unwrap_or_default())
+                .text("guarantees", quota.map_or_default(|it| amounts(&it.guarantees)))
+                .text("limits", quota.map_or_default(|it| amounts(&it.limits)))
                 .text("held", sum(held))
                 .text("reserved", sum(reserved))
                 .number("frameworks", subscribers.copied().unwrap_or(0)),
@@ -250,7 +250,7 @@ fn window(it: Unavailability) -> (Time, Option<Time>) {
 impl Describer<'_> {
     /// Adds a time, or an empty string for `None`.
     fn moment(self, name: &'static str, time: Option<Time>) -> Self {
-        self.text(name, time.map(moment::text).unwrap_or_default())
+        self.text(name, time.map_or_default(moment::text))
     }
 
     fn resources(self, name: &'static str, resources: &Resources) -> Self {

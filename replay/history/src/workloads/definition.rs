@@ -62,18 +62,12 @@ fn fact(value: Value) -> Fact {
 
 /// Lists the fields in which the definitions that two events set differ, with their masked values.
 pub fn redefinition(before: &Event, after: &Event) -> Vec<(String, Fact, Fact)> {
-    defined_by(before)
-        .zip(defined_by(after))
-        .map(|(old, new)| differences(old, new))
-        .unwrap_or_default()
+    defined_by(before).zip(defined_by(after)).map_or_default(|(old, new)| differences(old, new))
 }
 
 /// Like [`redefinition`], with only the values that the viewers of a namespace may read.
 pub fn redefinition_for_viewer(before: &Event, after: &Event) -> Vec<(String, Fact, Fact)> {
-    defined_by(before)
-        .zip(defined_by(after))
-        .map(|(old, new)| compare(old, new, true))
-        .unwrap_or_default()
+    defined_by(before).zip(defined_by(after)).map_or_default(|(old, new)| compare(old, new, true))
 }
 
 /// Returns the masked definition that an event sets.
@@ -115,7 +109,7 @@ impl LogDefinitions {
         if self.index.replace(line.index) != Some(line.index) {
             self.read(journal, line.index)?;
         }
-        let name = line.facts.get(kind).map(Fact::to_string).unwrap_or_default();
+        let name = line.facts.get(kind).map_or_default(Fact::to_string);
         let events = self.events.get_mut(&(kind, name)).filter(|it| !it.is_empty());
         if let Some(document) = events.and_then(|it| definition_of(&it.remove(0))) {
             line.facts.0.push((DEFINITION.into(), Fact::Text(document.to_string())));

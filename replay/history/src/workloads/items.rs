@@ -150,11 +150,11 @@ pub fn rows(states: &States, with_definitions: bool) -> BTreeMap<SchedulerKind, 
 }
 
 fn author(principal: Option<&Principal>) -> String {
-    principal.map(ToString::to_string).unwrap_or_default()
+    principal.map_or_default(ToString::to_string)
 }
 
 fn time(at: Option<statemachine::Time>) -> String {
-    at.map(moment::text).unwrap_or_default()
+    at.map_or_default(moment::text)
 }
 
 fn service(it: &Service) -> Builder {
@@ -189,7 +189,7 @@ fn deployment(it: &Deployment) -> Builder {
         .text("author", author(it.author.as_ref()))
         .list("services", it.actions().map(|it| &it.service))
         .text("step", format!("{}/{}", it.started_steps, it.steps.len()))
-        .text("rollback_of", it.rollback_of.map(|it| it.to_string()).unwrap_or_default())
+        .text("rollback_of", it.rollback_of.map_or_default(|it| it.to_string()))
 }
 
 fn job(it: &Job) -> Builder {

@@ -105,7 +105,7 @@ pub(super) fn sentence(of: &Incident) -> String {
 
 /// Appends an earlier event to the cause, and adopts its client.
 pub(super) fn attribute(incident: &mut Incident, prefix: &str, earlier: &Incident) {
-    let own = incident.cause.take().map(|it| format!("{it}; ")).unwrap_or_default();
+    let own = incident.cause.take().map_or_default(|it| format!("{it}; "));
     incident.cause = Some(format!("{own}{prefix}{}", sentence(earlier)));
     (incident.principal, incident.origin, incident.reason) =
         (earlier.principal.clone(), earlier.origin.clone(), earlier.reason.clone());

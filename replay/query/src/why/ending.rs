@@ -145,7 +145,7 @@ impl Ending {
         let runtime = since(*at, self.accepted);
         let message = message_suffix(last);
         // An executor need not repeat the health check's message in its terminal update.
-        let check = self.health_failure.as_deref().map(message_suffix).unwrap_or_default();
+        let check = self.health_failure.as_deref().map_or_default(message_suffix);
         let is_new = !message
             .contains(check.trim_start_matches(": ").trim_start_matches("Health check failed: "));
         let check = if is_new { format!("; last health check{check}") } else { String::new() };

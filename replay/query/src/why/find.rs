@@ -176,7 +176,7 @@ pub(crate) fn id_of_name(
 }
 
 fn wire_id(state: &State, id: FrameworkId) -> String {
-    state.frameworks.get(&id).map(|it| it.wire_id.to_string()).unwrap_or_default()
+    state.frameworks.get(&id).map_or_default(|it| it.wire_id.to_string())
 }
 
 /// Builds the error for a task that was never launched.
@@ -192,7 +192,7 @@ fn unknown(
     let completed = frameworks.flat_map(|framework| &framework.completed).map(|task| &task.key);
     let tasks: BTreeSet<_> =
         past.state.tasks.keys().chain(completed).map(|key| &*key.task).collect();
-    let of = framework.map(|id| format!("of framework '{id}' ")).unwrap_or_default();
+    let of = framework.map_or_default(|id| format!("of framework '{id}' "));
     let place = format!("{of}up to index {}", past.index);
     Ok(Unknown { what: "task", name: task.into(), place, near: near(task, tasks) })
 }

@@ -110,7 +110,7 @@ impl<'a> Follower<'a> {
         if self.is_complete() {
             return;
         }
-        let known = state.map(|state| tasks(state, &self.key.task)).unwrap_or_default();
+        let known = state.map_or_default(|state| tasks(state, &self.key.task));
         // The task id may have been reused during the gap.
         let is_same_task =
             |task: &&Arc<Task>| task.key == self.key && self.ending.is_of(task.launched_at);
@@ -282,7 +282,7 @@ impl<'a> Follower<'a> {
             let ids = event.tasks.iter().map(|task| &task.id);
             self.siblings = ids.filter(|id| **id != self.key.task).cloned().collect();
         }
-        let agent = self.launch.agent.map(|id| context.names.agent(id)).unwrap_or_default();
+        let agent = self.launch.agent.map_or_default(|id| context.names.agent(id));
         let first = matches!(event, Event::TaskLaunched(it) if it.new_executor.is_some())
             || matches!(event, Event::GroupLaunched(it) if it.new_executor.is_some());
         let executor = self.launch.executor.as_ref().map(|executor| {

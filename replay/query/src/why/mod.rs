@@ -267,9 +267,7 @@ fn duration_text(ms: u64) -> String {
 /// Formats a status message as `: message` on one line, or returns an empty string.
 fn message_suffix(status: &Status) -> String {
     let message = status.message.as_ref().filter(|message| !message.is_empty());
-    message
-        .map(|it| format!(": {}", uri_passwords(it).replace(char::is_control, " ")))
-        .unwrap_or_default()
+    message.map_or_default(|it| format!(": {}", uri_passwords(it).replace(char::is_control, " ")))
 }
 
 fn since(later: Time, earlier: Time) -> String {

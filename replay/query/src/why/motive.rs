@@ -109,11 +109,8 @@ impl Motive {
         if let Some(step) = self.step.filter(|_| cause == StopCause::Surplus) {
             return Some(format!("its service scaled itself {step}"));
         }
-        let deployed = self
-            .deployment
-            .as_ref()
-            .map(|(id, by)| format!("{by} in deployment {id}"))
-            .unwrap_or_default();
+        let deployed =
+            self.deployment.as_ref().map_or_default(|(id, by)| format!("{by} in deployment {id}"));
         Some(match (cause, self.count) {
             (StopCause::Outdated, _) => format!("its service was updated{deployed}"),
             (StopCause::Removed, _) => format!("its service was deleted{deployed}"),

@@ -66,8 +66,8 @@ impl fmt::Display for Before {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let after = self.after_ms.map(|ms| format!("+{}", duration_text(ms))).unwrap_or_default();
-        let index = self.index.map(|index| index.to_string()).unwrap_or_default();
+        let after = self.after_ms.map_or_default(|ms| format!("+{}", duration_text(ms)));
+        let index = self.index.map_or_default(|index| index.to_string());
         write!(f, "{index:>8}  {}  {after:<10}  {}", self.time, escape(&self.what))?;
         // Only operator calls have an origin. Other steps come from the framework or agent that the line names.
         let Some(origin) = &self.origin else { return Ok(()) };

@@ -143,8 +143,7 @@ impl<'a> Engine<'a> {
 
     /// Ends the tasks on an agent that is about to leave. They start again elsewhere, without using a retry.
     pub(crate) fn evacuate(&mut self, cluster: &mut Cluster<'_>, agent: AgentId) {
-        let tasks =
-            cluster.state.agents.get(&agent).map(|agent| agent.tasks.clone()).unwrap_or_default();
+        let tasks = cluster.state.agents.get(&agent).map_or_default(|agent| agent.tasks.clone());
         for key in tasks {
             if Some(key.framework) == self.scheduler.state().framework {
                 let status = Status::by_master(TaskState::Killed, PREEMPTED, "", cluster.now);

@@ -84,8 +84,7 @@ impl Wire for BareWire {
             .instance
             .tasks
             .first()
-            .map(|first| format!("{} {}", launch.version.at.0, first.id))
-            .unwrap_or_default()
+            .map_or_default(|first| format!("{} {}", launch.version.at.0, first.id))
             .into()
     }
 

@@ -181,7 +181,7 @@ impl<'a> Reader<'a> {
 
 /// Rejects a setting while the quorum may have a master of the previous release, which would drop it.
 fn require_level(context: Context<'_>, setting: &str) -> Result<(), String> {
-    let level = FeatureLevel::UNDO_RELEASES;
+    let level = FeatureLevel::SAFE_DEFAULTS;
     if context.view.cluster.cluster.feature_level < level {
         return Err(format!(
             "{setting} requires feature level {level}; finish the upgrade of the masters"

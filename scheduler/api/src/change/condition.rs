@@ -112,7 +112,7 @@ fn subjects<'a>(
 impl Subject<'_> {
     fn mismatch(&self, expected: Option<Time>) -> String {
         let Self { kind, name, .. } = self;
-        let by = self.author.map(|it| format!(" by {it}")).unwrap_or_default();
+        let by = self.author.map_or_default(|it| format!(" by {it}"));
         match (expected, self.version) {
             (None, _) => format!("{kind} '{name}' exists already"),
             (Some(_), None) => format!("{kind} '{name}' does not exist; it may have been removed"),

@@ -99,11 +99,11 @@ pub(super) fn roll_back_with_data(
     interrupts: bool,
 ) -> Result<Proposal, Error> {
     let Context { state, view, permissions, .. } = context;
-    if view.cluster.cluster.feature_level < FeatureLevel::UNDO_RELEASES {
+    if view.cluster.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS {
         return Err(Error::Conflict(format!(
             "it has no releases, so a rollback with data requires feature level {}; finish upgrading the masters, \
              or use the CLI of the previous release",
-            FeatureLevel::UNDO_RELEASES
+            FeatureLevel::SAFE_DEFAULTS
         )));
     }
     let undone = match unfinished_undo(state, group) {

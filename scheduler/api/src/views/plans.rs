@@ -68,8 +68,7 @@ pub(crate) fn of_services(
             destroys_volumes: has_volumes && action.kind == ActionKind::Stop,
             warnings: after
                 .service(id)
-                .map(|it| super::volumes::warnings(&it.current.spec.template))
-                .unwrap_or_default(),
+                .map_or_default(|it| super::volumes::warnings(&it.current.spec.template)),
             ..PlannedService::default()
         };
         planned

@@ -87,7 +87,7 @@ fn with_start(context: Context<'_>, given: &Value) -> Value {
         let zone = given["scheduleTimeZone"].as_str().filter(|it| !it.is_empty());
         let calendar =
             parse_interval(schedule, zone, context.view.now).and_then(|it| Calendar::new(&it));
-        let start = calendar.map(|it| it.format(context.view.now)).unwrap_or_default();
+        let start = calendar.map_or_default(|it| it.format(context.view.now));
         job.set("schedule", format!("{count}/{start}/{period}"));
     } else if !schedule.is_empty() {
         job.set("schedule", schedule);

@@ -67,7 +67,7 @@ impl Existing {
     pub fn add(&mut self, id: &str, template: &Template, host: Option<&str>) {
         let mounts = template.containers.iter().flat_map(|it| it.mounts.clone()).collect();
         let host = host.filter(|it| !it.is_empty()).map(str::to_owned);
-        let resources = template.containers.first().map(|it| it.resources).unwrap_or_default();
+        let resources = template.containers.first().map_or_default(|it| it.resources);
         let open = template.network.cluster().filter(|it| !it.private && !it.internal);
         let open_segments = open.map(|it| it.segments.clone());
         self.workloads.insert(id.into(), Deployed { mounts, resources, host, open_segments });

@@ -120,7 +120,7 @@ pub(super) fn anchors(existing: &Existing, name: &str, path: &str) -> bool {
 
 /// Returns the kind of volume that a local path needs, unless it is missing.
 pub(super) fn kind_of_path(project: &Project, path: &str) -> Option<VolumeKind> {
-    let found = Some(Path::new(path)).filter(|_| !project.is_self_contained)?.metadata().ok()?;
+    let found = (!project.is_self_contained).then_some(Path::new(path))?.metadata().ok()?;
     Some(if found.is_dir() { VolumeKind::Directory } else { VolumeKind::File })
 }
 
@@ -162,7 +162,7 @@ impl<'a> Bind<'a, '_> {
             return Backing::Host;
         }
         let kind = kind_of_path(self.context.project, self.source).unwrap_or(VolumeKind::Directory);
-        let new = self.stems().first().map(|stem| name_of_kind(stem, kind)).unwrap_or_default();
+        let new = self.stems().first().map_or_default(|stem| name_of_kind(stem, kind));
         let mounts = || existing.workloads.values().flat_map(|it| &it.mounts);
         let is_unused = |name: &&String| mounts().all(|it| group_name(&it.source) != Some(*name));
         match existing.volumes.keys().filter(is_moved).find(is_unused) {

@@ -21,7 +21,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         draft.take("mem_reservation").or(of(reservations, "memory")),
         draft.take("mem_limit").or(of(limits, "memory")),
     );
-    let deployed = context.deployed(draft.name).map(|it| it.resources).unwrap_or_default();
+    let deployed = context.deployed(draft.name).map_or_default(|it| it.resources);
     let Container { resources, limits: ceilings, .. } = &mut draft.container;
     let ceilings = ceilings.get_or_insert_default();
     for (name, (request, limit), defaults, current, resource, ceiling) in [

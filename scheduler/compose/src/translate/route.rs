@@ -64,7 +64,7 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, node: 
         path: path.map(Into::into),
         port: port.map(|it| format!("port-{it}")),
         redirect,
-        ..own.map(|it| settings(context, it)).unwrap_or_default()
+        ..own.map_or_default(|it| settings(context, it))
     };
     match (node.get("health"), port) {
         (Some(path), Some(port)) => {

@@ -177,9 +177,8 @@ fn parse_labels(context: &mut Context<'_>, service: &Node) -> Value {
             }
             _ => false,
         };
-        let Some(slot) = Some(&mut tree)
-            .filter(|_| is_supported)
-            .and_then(|it| key.split('.').try_fold(it, child))
+        let Some(slot) =
+            is_supported.then_some(&mut tree).and_then(|it| key.split('.').try_fold(it, child))
         else {
             context.error(
                 node,

@@ -83,7 +83,7 @@ fn attach(
     policy: Arc<Policy>,
     listing: Option<Arc<Listing>>,
 ) {
-    let (now, owner) = (round.view.now, listing.as_ref().map(|it| it.owner).unwrap_or_default());
+    let (now, owner) = (round.view.now, listing.as_ref().map_or_default(|it| it.owner));
     let claim = (!policy.is_rehearsal).then_some(Command::ClaimRepository { owner });
     let comparison = listing.map(|listing| Comparison {
         listing: Arc::new(without_unknown_releases(round.state, Arc::unwrap_or_clone(listing))),

@@ -149,7 +149,7 @@ fn check_record(host: &str, record: Option<&Record>, findings: &mut Findings) {
     let shortfalls = record.map(|it| it.shortfalls.iter().map(ToString::to_string).collect());
     findings.report(Code::HOST_SHRUNK, host, shortfalls);
     findings.report(Code::DATA_PATH_FAILING, host, record.map(Record::data_path_faults));
-    for cause in record.map(Record::disk_shortages).unwrap_or_default() {
+    for cause in record.map_or_default(Record::disk_shortages) {
         findings.add(Code::DISK_LOW.of(host, &cause));
     }
 }

@@ -153,8 +153,8 @@ fn renew(context: &mut Context<'_, '_>, name: &str, lease: &Lease) {
     let successor = lease.successor.map(|id| {
         let description = agents.get(&id).map(|agent| &agent.description);
         Peer {
-            address: description.map(|own| own.address.to_string()).unwrap_or_default(),
-            hostname: description.map(|own| own.hostname.to_string()).unwrap_or_default(),
+            address: description.map_or_default(|own| own.address.to_string()),
+            hostname: description.map_or_default(|own| own.hostname.to_string()),
             uses_tls: description.is_some_and(|own| own.speaks_tls),
         }
     });

@@ -9,7 +9,7 @@ use statemachine::cluster::FeatureLevel;
 
 /// Returns whether the journal can record that an operator has chosen plaintext.
 pub fn can_record_choice(cluster: &statemachine::State) -> bool {
-    cluster.cluster.feature_level >= FeatureLevel::UNDO_RELEASES
+    cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS
 }
 
 /// Returns whether the hosts are to test encrypted links beside their tunnels.

@@ -172,7 +172,7 @@ impl Step<'_> {
         }
         let (workload, spec) = (Workload::Service(service.id.clone()), &service.current.spec);
         let earlier = state.holds.get(&workload).filter(|it| it.is_restart);
-        let mut agents = earlier.map(|it| it.agents.clone()).unwrap_or_default();
+        let mut agents = earlier.map_or_default(|it| it.agents.clone());
         *agents.entry(instance.agent).or_default() += 1;
         let hold = CapacityHold {
             urgency: Urgency { priority: spec.priority, is_replacement: true },

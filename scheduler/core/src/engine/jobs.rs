@@ -24,7 +24,7 @@ impl Step<'_> {
         let (id, view) = (Workload::Job(name.clone()), self.host.view());
         let state = &self.scheduler.state;
         let job = state.jobs.get(name);
-        let plan = job.map(|it| plan(state, view, it)).unwrap_or_default();
+        let plan = job.map_or_default(|it| plan(state, view, it));
         if plan.events.is_empty() {
             let (mut launch, mut wake) = (job.and_then(|it| demand(state, view, it)), plan.wake);
             if let Some((job, demand)) = job.zip(launch.as_mut()) {

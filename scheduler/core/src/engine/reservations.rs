@@ -141,6 +141,6 @@ impl Step<'_> {
 
     fn reserved(&self, release: &Release) -> Resources {
         let agent = self.host.view().cluster.agents.get(&release.agent);
-        agent.map(|it| it.total.filtered(|it| reserved_by(it, &release.labels))).unwrap_or_default()
+        agent.map_or_default(|it| it.total.filtered(|it| reserved_by(it, &release.labels)))
     }
 }

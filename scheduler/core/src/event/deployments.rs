@@ -26,7 +26,7 @@ impl State {
         for action in steps.iter_mut().flatten() {
             let Some(service) = self.service_mut(&action.service) else { continue };
             let stable = service.stable.and_then(|stable| service.versions.get(&stable));
-            let previous = Some(stable.unwrap_or(&service.current)).filter(|_| !service.is_removed);
+            let previous = (!service.is_removed).then(|| stable.unwrap_or(&service.current));
             action.previous = previous.cloned();
             service.rollout = Some(Rollout {
                 previous: previous.map(|version| version.at),

@@ -120,7 +120,7 @@ impl Calendar {
     /// Formats a time with the offset that the schedule's zone has then.
     pub fn format(&self, time: Time) -> String {
         let format = if time.0.is_multiple_of(1000) { "%FT%T%:z" } else { "%FT%T%.3f%:z" };
-        zoned(time, &self.zone).map(|it| it.strftime(format).to_string()).unwrap_or_default()
+        zoned(time, &self.zone).map_or_default(|it| it.strftime(format).to_string())
     }
 
     fn whole_second(&self, time: Time) -> Option<ZonedDateTime> {

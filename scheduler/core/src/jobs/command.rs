@@ -113,9 +113,7 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
                     if earlier.is_none_or(|it| placed(&it.spec) != placed(spec)) {
                         gang::check(view, spec).map_err(|it| invalid(name, "gang", it))?;
                         events.extend(
-                            earlier
-                                .map(|job| cancel_oversized(view, job, spec))
-                                .unwrap_or_default(),
+                            earlier.map_or_default(|job| cancel_oversized(view, job, spec)),
                         );
                     }
                     let next = first_slot(earlier, spec, now)

@@ -49,8 +49,7 @@ pub(crate) fn notice(state: &State, now: Time, event: &Event) -> Option<Event> {
             Notification {
                 kind: Kind::BackupFailed,
                 workload: crate::volumes::named_owner(subject)
-                    .map(|it| it.as_str().into())
-                    .unwrap_or_default(),
+                    .map_or_default(|it| it.as_str().into()),
                 summary: "A backup has failed; see `mesolith backup status`.".into(),
                 message: Some(failure.cause.clone()),
                 ..Notification::default()

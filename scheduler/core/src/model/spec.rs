@@ -109,7 +109,7 @@ impl Spec {
         let secrets = self.secrets.iter().map(|(name, it)| (format!("secret {name}"), time(*it)));
         let mut contents: BTreeMap<_, _> = secrets.collect();
         for container in &self.template.containers {
-            let owner = container.name.as_ref().map(|it| format!("{it}:")).unwrap_or_default();
+            let owner = container.name.as_ref().map_or_default(|it| format!("{it}:"));
             for mount in &container.mounts {
                 for (path, digest, mode) in mount.files() {
                     let name = format!("file {owner}{}/{path}", mount.path);

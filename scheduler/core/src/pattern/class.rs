@@ -12,7 +12,11 @@ impl Class {
     /// Builds a set from the first and last character of each range, such as `azAZ`.
     pub(super) fn ranges(bounds: &str) -> Self {
         let bounds: Vec<char> = bounds.chars().collect();
-        bounds.chunks_exact(2).fold(Self::default(), |all, it| all.or(Self::range(it[0], it[1])))
+        bounds
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .fold(Self::default(), |all, it| all.or(Self::range(it[0], it[1])))
     }
 
     /// Returns the set of `\p{NAME}`. As in Java, these have only ASCII characters.

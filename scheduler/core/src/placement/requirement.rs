@@ -24,6 +24,8 @@ pub enum Requirement {
     IdlePriority,
     /// The enforcement of a lease.
     Lease,
+    /// The confinement of a namespace's containers, which a Mesos agent would ignore.
+    Confinement,
     /// Secrets and files with an owner.
     Owners,
     /// Something that a Mesolith agent can deny.
@@ -47,6 +49,7 @@ impl Requirement {
             (Self::Checks, any(has_own_checks)),
             (Self::Hooks, spec.template.has_hooks_or_joins()),
             (Self::Lease, spec.lifecycle.failover.is_some()),
+            (Self::Confinement, spec.is_confined),
             (Self::Owners, any(|it| it.mounts.iter().any(|mount| mount.owner.is_some()))),
         ];
         let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
@@ -110,6 +113,7 @@ impl fmt::Display for Requirement {
             Self::Hooks => f.write_str("running Apache Mesos without hooks and joined networks"),
             Self::IdlePriority => f.write_str("running Apache Mesos without preemptible jobs"),
             Self::Lease => f.write_str("running Apache Mesos without failover"),
+            Self::Confinement => f.write_str("running Apache Mesos without confinement"),
             Self::Owners => f.write_str("running a version without owners of secrets and files"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }

@@ -114,7 +114,7 @@ impl Scorer {
 
     /// Returns the resources of the placements on an agent.
     pub(crate) fn taken(&self, agent: AgentId) -> Amounts {
-        self.placed.get(&agent).map(|(_, amounts)| *amounts).unwrap_or_default()
+        self.placed.get(&agent).map_or_default(|(_, amounts)| *amounts)
     }
 
     pub(crate) fn score(

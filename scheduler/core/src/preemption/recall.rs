@@ -105,7 +105,7 @@ impl<'a> ActiveGuarantees<'a> {
         }
         let consumption = view.cluster.consumption();
         for claimant in &mut claimants {
-            let consumed = consumption.get(&**claimant.role).map(Amounts::of).unwrap_or_default();
+            let consumed = consumption.get(&**claimant.role).map_or_default(Amounts::of);
             claimant.unmet =
                 claimant.unmet.merge(consumed, |unmet, used| unmet.saturating_sub(used).max(0));
         }

@@ -304,8 +304,7 @@ impl<'a> Builder<'a> {
         };
         let action = Action { service: id.clone(), service_kind: spec.kind, kind, previous: None };
         self.actions.insert(id.clone(), action);
-        let spec =
-            Some(spec.clone()).filter(|_| existing.is_none_or(|it| it.current.spec != *spec));
+        let spec = existing.is_none_or(|it| it.current.spec != *spec).then(|| spec.clone());
         self.bytes += spec.as_ref().map_or(0, |spec| spec.bytes());
         let (service, deployment) = (id.clone(), self.id);
         self.events.push(Event::ServiceDefined { service, deployment, spec, scale, restarted_at });

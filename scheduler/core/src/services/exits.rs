@@ -26,7 +26,7 @@ impl Tally {
         }
         let count =
             |it: &Exits| Self { succeeded: it.succeeded as usize, failed: it.failed as usize };
-        exits_of(service, spec).map(count).unwrap_or_default()
+        exits_of(service, spec).map_or_default(count)
     }
 
     /// Reduces a number of launches, given the number of instances that the service lacks.

@@ -102,7 +102,7 @@ fn needed(state: &State) -> BTreeSet<&str> {
     needed.extend(state.archive.iter().flat_map(|(_, it)| ids(&it.version)));
     for service in state.services.values() {
         let deployed = service.stable.unwrap_or(service.current.at);
-        let own = service.versions.get(&deployed).map(|it| ids(it)).unwrap_or_default();
+        let own = service.versions.get(&deployed).map_or_default(|it| ids(it));
         let earlier = service.versions.values().filter(|it| it.at < deployed && ids(it) != own);
         let previous = earlier.map(|it| it.at).max();
         let running = service.instances.values().map(|it| it.version);

@@ -157,7 +157,7 @@ pub(super) fn decide(
             Some(platform_state::Event::Secrets(secrets::Event::SecretSet { version, .. })) => {
                 *version
             }
-            _ => state.platform.secrets.secrets.get(name).map(|it| it.current).unwrap_or_default(),
+            _ => state.platform.secrets.secrets.get(name).map_or_default(|it| it.current),
         };
         let services = state.services.values().filter(|it| !it.is_removed);
         let services: Vec<_> = services.filter_map(|it| update(it, name, version)).collect();

@@ -44,7 +44,7 @@ impl Harness {
     pub fn notify(&mut self, agent: AgentId, notice: impl FnOnce(String) -> task_orders::Notice) {
         let cluster = self.cluster();
         let own = self.state().framework.and_then(|id| cluster.frameworks.get(&id));
-        let notice = notice(own.map(|own| own.wire_id.to_string()).unwrap_or_default());
+        let notice = notice(own.map_or_default(|own| own.wire_id.to_string()));
         let session = cluster.agents[&agent].session().unwrap_or_default();
         self.commit(|scheduler, host| scheduler.receive(&host.world.state, agent, session, notice));
     }

@@ -46,7 +46,7 @@ fn start(harness: &mut Harness, digest: &str) {
 fn digests(harness: &Harness) -> Vec<String> {
     let service = &harness.state().services[&path("web")];
     let digests = service.instances.values().map(|it| service.version_of(it).images.digest(NAME));
-    digests.map(|it| it.map(ToString::to_string).unwrap_or_default()).collect()
+    digests.map(|it| it.map_or_default(ToString::to_string)).collect()
 }
 
 fn running(force_pull: bool) -> Harness {

@@ -52,7 +52,7 @@ fn run(harness: &Harness) -> Arc<Run> {
 /// Returns the running index with its attempt, and the indexes that are queued behind it.
 fn running(harness: &Harness) -> (u32, u32, Vec<u32>) {
     let attempt = run(harness).running.values().next().expect("an attempt").clone();
-    (attempt.index, attempt.number, attempt.slot.map(|it| it.queued.clone()).unwrap_or_default())
+    (attempt.index, attempt.number, attempt.slot.map_or_default(|it| it.queued.clone()))
 }
 
 #[test]

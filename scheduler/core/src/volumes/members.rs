@@ -11,7 +11,7 @@ use crate::template::{MountSource, Template};
 /// Lists the agent of each other member's volumes. Members mount their own volumes at the same path of the same image,
 /// or have names that differ only in a final number.
 pub(crate) fn member_agents(state: &State, view: View<'_>, template: &Template) -> Vec<AgentId> {
-    let all = group_of(template).map(|group| users(state, &group)).unwrap_or_default();
+    let all = group_of(template).map_or_default(|group| users(state, &group));
     let services = all.iter().filter_map(|(user, spec, _)| match user {
         Workload::Service(id) => {
             Some((id.as_str().trim_end_matches(|it: char| it.is_ascii_digit()), &*spec.template))

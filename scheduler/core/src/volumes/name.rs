@@ -16,7 +16,7 @@ pub(super) fn persistence_id(
     name: &str,
     index: Option<u32>,
 ) -> Arc<str> {
-    let index = index.map(|it| format!("#{it}")).unwrap_or_default();
+    let index = index.map_or_default(|it| format!("#{it}"));
     format!("{}{instance}#{name}{index}", service.task_prefix()).into()
 }
 

@@ -139,9 +139,9 @@ pub(crate) fn excess(holding: Holding<'_>, instance: &Instance, needs: &Needs) -
     pool.add_all(&holding.rest());
     let needs = Needs { volumes: Vec::new(), ..needs.clone() };
     let taken = Source::Reservation(holding.labels, &instance.ports).take(&needs, &pool, 0);
-    let unused = taken
-        .map(|(_, unused)| unused.filtered(|resource| reserved_by(resource, holding.labels)))
-        .unwrap_or_default();
+    let unused = taken.map_or_default(|(_, unused)| {
+        unused.filtered(|resource| reserved_by(resource, holding.labels))
+    });
     if unused.is_empty() || available(holding.agent).contains(&unused) {
         unused
     } else {

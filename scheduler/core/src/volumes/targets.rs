@@ -80,7 +80,7 @@ fn substitute(state: &State, volume: &Volume, source: &Source) -> Option<model::
         max_size: defined.and_then(|it| it.max_size),
         disk,
         mount: old.volume.clone(),
-        roots: defined.map(|it| it.roots.clone()).unwrap_or_default(),
+        roots: defined.map_or_default(|it| it.roots.clone()),
     })
 }
 

@@ -33,7 +33,7 @@ pub fn plan_move(
 ) -> Result<Transfer, String> {
     let volumes: Vec<_> =
         unit.parts.iter().flat_map(Part::volumes).map(|it| (it.clone(), it.id().into())).collect();
-    let name = volumes.first().map(|(it, _)| it.describe()).unwrap_or_default();
+    let name = volumes.first().map_or_default(|(it, _)| it.describe());
     let agent = unit.agent().filter(|it| is_connected(view.cluster, *it));
     let agent = agent.ok_or_else(|| {
         format!("the agent of {name} is not connected; start it, or use `mesolith service restore`")

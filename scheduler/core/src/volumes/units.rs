@@ -274,8 +274,7 @@ fn of_frameworks(
     for agent in cluster.agents.values().filter(|it| !it.description.is_apache_mesos()) {
         for resource in &agent.total {
             let Some((role, id)) = resource.volume_id() else { continue };
-            let labels =
-                resource.dynamic_reservation().map(|it| it.labels.clone()).unwrap_or_default();
+            let labels = resource.dynamic_reservation().map_or_default(|it| it.labels.clone());
             let is_released = state.releases.values().any(|it| reserved_by(resource, &it.labels));
             if !own.contains_key(&labels) && !is_released && super::named_owner(id).is_none() {
                 let part = Part {

@@ -124,8 +124,7 @@ fn replace(
         .groups
         .get(id)
         .filter(|_| group["dependencies"].is_null())
-        .map(|it| it.dependencies.clone())
-        .unwrap_or_default();
+        .map_or_default(|it| it.dependencies.clone());
     for (index, text) in group["dependencies"].items().iter().enumerate() {
         match schema::text(text).map(|it| dependency(id, &it)) {
             Some(Ok(dependency)) => dependencies.push(dependency),

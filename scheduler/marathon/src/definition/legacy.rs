@@ -75,7 +75,7 @@ pub(super) fn upgrade(app: &mut Value, defaults: &Defaults, path: &str, report: 
     upgrade_uris(app, defaults, path, report);
     let docker = app.pointer_mut("/container/docker");
     let (network, mappings) =
-        docker.map(|it| (it.extract("network"), it.extract("portMappings"))).unwrap_or_default();
+        docker.map_or_default(|it| (it.extract("network"), it.extract("portMappings")));
     let address = app.extract("ipAddress");
     if !app["networks"].items().is_empty() && (!network.is_null() || !address.is_null()) {
         let cause = "cannot be combined with container.docker.network or ipAddress";
@@ -105,7 +105,7 @@ pub(super) fn upgrade(app: &mut Value, defaults: &Defaults, path: &str, report: 
         let definition = |port: &Value| json!({"port": port, "protocol": "tcp", "labels": {}});
         app.set("portDefinitions", ports.items().iter().map(definition).collect::<Value>());
     }
-    let current = app.get_mut("container").map(|it| it.extract("portMappings")).unwrap_or_default();
+    let current = app.get_mut("container").map_or_default(|it| it.extract("portMappings"));
     if !current.items().is_empty() && !mappings.items().is_empty() && current != mappings {
         report.error(
             format!("{path}/container/portMappings"),

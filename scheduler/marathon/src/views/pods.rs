@@ -80,7 +80,7 @@ pub(crate) fn instance(context: Context<'_>, service: &Service, instance: &Insta
         _ => "TERMINAL",
     };
     let first = instance.tasks.iter().find_map(|it| context.state.task(cluster, &it.id));
-    let addresses = first.map(|it| tasks::addresses(context, it)).unwrap_or_default();
+    let addresses = first.map_or_default(|it| tasks::addresses(context, it));
     let addresses: Value = addresses.items().iter().map(|it| it["ipAddress"].clone()).collect();
     let total = spec.needs.total();
     json!({

@@ -59,7 +59,7 @@ pub(crate) fn entry(
         "rejectSummaryLaunchAttempt": funnel,
     });
     summary.set("lastUnusedOfferAt", unused.first().map(|_| timestamp(now)));
-    let failed_at = service.last_failure.as_ref().map(|it| it.at).unwrap_or_default();
+    let failed_at = service.last_failure.as_ref().map_or_default(|it| it.at);
     let mut entry = json!({
         "count": status.waiting,
         "delay": {"timeLeftSeconds": remaining_ms.div_ceil(1000), "overdue": remaining_ms == 0},

@@ -26,8 +26,7 @@ pub(crate) fn published_state(instance: &Instance, state: TaskState) -> TaskStat
 
 /// Lists the container's addresses, or the agent's on the host network.
 pub(crate) fn addresses(context: Context<'_>, task: &Task) -> Value {
-    let networks =
-        agent_status(task).container_status.map(|it| it.network_infos).unwrap_or_default();
+    let networks = agent_status(task).container_status.map_or_default(|it| it.network_infos);
     let mut all: Vec<String> = networks
         .into_iter()
         .flat_map(|it| it.ip_addresses)

@@ -34,7 +34,7 @@ fn state(payload_bytes: usize) -> State {
 #[test]
 fn lists_that_span_several_blocks_round_trip() {
     let state = state(100_000);
-    assert!(State::decode(&framed_snapshot(&state)) == Ok(state));
+    assert_eq!(State::decode(&framed_snapshot(&state)), Ok(state));
 }
 
 #[test]

@@ -307,7 +307,7 @@ impl Register {
             draft.say(Effect::Agent { to: agent, session: self.session, directive });
         }
         // The agent will send no further update of a terminal task that it has discarded.
-        let tasks = draft.state().agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
+        let tasks = draft.state().agents.get(&agent).map_or_default(|it| it.tasks.clone());
         for key in tasks.iter().filter(|key| !reported.contains(*key)) {
             send_terminal_update(draft, key);
         }

@@ -81,7 +81,7 @@ pub(super) fn check_task(
     if task.agent != Some(accepted.available.agent) {
         let named = match &task.fault {
             Some(Fault::Agent(name)) => name.to_string(),
-            _ => task.agent.map(|agent| state.agent_text(agent)).unwrap_or_default(),
+            _ => task.agent.map_or_default(|agent| state.agent_text(agent)),
         };
         return Err(format!(
             "Task uses invalid agent {named} while agent {} is expected",

@@ -189,8 +189,7 @@ impl Held {
             let [ours, theirs] = [it.before, it.after].map(parts);
             let differing = changes(&ours, &theirs).filter(|part| {
                 let sums = |it: &Holding| [it.quantities.clone(), it.uncounted.clone()];
-                let [ours, theirs] =
-                    [part.before, part.after].map(|it| it.map(sums).unwrap_or_default());
+                let [ours, theirs] = [part.before, part.after].map(|it| it.map_or_default(sums));
                 ours != theirs
             });
             found.extend(differing.map(|part| (*part.key, it.key.clone())));
@@ -202,17 +201,17 @@ impl Held {
     pub(crate) fn is_summed_up(&self, before: &Self) -> bool {
         changes(&before.0, &self.0).all(|it| {
             let [old, new] = [it.before, it.after].map(parts);
-            let mut sum = it.before.map(|allocations| allocations.sum.clone()).unwrap_or_default();
+            let mut sum = it.before.map_or_default(|allocations| allocations.sum.clone());
             let changed: Vec<_> = changes(&old, &new).collect();
             changed.iter().filter_map(|part| part.before).for_each(|part| sum.part(part));
             changed.iter().filter_map(|part| part.after).for_each(|part| sum.join(part));
-            sum == it.after.map(|allocations| allocations.sum.clone()).unwrap_or_default()
+            sum == it.after.map_or_default(|allocations| allocations.sum.clone())
         })
     }
 }
 
 fn parts(allocations: Option<&RoleAllocations>) -> OrdMap<FrameworkId, Holding> {
-    allocations.map(|allocations| allocations.parts.clone()).unwrap_or_default()
+    allocations.map_or_default(|allocations| allocations.parts.clone())
 }
 
 #[cfg(test)]

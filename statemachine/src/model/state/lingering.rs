@@ -76,6 +76,6 @@ impl State {
     }
 
     fn lingering_on(&self, id: AgentId) -> OrdMap<FrameworkId, Arc<Lingering>> {
-        self.agents.get(&id).map(|agent| agent.lingering.clone()).unwrap_or_default()
+        self.agents.get(&id).map_or_default(|agent| agent.lingering.clone())
     }
 }

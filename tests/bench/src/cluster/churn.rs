@@ -37,7 +37,7 @@ impl Churn {
         for number in 0..FRAMEWORKS {
             let (leader, progress) = (leader.clone(), progress.clone());
             frameworks.spawn(async move {
-                for generation in 0_u64.. {
+                for generation in 0..=u64::MAX {
                     let (name, limits) =
                         (format!("s{number}-{generation}"), (1, self.tasks_per_framework));
                     emulate(leader.clone(), name, limits, progress.clone()).await;

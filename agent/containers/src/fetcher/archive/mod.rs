@@ -134,7 +134,7 @@ fn unpack_tar(content: impl Read, target: &mut Target<'_>) -> Result<(), Archive
         let mode = entry.header().mode().unwrap_or(0o644);
         let seconds = entry.header().mtime().ok().map(Duration::from_secs);
         let modified = seconds.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(seconds));
-        let link = || entry.link_name().map(|to| to.map(Cow::into_owned).unwrap_or_default());
+        let link = || entry.link_name().map(|to| to.map_or_default(Cow::into_owned));
         match entry.header().entry_type() {
             tar::EntryType::Directory => target.extract_directory(&path, mode),
             tar::EntryType::Symlink => target.link(&path, &link()?),

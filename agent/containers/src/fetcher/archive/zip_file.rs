@@ -87,7 +87,7 @@ pub(super) fn unpack_zip(
     bytes_left.set(u64::MAX);
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index)?;
-        let path = PathBuf::from(entry.name());
+        let path = PathBuf::from(&*entry.name()?);
         let mode = entry.unix_mode();
         let mode = mode.unwrap_or(if entry.is_dir() { 0o755 } else { 0o644 });
         if entry.is_dir() {

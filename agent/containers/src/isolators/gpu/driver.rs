@@ -68,10 +68,8 @@ pub(super) fn minors(directory: &Path) -> Vec<u32> {
 /// Returns the driver's files, without symlinks, and their paths in an image.
 pub(super) fn files() -> Vec<(PathBuf, PathBuf)> {
     let list = |program| Command::new(program).arg("-p").output();
-    let listed = list("ldconfig")
-        .or_else(|_| list("/sbin/ldconfig"))
-        .map(|it| it.stdout)
-        .unwrap_or_default();
+    let listed =
+        list("ldconfig").or_else(|_| list("/sbin/ldconfig")).map_or_default(|it| it.stdout);
     let mut files = libraries(&String::from_utf8_lossy(&listed));
     let search_path = format!("{}:/usr/bin", std::env::var("PATH").unwrap_or_default());
     files.extend(PROGRAMS.iter().filter_map(|name| {

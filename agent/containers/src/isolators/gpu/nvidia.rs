@@ -128,7 +128,7 @@ impl Gpus {
         }
         if own.len() > required {
             // When a task terminates, the remaining tasks keep the GPUs that they have open.
-            let used = self.cgroup(container_id).map(|it| opened(&it)).unwrap_or_default();
+            let used = self.cgroup(container_id).map_or_default(|it| opened(&it));
             own.sort_by_key(|gpu| !used.contains(gpu));
             own.truncate(required);
         }

@@ -58,7 +58,7 @@ impl IpcNamespace {
             // A killed agent may have left them incomplete.
             remove(&path)?;
             DirBuilder::new().recursive(true).mode(0o700).create(&memory)?;
-            let size = size_bytes.map(|size| format!(",size={size}")).unwrap_or_default();
+            let size = size_bytes.map_or_default(|size| format!(",size={size}"));
             let (flags, options) =
                 (MsFlags::MS_NOSUID | MsFlags::MS_NODEV, format!("mode=1777{size}"));
             mount(Some("tmpfs"), &memory, Some("tmpfs"), flags, Some(options.as_str()))?;

@@ -59,7 +59,7 @@ impl SecretVolumes {
         let owner = spec.user.as_ref();
         match container.contents.get(&number) {
             None => {
-                let data = secret.value.as_ref().map(|value| &value.data[..]).unwrap_or_default();
+                let data = secret.value.as_ref().map_or_default(|value| &value.data[..]);
                 write_file(&path, data, RESOLVED_MODE, owner)?;
             }
             Some(Content::File(file)) => write_file(&path, &file.bytes, file.mode, owner)?,

@@ -133,7 +133,7 @@ impl Record {
     /// Records the paths of a merged upload.
     pub(super) fn note_checkout(&mut self, checkout: &str, upload: &BTreeMap<String, Version>) {
         let known = self.checkouts.iter().position(|(id, _)| id == checkout);
-        let mut paths = known.map(|index| self.checkouts.remove(index).1).unwrap_or_default();
+        let mut paths = known.map_or_default(|index| self.checkouts.remove(index).1);
         paths.extend(upload.keys().cloned());
         self.checkouts.push((checkout.to_owned(), paths));
         if self.checkouts.len() > CHECKOUTS_MAX {

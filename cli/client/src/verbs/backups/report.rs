@@ -34,7 +34,7 @@ impl Row for Subject {
 
     fn cells(&self) -> Vec<String> {
         let (host, last) =
-            (self.host.clone().unwrap_or_default(), self.last_ms.map(time_ms).unwrap_or_default());
+            (self.host.clone().unwrap_or_default(), self.last_ms.map_or_default(time_ms));
         vec![self.name.clone(), or_dash(&host), or_dash(&last), state(self)]
     }
 }

@@ -51,7 +51,7 @@ pub async fn follow(leader: &Leader, started: &[Transfer]) -> anyhow::Result<()>
 }
 
 fn describe(transfer: &Transfer) -> String {
-    let host = transfer.host.as_ref().map(|it| format!(" to {it}")).unwrap_or_default();
-    let detail = transfer.detail.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    let host = transfer.host.as_ref().map_or_default(|it| format!(" to {it}"));
+    let detail = transfer.detail.as_ref().map_or_default(|it| format!(": {it}"));
     format!("{}{host}: {}{detail}", transfer.volumes.join(", "), transfer.phase)
 }

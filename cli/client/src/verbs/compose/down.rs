@@ -179,7 +179,7 @@ impl Down {
                 timeout,
             };
             // The removal waits for whatever has not stopped.
-            control(leader, &names.group(), &stop, self.timeout).await?;
+            let _ = control(leader, &names.group(), &stop, self.timeout).await?;
         }
         if !remove.is_empty() {
             let route = routes::DEFINE_GROUP.at(&names.group()).query("destroyVolumes", &destroys);

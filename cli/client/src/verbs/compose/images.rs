@@ -209,7 +209,7 @@ impl Pull {
                 continue;
             }
             let mut image = template::Image { name: name.into(), ..template::Image::default() };
-            logins::add(leader, &names, vec![&mut image], self.login.with_registry_auth).await?;
+            logins::add(leader, &names, vec![&mut image], self.login.stores()).await?;
             match pulled.pull(&image, self.quiet).await {
                 Err(error) if has_build || self.ignore_pull_failures => {
                     say(&format!("warning: {error:#}"));
@@ -294,7 +294,7 @@ pub(super) async fn resolve(
         image.name = reference;
         image.force_pull = false;
     }
-    let stores = !policy.is_dry_run && policy.flags.login.with_registry_auth;
+    let stores = !policy.is_dry_run && policy.flags.login.stores();
     let names = Names::new(namespace, &project.name);
     logins::add(leader, &names, others, stores).await?;
     for workload in &*workloads {

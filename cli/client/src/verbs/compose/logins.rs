@@ -28,11 +28,17 @@ const DOCKER_HUB: &str = "docker.io";
 pub(super) struct LoginFlags {
     /// Store your Docker logins for the registries of the project's images, so that agents can pull them
     #[arg(long, env = "MESOLITH_WITH_REGISTRY_AUTH", value_parser = clap::builder::FalseyValueParser::new())]
-    pub(super) with_registry_auth: bool,
+    with_registry_auth: bool,
 
-    /// Has no effect, because it is the default
-    #[arg(long = "no-registry-login", hide = true)]
-    _no_registry_login: bool,
+    /// Do not store your Docker logins, whatever --with-registry-auth or its variable says
+    #[arg(long)]
+    no_registry_login: bool,
+}
+
+impl LoginFlags {
+    pub(super) fn stores(self) -> bool {
+        self.with_registry_auth && !self.no_registry_login
+    }
 }
 
 /// Gives each image the project's secret for its registry, if there is one. With `stores`, it first sets those secrets

@@ -19,7 +19,7 @@ use crate::say::say;
 use crate::verbs::task_console::{Console, Ends};
 
 /// The limit for finding an agent and downloading one image.
-const PULL_TIMEOUT: Duration = Duration::from_secs(1800);
+const PULL_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The images that a project has pulled.
 pub(super) struct Pulled<'a> {

@@ -210,7 +210,7 @@ fn describe(release: &Release) -> String {
         state @ (ReleaseState::Superseded | ReleaseState::Cancelled) => format!("was {state}"),
         state => format!("is {state}"),
     };
-    let detail = release.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+    let detail = release.detail.as_ref().map_or_default(|detail| format!(": {detail}"));
     let remedy = if release.state == ReleaseState::Waiting {
         "; if that is stuck, repeat this with --interrupt"
     } else {

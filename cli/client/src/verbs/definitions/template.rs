@@ -70,7 +70,7 @@ impl Outline {
                 }
                 Command::Entrypoint(arguments) => arguments.join(" "),
             },
-            image: container.image.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+            image: container.image.as_ref().map_or_default(|it| it.name.clone()),
             resources: format!(
                 "{:?} CPUs, {:?} MB{rate} per {unit}",
                 f64::from(cpus),

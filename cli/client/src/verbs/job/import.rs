@@ -88,7 +88,8 @@ impl Import {
         for line in super::differences::of_import(&accepted) {
             say(&line);
         }
-        print(&define(leader, &accepted.into(), self.dry_run, &IfVersion::default()).await?)?;
+        let _ =
+            print(&define(leader, &accepted.into(), self.dry_run, &IfVersion::default()).await?)?;
         Ok(code)
     }
 

@@ -101,7 +101,7 @@ pub(super) async fn follow(
             .await
             .with_context(|| format!("cannot read run {number}"))?;
         if prints && detail.run.size == 1 {
-            print_attempts(&mut logs, leader, &detail, tasks(&detail.run).iter()).await?;
+            let _ = print_attempts(&mut logs, leader, &detail, tasks(&detail.run).iter()).await?;
         }
         let line = progress(&detail);
         if line != shown {

@@ -120,7 +120,7 @@ impl Logs {
         let patient = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            reader.print_all(&patient).await?;
+            let _ = reader.print_all(&patient).await?;
         }
     }
 }

@@ -64,8 +64,23 @@ pub(crate) struct Login {
     #[arg(long, value_name = "PATH", conflicts_with_all = ["sso", "device"])]
     credential: Option<PathBuf>,
 
+    /// Log in to masters on other hosts that use no TLS. The network can then read the token
+    #[arg(long)]
+    allow_plaintext: bool,
+
     #[command(flatten)]
     single_sign_on: SsoFlags,
+}
+
+/// Returns whether the requests of a context use TLS, or stay on this host.
+fn is_protected(context: &Context) -> bool {
+    let is_local = |address: &String| {
+        address.parse::<client::Address>().is_ok_and(|address| {
+            let host = address.host();
+            host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+        })
+    };
+    context.ca.is_some() || context.public_ca || context.addresses().all(is_local)
 }
 
 impl Login {
@@ -85,16 +100,18 @@ impl Login {
         };
         let mut until = String::new();
         if methods.authenticates {
+            anyhow::ensure!(
+                self.allow_plaintext || is_protected(&context),
+                "the masters use no TLS, so the network could read the token; enable TLS, or pass --allow-plaintext"
+            );
             context.token = Some(self.token(&context, &leader, &methods).await?.expose());
             let whoami = leader.call(routes::WHOAMI);
             let identity = OtherCluster::of(&context, None)?.scope(whoami).await?;
-            until = identity.token.map(|it| format!(" until {}", it.expires)).unwrap_or_default();
+            until = identity.token.map_or_default(|it| format!(" until {}", it.expires));
             context.principal = identity.principal;
         }
         if context.ca.is_some() {
             context = client::discover(&context, &leader).await.unwrap_or(context);
-        } else if methods.authenticates && !context.public_ca {
-            say("warning: the masters use no TLS, so the token crosses the network unencrypted");
         }
         let outcome = match &context.principal {
             Some(principal) => format!("logged in as {principal}{until}"),

@@ -125,7 +125,7 @@ async fn create(leader: &Leader, request: &NewToken, json: bool) -> anyhow::Resu
     }
     writeln!(io::stdout(), "{}", created.token)?;
     let TokenInfo { id, principal, expires, parent, .. } = created.info;
-    let bound = parent.map(|it| format!(", or with your token {it}")).unwrap_or_default();
+    let bound = parent.map_or_default(|it| format!(", or with your token {it}"));
     say(&format!("token {id} of {principal} expires at {expires}{bound}"));
     if !platform_state::people::is_metrics_reader(&principal) {
         let command = login::command_for(leader).await;

@@ -68,7 +68,7 @@ impl Submission {
     /// Checks the change, and warns about unknown fields.
     async fn predict(&self, leader: &Leader, force: bool) -> anyhow::Result<Plan> {
         let plan = self.check(leader, force).await?;
-        let label = self.label.as_ref().map(|it| format!("{it}: ")).unwrap_or_default();
+        let label = self.label.as_ref().map_or_default(|it| format!("{it}: "));
         warn_of_ignored(&plan.ignored_fields, &label);
         for service in &plan.services {
             service.warnings.iter().for_each(|it| say(&format!("warning: {}: {it}", service.id)));

@@ -175,7 +175,7 @@ async fn conclude(leader: &Leader, deployment: &Deployment, printed: &BTreeMap<S
     if let Some(service) = culprit.filter(|service| printed.get(*service) != Some(&true)) {
         print_output(leader, service, deployment).await;
     }
-    let cause = deployment.cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    let cause = deployment.cause.as_ref().map_or_default(|it| format!(": {it}"));
     say(&if deployment.actions.is_empty() {
         "no changes".into()
     } else {

@@ -87,7 +87,7 @@ impl Row for VersionRow<'_> {
             deployment.and_then(|it| it.rollback_of.as_ref()).map(|_| "rollback".to_owned()),
         );
         changes.extend(deployment.and_then(|it| it.cause.clone()));
-        let state = deployment.map(|it| it.state.to_string()).unwrap_or_default();
+        let state = deployment.map_or_default(|it| it.state.to_string());
         let author = or_dash(version.author.as_deref().unwrap_or_default());
         vec![version.version.clone(), or_dash(&state), author, changes.join("; ")]
     }
@@ -124,9 +124,8 @@ impl fmt::Display for Report {
         let failure = service.last_failure.as_ref();
         let failure = failure
             .map(|it| format!("{} on {} at {}: {}", it.state, it.host, it.timestamp, it.message));
-        let images =
-            self.service.versions.first().map(|it| it.images.join(", ")).unwrap_or_default();
-        let ingress = self.ingress.as_ref().map(Summary::of).unwrap_or_default();
+        let images = self.service.versions.first().map_or_default(|it| it.images.join(", "));
+        let ingress = self.ingress.as_ref().map_or_default(Summary::of);
         fields(
             f,
             &[
@@ -140,8 +139,7 @@ impl fmt::Display for Report {
                         .spec
                         .lifecycle
                         .autoscale
-                        .map(|settings| settings.to_string())
-                        .unwrap_or_default(),
+                        .map_or_default(|settings| settings.to_string()),
                 ),
                 ("Last scaled", self.service.last_scaling.as_deref().unwrap_or_default()),
                 ("URL", &ingress.urls),

@@ -33,10 +33,10 @@ impl Row for Volume {
     fn cells(&self) -> Vec<String> {
         vec![
             self.service.clone(),
-            or_dash(&self.index.map(|it| it.to_string()).unwrap_or_default()),
+            or_dash(&self.index.map_or_default(|it| it.to_string())),
             self.name.clone(),
             self.state.to_string(),
-            or_dash(&self.size.map(|it| format!("{it} MB")).unwrap_or_default()),
+            or_dash(&self.size.map_or_default(|it| format!("{it} MB"))),
             or_dash(&self.host),
             or_dash(self.owner.as_deref().unwrap_or_default()),
             short_name(&self.instance),

@@ -159,7 +159,7 @@ impl<C: BitCoder> Model<C> {
 
     /// Codes a number as its bit length and its bits.
     fn number(&mut self, context: u64, value: u64) -> u64 {
-        let length = u64::from(u64::BITS - value.leading_zeros());
+        let length = u64::from(value.bit_width());
         let length = (self.bits(mix(14, context), 7, 7, length) - 128).min(64);
         match length {
             0 => 0,

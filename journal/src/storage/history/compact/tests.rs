@@ -85,9 +85,9 @@ fn segments_are_compact_only_after_the_directory_allows_it() {
         let segment =
             Segment::create(dir.path(), Hash::START, &entries, subjects).expect("written");
         segment.verify_file().expect("intact");
-        assert!(segment.read(0..u64::MAX).expect("readable") == entries);
-        assert!(segment.read(12_050..12_052).expect("readable") == entries[12_050..12_052]);
-        assert!(segment.about(Subject(7), 1).expect("indexed") == Some((0..12_080).collect()));
+        assert_eq!(segment.read(0..u64::MAX).expect("readable"), entries);
+        assert_eq!(segment.read(12_050..12_052).expect("readable"), entries[12_050..12_052]);
+        assert_eq!(segment.about(Subject(7), 1).expect("indexed"), Some((0..12_080).collect()));
         segment.bytes
     };
     let before = size();

@@ -58,7 +58,7 @@ pub(super) async fn errors(
         grep: Some(format!("(?i){}", ERROR_WORDS.join("|"))),
         ..Query::default()
     };
-    let entries = read(master, parts, query).await.map(|page| page.entries).unwrap_or_default();
+    let entries = read(master, parts, query).await.map_or_default(|page| page.entries);
     let of_service = |service: &String| {
         let own = entries.iter().filter(|entry| entry.workload == *service);
         excerpt::errors(&own.flat_map(Entry::lines).collect::<Vec<_>>())

@@ -115,9 +115,9 @@ impl Changes {
             let is_update =
                 action.kind == "updated" || action.kind == "rolled-back" && is_requested;
             let base = before.filter(|base| is_update && !is_stop(base) && !halts(event));
-            let fields = base
-                .map(|base| changed_fields(search, &action.name, (base, event), has_values))
-                .unwrap_or_default();
+            let fields = base.map_or_default(|base| {
+                changed_fields(search, &action.name, (base, event), has_values)
+            });
             if !fields.is_empty() || action.kind == "restarted" {
                 let end = end_of(search, action.first, event);
                 let limits = |event: &Event| {

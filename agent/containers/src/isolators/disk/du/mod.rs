@@ -171,7 +171,7 @@ impl Disk {
     /// Returns the growth of the top-level container, which receives the tasks.
     fn growth(&self, container_id: &str) -> QuotaGrowth {
         let outermost = container_id::outermost(container_id);
-        self.containers().get(outermost).map(|it| it.growth).unwrap_or_default()
+        self.containers().get(outermost).map_or_default(|it| it.growth)
     }
 
     /// Returns the current limit of a directory whose quota was read at growth `then`, or `None` if unlimited. Tasks
@@ -199,7 +199,7 @@ impl Disk {
     fn quotas(&self, container_id: &str) -> BTreeMap<PathBuf, Quota> {
         let containers = self.containers();
         let of = |tracked: &TrackedContainer| quotas(&tracked.share.resources, &self.work_dir);
-        let own = containers.get(container_id).map(of).unwrap_or_default();
+        let own = containers.get(container_id).map_or_default(of);
         let parent = container_id::parent(container_id);
         let executor = parent.and_then(|id| containers.get(id)).filter(|it| it.used.is_empty());
         let Some(executor) = executor else { return own };

@@ -176,7 +176,7 @@ impl HostPorts {
     /// Records that plugins have removed all mappings except `due`.
     pub(super) fn unmap_others(&self, id: &str, due: &Ports) {
         self.0.send_modify(|PortTable { mapped, tracked, .. }| {
-            let gone = tracked.get(id).map(|it| &it.requested - due).unwrap_or_default();
+            let gone = tracked.get(id).map_or_default(|it| &it.requested - due);
             mapped.retain(|port, holder| holder != id || !gone.contains(port));
         });
     }
