@@ -226,6 +226,7 @@ async fn requests_wait_for_recovery() {
     master.wait_connected(1).await;
     master.launch(task("t", "sleep 1000")).await;
     master.wait_state("t", TaskRunning).await;
+    agent.kill();
     agent.restart();
     let port = agent.port;
     let connected = || std::net::TcpStream::connect(("127.0.0.1", port)).ok();

@@ -248,6 +248,7 @@ async fn an_open_member_does_not_open_an_authenticated_master() {
     let credentials = format!("--credentials={}", known.path().display());
     let flags = [
         &credentials,
+        "--join",
         "--authenticate-agents",
         "--authenticate-frameworks",
         "--authenticate-http-readonly",

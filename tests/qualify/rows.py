@@ -85,7 +85,7 @@ def rows(seed: int) -> list[Row]:
         live("rollouts", "rollouts-proof", "rollouts-applications", "swarm-comparison"),
         live("spark", "spark-coarse", "spark-fine", "spark-managed", "spark-isolated", "spark-preempted"),
         live("lending", "lending-long"),
-        live("projects", "compose-projects", "compose-viewers", "team-data"),
+        live("projects", "compose-projects", "compose-viewers", "compose-postgres-tls", "team-data"),
         live("releases", "compose-releases", "compose-releases-long"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),

@@ -110,8 +110,7 @@ async fn locate(api: &Api, key: &ExecutorKey, reported: &mut v1::ContainerStatus
     let pid = {
         let data = api.data.read();
         let own = data.state.executors.get(key).map(|executor| &executor.container_id);
-        own.filter(|own| **own != id && container_id::belongs(&id, own))
-            .and_then(|_| views::pid(&data, &id))
+        own.filter(|own| **own != id && container_id::belongs(&id, own)).and_then(|_| data.pid(&id))
     };
     if pid.is_some() {
         let container = RunningContainer { container_id: id, pid, ..RunningContainer::default() };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use super::{Api, views};
+use crate::runtime::event_loop::SharedData;
 
 /// An executor can connect before the agent has learned its process id.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,12 +19,17 @@ const START_POLL: Duration = Duration::from_millis(10);
 /// Each check scans all processes.
 static SCANS: Semaphore = Semaphore::const_new(2);
 
-/// Checks whether the container's main process or a descendant holds the socket at `peer`.
-pub(super) async fn is_owner(api: &Api, container_id: &str, peer: SocketAddr) -> bool {
-    let Some(pid) = main_process(api, container_id).await else { return false };
-    let (_permit, agent) = (SCANS.acquire().await, api.address);
+/// Checks whether the container's main process or a descendant holds the socket from `peer` to the agent's `port`.
+pub(super) async fn is_owner(
+    data: &SharedData,
+    container_id: &str,
+    peer: SocketAddr,
+    port: u16,
+) -> bool {
+    let Some(pid) = main_process(data, container_id).await else { return false };
+    let _permit = SCANS.acquire().await;
     let scan = move || {
-        let sockets = sockets_at(pid, peer, agent.port());
+        let sockets = sockets_at(pid, peer, port);
         let held = open_files(pid);
         // Sockets to different addresses of the agent can share a local address.
         !sockets.is_empty() && sockets.iter().all(|socket| held.contains(socket))
@@ -33,15 +38,15 @@ pub(super) async fn is_owner(api: &Api, container_id: &str, peer: SocketAddr) ->
 }
 
 /// Checks whether a process is the container's main process or a descendant.
-pub(super) async fn has_process(api: &Api, container_id: &str, pid: u32) -> bool {
-    let Some(main) = main_process(api, container_id).await else { return false };
+pub(super) async fn has_process(data: &SharedData, container_id: &str, pid: u32) -> bool {
+    let Some(main) = main_process(data, container_id).await else { return false };
     std::iter::successors(Some(pid), |pid| parent(*pid)).any(|ancestor| ancestor == main)
 }
 
-async fn main_process(api: &Api, container_id: &str) -> Option<u32> {
+async fn main_process(data: &SharedData, container_id: &str) -> Option<u32> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
-        let pid = views::pid(&api.data.read(), container_id);
+        let pid = data.read().pid(container_id);
         if pid.is_some() || Instant::now() >= deadline {
             return pid;
         }

@@ -45,8 +45,12 @@ impl Stranger {
         };
         let is_owner = match (self.owner.get(), self.endpoint) {
             (Some(owner), _) => owner == container_id,
-            (None, Endpoint::Tcp(peer)) => ownership::is_owner(api, container_id, peer).await,
-            (None, Endpoint::Unix(pid)) => ownership::has_process(api, container_id, pid?).await,
+            (None, Endpoint::Tcp(peer)) => {
+                ownership::is_owner(&api.data, container_id, peer, api.address.port()).await
+            }
+            (None, Endpoint::Unix(pid)) => {
+                ownership::has_process(&api.data, container_id, pid?).await
+            }
         };
         is_owner.then(|| Claims {
             framework: key.framework_id,

@@ -44,7 +44,7 @@ pub(super) fn running(data: &AgentData, caller: &Caller) -> Vec<RunningContainer
         container_id: executor.container_id.clone(),
         name: executor.info.name.clone().unwrap_or_default(),
         source: source(&executor.info),
-        pid: pid(data, &executor.container_id),
+        pid: data.pid(&executor.container_id),
         nested: executor.containers.values().cloned().collect(),
     });
     running.collect()
@@ -67,7 +67,7 @@ fn all_running(data: &AgentData, caller: &Caller, shown: ContainerFilter) -> Vec
         .filter(|(id, _)| shown.standalone && can_view(data, caller, id))
         .map(|(id, _)| RunningContainer {
             container_id: id.clone(),
-            pid: pid(data, id),
+            pid: data.pid(id),
             ..RunningContainer::default()
         });
     let with_nested = |outer: RunningContainer| {
@@ -78,7 +78,7 @@ fn all_running(data: &AgentData, caller: &Caller, shown: ContainerFilter) -> Vec
         let nested = outer.nested.iter().chain(client_containers);
         let nested = nested.filter(|id| shown.nested && can_view(data, caller, id));
         let nested = nested.cloned().map(|container_id| RunningContainer {
-            pid: pid(data, &container_id),
+            pid: data.pid(&container_id),
             nested: Vec::new(),
             container_id,
             ..outer.clone()
@@ -87,12 +87,6 @@ fn all_running(data: &AgentData, caller: &Caller, shown: ContainerFilter) -> Vec
         std::iter::once(outer).chain(nested)
     };
     running(data, caller).into_iter().chain(standalone).flat_map(with_nested).collect()
-}
-
-pub(super) fn pid(data: &AgentData, container_id: &str) -> Option<u32> {
-    let of_task = data.live.containers.get(container_id).map(|live| live.process);
-    let of_client = || data.live.client_containers.get(container_id).map(|live| live.process);
-    Some(of_task.or_else(of_client)??.pid as u32)
 }
 
 pub(super) fn source(executor: &v1::ExecutorInfo) -> String {

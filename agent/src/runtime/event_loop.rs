@@ -31,6 +31,15 @@ pub(crate) struct AgentData {
     pub(crate) history: History,
 }
 
+impl AgentData {
+    /// Returns the main process of a running container.
+    pub(crate) fn pid(&self, container_id: &str) -> Option<u32> {
+        let of_task = self.live.containers.get(container_id).map(|live| live.process);
+        let of_client = || self.live.client_containers.get(container_id).map(|live| live.process);
+        Some(of_task.or_else(of_client)??.pid as u32)
+    }
+}
+
 /// [`AgentData`], with the loop as its only writer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedData(Arc<RwLock<AgentData>>);

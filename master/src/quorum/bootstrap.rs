@@ -352,7 +352,8 @@ mod tests {
     }
 
     fn check_membership(flags: &[&str], members: &[&str], expected: Result<(), &str>) {
-        let config = crate::config::tests::parse(flags).expect("flags");
+        let flags = [flags, &["--allow-unauthenticated"]].concat();
+        let config = crate::config::tests::parse(&flags).expect("flags");
         let member = |(node, address): (u64, &&str)| MemberStatus {
             node,
             address: (*address).to_owned(),

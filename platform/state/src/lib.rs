@@ -10,6 +10,7 @@ mod events;
 pub mod audit;
 pub mod backups;
 pub mod conditions;
+mod decide;
 pub mod failover;
 pub mod images;
 pub mod ingress;

@@ -30,15 +30,13 @@ macro_rules! subjects {
         }
 
         impl State {
-            /// Decides a command without changing the state.
-            pub fn decide(&self, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
-                let mut events: Vec<Event> = match command {
+            /// Decides a command within its own subject.
+            pub(crate) fn decide_subject(&self, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
+                Ok(match command {
                     $(Command::$name(it) => {
                         $module::decide(self, now, it)?.into_iter().map(Event::$name).collect()
                     })*
-                };
-                events.extend(people::revocation(self, now, &events).map(Event::People));
-                Ok(events)
+                })
             }
 
             /// Applies an event that was decided at `at`.

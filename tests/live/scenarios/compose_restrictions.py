@@ -93,7 +93,8 @@ def run_postgres(mesolith: str, _: random.Random) -> None:
         project.directory.mkdir()
         request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=app -keyout key -out site"
         subprocess.run(request.split(), cwd=project.directory, check=True, capture_output=True)
-        server = "initdb -N -A trust /tmp/data; exec postgres -D /tmp/data -l -c ssl_cert_file=/site -c ssl_key_file=/run/secrets/key -k /tmp"
+        server = "initdb -N -A trust /tmp/data; exec postgres -D /tmp/data -l"
+        server += " -c ssl_cert_file=/site -c ssl_key_file=/run/secrets/key -k /tmp"
         define(project, image="postgres", command=["su", "-p", "postgres", "-c", server], configs=["site"],
                secrets=[{"source": "key", "uid": str(images.UID), "mode": "0600"}],
                healthcheck={"test": "pg_isready -h 127.0.0.1", "start_period": "1m", "start_interval": "200ms"})

@@ -154,7 +154,8 @@ async fn a_stored_image_outlasts_its_login_only_for_its_owner() {
     for (name, password) in
         [("a/app", "second"), (&*pinned, "second"), ("a/old", "first"), ("a/old", "second")]
     {
-        assert_eq!(registry.get(&images, name, Some("shop"), password).await.expect(name), image);
+        let found = registry.get(&images, name, Some("shop"), password).await.expect(name);
+        assert_eq!(found.manifest_digest, image.manifest_digest);
     }
     assert_eq!(registry.rules().requests, 0);
     for (owner, password) in [(Some("blog"), "second"), (None, "second"), (None, "")] {

@@ -71,7 +71,9 @@ impl Connection {
         if (self.is_stranger || api.config.secrets.authenticate_http_executors)
             && self.owner.as_ref() != Some(&container_id)
         {
-            if !ownership::is_owner(api, &container_id, self.origin.peer).await {
+            if !ownership::is_owner(&api.data, &container_id, self.origin.peer, api.address.port())
+                .await
+            {
                 return Err("the connection does not come from the executor's container".to_owned());
             }
             self.owner = Some(container_id.clone());

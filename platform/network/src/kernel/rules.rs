@@ -353,8 +353,9 @@ fn verdicts() -> [(&'static str, String); 3] {
 
 /// Returns the rule that leads to the name server. It leaves port 53 to the host's programs.
 pub(super) fn redirect_dns(gateway: Ipv4Addr) -> String {
+    let queries = "meta l4proto { tcp, udp } th dport 53";
     format!(
-        r#"iifname "mslv*" ip daddr {{ {gateway}, {DOCKER_RESOLVER} }} meta l4proto {{ tcp, udp }} th dport 53 dnat to {gateway}:{DNS_PORT}"#
+        r#"iifname "mslv*" ip daddr {{ {gateway}, {DOCKER_RESOLVER} }} {queries} dnat to {gateway}:{DNS_PORT}"#
     )
 }
 

@@ -325,7 +325,7 @@ fn add(
 }
 
 /// Revokes the valid ones among `ids` and their descendants.
-pub(super) fn revoke(state: &State, now: Time, mut ids: BTreeSet<TokenId>) -> Option<Event> {
+pub(crate) fn revoke(state: &State, now: Time, mut ids: BTreeSet<TokenId>) -> Option<Event> {
     let valid: Vec<_> = state.tokens().filter(|(_, it)| it.is_valid(now)).collect();
     loop {
         let is_orphan = |token: &Token| token.parent.as_ref().is_some_and(|it| ids.contains(it));

@@ -2,7 +2,6 @@
 
 mod commands;
 mod model;
-mod removal;
 mod subjects;
 #[cfg(test)]
 mod tests;
@@ -14,14 +13,13 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use statemachine::{Principal, Time};
 
-pub(crate) use self::commands::decide;
 pub use self::commands::{Command, NewToken};
+pub(crate) use self::commands::{decide, revoke};
 pub(crate) use self::model::normalized;
 pub use self::model::{
     Addresses, CLIENT_SECRET_CONTEXT, GROUPS_MAX, Kind, LIFETIME_MS_MAX, RETENTION_MS, SSO_PREFIX,
     Sso, TOKENS_MAX, TOKENS_PER_PRINCIPAL_MAX, Token, TokenId, is_metrics_reader, is_sso,
 };
-pub(crate) use self::removal::revocation;
 pub use self::subjects::{Binding, SUBJECTS_MAX, User};
 use crate::{Facts, Sealed};
 

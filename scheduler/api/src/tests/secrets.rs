@@ -257,7 +257,8 @@ fn files_with_metadata_must_form_a_tree() {
 }
 
 fn site(route: &Value) -> Value {
-    let container = json!({"command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32}, "ports": [{"name": "http", "container": 80}]});
+    let ports = json!([{"name": "http", "container": 80}]);
+    let container = json!({"command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32}, "ports": ports});
     let template = json!({"containers": [container], "network": {"named": [{"name": "own"}]}, "routes": [route]});
     json!({"services": [{"id": "a/web", "template": template}]})
 }
@@ -282,6 +283,8 @@ fn no_port_bypasses_the_guard_of_a_route() {
         ] {
             let (mut client, mut site) =
                 (Client::new(Api::Workloads), site(&json!({"host": "a.test", key: value})));
+            // Other machines cannot reach the loopback addresses of the usual agents.
+            client.harness = scheduler_core::testing::Harness::new(&[]);
             client.options.network = crate::NetworkMode::On;
             client.set("one");
             let template = &mut site["services"][0]["template"];

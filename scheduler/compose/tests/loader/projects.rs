@@ -120,11 +120,8 @@ fn a_new_volume_states_its_kind_and_an_older_one_stays_as_it_is() {
             (volume.kind, VolumeKind::of_unrecorded(&volume.name, volume.origin.as_deref())),
             (Some(kind), kind)
         );
-        assert!(
-            !first(&text, &having(&volume.name, volume.origin.as_deref()))
-                .template()
-                .has_project_settings()
-        );
+        let older = first(&text, &having(&volume.name, volume.origin.as_deref()));
+        assert!(older.template().group_volumes().all(|it| it.kind.is_none()), "{source}");
     }
 }
 

@@ -72,9 +72,9 @@ fn a_restriction_that_cannot_be_honored_is_an_error_unless_it_is_deployed() {
         ("oom_kill_disable: true", "oom_kill_disable"),
         ("volumes: [{type: tmpfs, target: /a, read_only: true}]", "volumes[0]"),
         ("volumes: [{type: volume, target: /a, read_only: true}]", "volumes[0]"),
-        ("volumes: ['a:/a']\nvolumes: {a: {driver_opts: {size: 1g}}}", "driver_opts.size"),
+        ("volumes: ['data:/a']\nvolumes: {data: {driver_opts: {size: 1g}}}", "driver_opts.size"),
         (
-            "volumes: ['a:/a']\n    deploy: {mode: global}\nvolumes: {a: {driver_opts: {size: 1g}}}",
+            "volumes: ['data:/a']\n    deploy: {mode: global}\nvolumes: {data: {driver_opts: {size: 1g}}}",
             "driver_opts.size",
         ),
         ("deploy: {restart_policy: {max_attempts: 3}}", "restart_policy"),

@@ -96,7 +96,7 @@ fn the_local_driver_mounts_only_network_and_memory_filesystems() {
         ("type: nfs, o: 'addr=a,rw', device: ':/b'", true),
         ("type: tmpfs, device: tmpfs", true),
         ("type: none, o: bind, device: /srv", true),
-        ("size: 1", true),
+        ("size: 1", false),
         ("type: nfs", false),
         ("type: overlay, device: a", false),
     ] {

@@ -1,13 +1,21 @@
-//! Revokes the tokens that a principal has created, when it stops being an administrator or a member.
+//! Decides a command. Whichever command ends a principal's role also revokes the tokens that this principal has created.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::{Principal, Time};
 
-use super::commands::revoke;
-use super::{Event, Kind, Token};
-use crate::State;
 use crate::namespaces::FIRST_ADMINISTRATOR;
+use crate::people::{Event, Kind, Token, revoke};
+use crate::{Command, Rejection, State};
+
+impl State {
+    /// Decides a command without changing the state.
+    pub fn decide(&self, now: Time, command: &Command) -> Result<Vec<crate::Event>, Rejection> {
+        let mut events = self.decide_subject(now, command)?;
+        events.extend(revocation(self, now, &events).map(crate::Event::People));
+        Ok(events)
+    }
+}
 
 /// The most that the memberships give a principal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +39,7 @@ fn standing(state: &State, principal: &Principal) -> Standing {
 }
 
 /// Returns the revocation that must follow the events of a command.
-pub(crate) fn revocation(before: &State, now: Time, events: &[crate::Event]) -> Option<Event> {
+fn revocation(before: &State, now: Time, events: &[crate::Event]) -> Option<Event> {
     let can_demote = |event: &crate::Event| {
         matches!(
             event,
