@@ -128,10 +128,10 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within 14 days"
       - alert: MesolithIngressCertificateExpiring
-        expr: (mesolith_ingress_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        expr: mesolith_conditions_active{code=~"certificate-expiring|certificate-expired"}
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.host }} expires within 14 days"
+          summary: "The certificate of {{ $labels.object }} expires soon, or has expired"
       - alert: MesolithIngressOrderFailing
         expr: mesolith_ingress_certificate_failures >= 4
         labels: {severity: warning}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use controllers::Adapter;
 use controllers::webhooks::{Delivery, Message, Notice, Reports, Webhooks};
 use futures::future::BoxFuture;
-use platform_state::webhooks::{Subscription, url_context};
+use platform_state::webhooks::{Subscription, Undelivered, url_context};
 use scheduler_core::{State, View};
 use tokio::sync::Mutex;
 use webhook::{Renderer, Sender};
@@ -48,7 +48,11 @@ impl Adapter<Webhooks> for WebhookAdapter {
         Reports { is_rehearsal: recovery::is_rehearsal(&self.master) }
     }
 
-    fn perform(&self, term: u64, delivery: Delivery) -> BoxFuture<'static, Result<(), String>> {
+    fn perform(
+        &self,
+        term: u64,
+        delivery: Delivery,
+    ) -> BoxFuture<'static, Result<(), Undelivered>> {
         let shared = self.sender.clone();
         let (leader_url, now) = (self.master.public_url(), self.master.calendar_time());
         let opened = self.open(&delivery);

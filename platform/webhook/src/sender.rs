@@ -4,15 +4,17 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use platform_state::webhooks::Hosts;
+use platform_state::webhooks::{Hosts, Undelivered};
 use reqwest::Response;
-use reqwest::header::LOCATION;
+use reqwest::header::{LOCATION, RETRY_AFTER};
 use tokio_rustls::rustls::ClientConfig;
 use url::Url;
 
 /// The time for one delivery, including name resolution and redirects.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 3;
+/// The statuses that are about the content of a request.
+const REJECTIONS: [u16; 4] = [400, 413, 415, 422];
 
 /// What a webhook's receiver gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,12 +45,12 @@ impl Sender {
     }
 
     /// Succeeds on a status of 2xx. The error has neither the URL's path nor the response's body.
-    pub async fn send(&self, hosts: &Hosts, request: &Request) -> Result<(), String> {
+    pub async fn send(&self, hosts: &Hosts, request: &Request) -> Result<(), Undelivered> {
         let sent = tokio::time::timeout(TIMEOUT, Box::pin(self.follow(hosts, request))).await;
-        sent.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
+        sent.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs()).into()))
     }
 
-    async fn follow(&self, hosts: &Hosts, request: &Request) -> Result<(), String> {
+    async fn follow(&self, hosts: &Hosts, request: &Request) -> Result<(), Undelivered> {
         let mut url = hosts.check_url(&request.url)?;
         for _ in 0..=REDIRECTS_MAX {
             let response = self.call(hosts, &url, request).await?;
@@ -59,15 +61,15 @@ impl Sender {
             }
             let location = response.headers().get(LOCATION).filter(|_| status.is_redirection());
             let next = location.and_then(|it| url.join(it.to_str().ok()?).ok());
-            let next = next.ok_or_else(|| format!("the receiver returned {status}"))?;
+            let next = next.ok_or_else(|| failure(&response))?;
             if url.scheme() == "https" && next.scheme() != "https" {
-                return Err("cannot follow a redirect: it leaves HTTPS".into());
+                return Err("cannot follow a redirect: it leaves HTTPS".to_owned().into());
             }
             url = hosts
                 .check_url(next.as_str())
                 .map_err(|it| format!("cannot follow a redirect: {it}"))?;
         }
-        Err(format!("the receiver redirects more than {REDIRECTS_MAX} times"))
+        Err(format!("the receiver redirects more than {REDIRECTS_MAX} times").into())
     }
 
     async fn call(&self, hosts: &Hosts, url: &Url, request: &Request) -> Result<Response, String> {
@@ -84,6 +86,19 @@ impl Sender {
             call = call.header(*name, value);
         }
         call.send().await.map_err(describe)
+    }
+}
+
+/// Classifies a status that is no success.
+fn failure(response: &Response) -> Undelivered {
+    let cause = format!("the receiver returned {}", response.status());
+    if REJECTIONS.contains(&response.status().as_u16()) {
+        return Undelivered::Rejected(cause);
+    }
+    let seconds = response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+    Undelivered::Unavailable {
+        cause,
+        retry_after_ms: seconds.unwrap_or(0_u64).saturating_mul(1000),
     }
 }
 

@@ -49,9 +49,10 @@ fn json(request: &Request) -> Value {
 fn a_chat_message_has_one_code_block_one_link_and_no_mention() {
     let body = json(&render(Format::Slack, "https://a.test", &outage(None)));
     let text = body["text"].as_str().expect("a text");
+    assert!((1900..=2000).contains(&text.len()), "{}", text.len());
     let text = text.strip_suffix("\n```\n<https://m:5050/#/services/shop/db|Open in Mesolith>");
     let (summary, block) = text.and_then(|it| it.split_once("\n```\n")).expect("a block");
-    assert!(summary.starts_with("Service /shop/db is down. Affected: /??0?, "), "{summary}");
+    assert!(summary.starts_with("Service /shop/db is down. Also failing: /??0?, "), "{summary}");
     assert!(block.contains("&lt;!channel&gt;") && block.contains("&amp;lt;"), "{block}");
     for forbidden in ["`", "<", ">", "@h", "@0", "://", "\r", "\u{202e}"] {
         assert!(!summary.contains(forbidden) && !block.contains(forbidden), "{forbidden}");

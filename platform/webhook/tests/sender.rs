@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use platform_state::webhooks::Hosts;
+use platform_state::webhooks::{Hosts, Undelivered};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use webhook::{Request, Sender};
@@ -46,7 +46,11 @@ impl Receiver {
 
 async fn send(allowed: &[String], url: String) -> Result<(), String> {
     let hosts = Hosts::default().changed(allowed, &[]).expect("valid hosts");
-    Sender::load().send(&hosts, &Request::json(url, BODY.into())).await
+    Sender::load().send(&hosts, &Request::json(url, BODY.into())).await.map_err(|it| match it {
+        Undelivered::Rejected(cause) => format!("rejected: {cause}"),
+        Undelivered::Unavailable { cause, retry_after_ms: 0 } => cause,
+        Undelivered::Unavailable { retry_after_ms, .. } => format!("wait {retry_after_ms}"),
+    })
 }
 
 #[tokio::test]
@@ -79,6 +83,8 @@ async fn an_allowed_name_does_not_reach_a_private_address() {
 async fn errors_and_loops_fail_without_naming_the_path() {
     for (head, expected) in [
         ("503 Service Unavailable", "the receiver returned 503 Service Unavailable"),
+        ("400 Bad Request", "rejected: the receiver returned 400 Bad Request"),
+        ("429 Too Many Requests\r\nretry-after: 7", "wait 7000"),
         ("307 Temporary Redirect\r\nlocation: /secret", "the receiver redirects more than 3 times"),
     ] {
         let receiver = Receiver::start(head.into()).await;

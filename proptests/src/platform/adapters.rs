@@ -179,7 +179,11 @@ impl Adapter<Webhooks> for Platform {
         webhooks::Reports::default()
     }
 
-    fn perform(&self, _: u64, delivery: Delivery) -> BoxFuture<'static, Result<(), String>> {
+    fn perform(
+        &self,
+        _: u64,
+        delivery: Delivery,
+    ) -> BoxFuture<'static, Result<(), platform_state::webhooks::Undelivered>> {
         let response = self.call(move |model| {
             if model.has_fault(300) {
                 return Err(Failure::temporary("the receiver rejects the notification"));
@@ -191,7 +195,7 @@ impl Adapter<Webhooks> for Platform {
             model.violations.extend(finding.err());
             Ok(())
         });
-        response.map_err(|failure| failure.cause).boxed()
+        response.map_err(|failure| failure.cause.into()).boxed()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use platform_state::conditions::Code;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
@@ -21,7 +22,7 @@ pub struct Report {
     /// All times are milliseconds since the epoch.
     pub since: u64,
     pub until: u64,
-    /// The root causes of the incidents and conditions, with their consequences. Current outages are first, and then the latest.
+    /// The incidents and conditions, each below its recorded cause if it has one. Current outages are first, and then the latest.
     pub causes: Vec<Incident>,
     pub incidents: Vec<Incident>,
     /// The recorded conditions that overlap the period, by their start. `kind` is the code, `first` the start, and `last` the end
@@ -42,7 +43,7 @@ pub struct Report {
     /// The first and the last journal entry of the period.
     #[serde(skip)]
     pub entries: (u64, u64),
-    /// What the agents have observed outside its paths, or what matters only as a cause.
+    /// What the agents have observed that matters only beside another problem.
     #[serde(skip)]
     pub related: Vec<Incident>,
     /// Pairs of a workload, and a service whose name it has looked up.
@@ -54,7 +55,7 @@ pub struct Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Incident {
-    /// A word such as `out-of-memory`.
+    /// The name of a problem's [`Code`], or a word such as `updated` for an action.
     pub kind: String,
     /// `service`, `job`, `framework`, `host` or `cluster`. A group or a namespace counts as a service.
     pub object: String,
@@ -62,7 +63,7 @@ pub struct Incident {
     pub summary: String,
     /// `None` if it is unknown, and for an action.
     pub cause: Option<String>,
-    /// The client that the cause leads to, its address and its reason.
+    /// The client of an action or of the recorded cause, its address and its reason.
     pub principal: Option<String>,
     pub origin: Option<String>,
     pub reason: Option<String>,
@@ -74,35 +75,35 @@ pub struct Incident {
     pub host: Option<String>,
     pub task_id: Option<String>,
     pub evidence: Vec<Evidence>,
-    /// Whether a root cause is a client's action.
+    /// Whether an item of `causes` or `timeline` is an action.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_action: bool,
-    /// What a root cause has led to, in the order of the first occurrence.
+    /// The problems whose recorded cause it is, in the order of the first occurrence.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub consequences: Vec<Incident>,
+    /// The other problems of its object that began with it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub concurrent: Vec<Incident>,
+    /// What was wrong around it as it began, and what had changed before. None of these is known to be its cause.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub timeline: Vec<Incident>,
     #[serde(skip)]
     pub clues: Clues,
 }
 
-/// What the search for root causes needs to know about an incident. Clients do not receive it.
+/// What a report is assembled from. Clients do not receive it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clues {
-    /// When its latest series of repetitions began, if that is later than `first`.
-    pub onset: u64,
-    /// The version of the instance that failed.
-    pub version: Option<u64>,
-    /// Whether another version failed in the same way just before.
-    pub is_recurrence: bool,
-    /// The event that the journal ties it to: that of its host, or the change whose deployment failed.
+    /// When its latest series of repetitions or its deployment began, if that is not `first`.
+    pub onset: Option<u64>,
+    /// Its recorded cause, which is an event or a condition of a host.
     pub trigger: Option<Box<Incident>>,
-    /// When a failing request had last succeeded.
-    pub last_success: Option<u64>,
     /// Set for a condition.
     pub condition: Option<ConditionClues>,
-    /// The services that a root cause without an explanation depends on.
+    /// The work that preempted it, if the client may view that.
+    pub claimant: Option<String>,
+    /// The services and jobs that it depends on.
     pub dependencies: Vec<String>,
-    /// Whether it is outside the report's paths, and therefore lacks the agents' evidence.
-    pub is_related: bool,
 }
 
 /// The part of [`Clues`] that only a condition has.
@@ -125,10 +126,20 @@ pub struct Evidence {
 const LINE_CHARS_MAX: usize = 300;
 /// The number of a cause's consequences that the text lists: half of them the first, and half the latest.
 const CONSEQUENCES_MAX: usize = 20;
+/// The source of the first errors in the logs, and the number of the timeline's facts that the text lists before them.
+pub const ERRORS: &str = "errors";
+const LEADING_FACTS: usize = 3;
 
 /// Formats a time in UTC, to the second.
 pub fn time_text(milliseconds: u64) -> String {
     moment_text(Time(milliseconds))[..19].replace('T', " ")
+}
+
+fn cut(line: String) -> String {
+    match line.char_indices().nth(LINE_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &line[..end]),
+        None => line,
+    }
 }
 
 impl Report {
@@ -149,12 +160,28 @@ impl Incident {
         Self { object, name: name.into(), count: 1, first: at, last: at, ..Self::default() }
     }
 
+    /// Creates one occurrence of a problem in a service or job.
+    pub fn of(code: Code, name: &str, summary: &str, at: u64) -> Self {
+        Self { kind: code.name.into(), summary: summary.into(), ..Self::of_workload(name, at) }
+    }
+
+    /// Returns the code of a problem.
+    pub fn code(&self) -> Option<Code> {
+        Code::named(&self.kind).filter(|_| !self.is_action)
+    }
+
+    /// Returns whether it has one of these codes.
+    pub fn is_any(&self, codes: &[Code]) -> bool {
+        codes.iter().any(|code| code.name == self.kind)
+    }
+
+    /// Returns the moment that its timeline leads up to.
+    pub fn onset(&self) -> u64 {
+        self.clues.onset.unwrap_or(self.first)
+    }
+
     /// Adds evidence, unless it is empty.
     pub fn add(&mut self, source: &str, lines: impl IntoIterator<Item = String>) {
-        let cut = |line: String| match line.char_indices().nth(LINE_CHARS_MAX) {
-            Some((end, _)) => format!("{}…", &line[..end]),
-            None => line,
-        };
         let lines: Vec<_> = lines.into_iter().map(cut).collect();
         self.evidence
             .extend((!lines.is_empty()).then(|| Evidence { source: source.into(), lines }));
@@ -182,23 +209,54 @@ impl Incident {
         }
     }
 
+    /// Describes it in one line, with its cause or with what it has changed.
+    fn fact(&self) -> String {
+        let evidence = self.evidence.iter().filter(|_| self.is_action).flat_map(|it| &it.lines);
+        let reason = self.reason.iter().filter(|_| self.is_action);
+        let details: Vec<&str> =
+            self.cause.iter().chain(reason).chain(evidence).map(String::as_str).collect();
+        let headline = self.headline(self.is_action);
+        if details.is_empty() {
+            headline
+        } else {
+            cut(format!("{headline}: {}", details.join("; ")))
+        }
+    }
+
+    /// Lists the rows below the headline: the recorded cause, the nearest facts and the first errors, and then the details.
+    fn rows(&self, is_action: bool) -> Vec<(&str, String)> {
+        let label = |fact: &Self| match &*fact.object {
+            _ if fact.is_action => "before",
+            "host" | "master" => "host",
+            _ if fact.name == self.name => "also",
+            _ => "needs",
+        };
+        let mut facts = self.timeline.iter().map(|fact| (label(fact), fact.fact()));
+        let evidence = |is_errors: bool| {
+            let all = self.evidence.iter().filter(move |it| (it.source == ERRORS) == is_errors);
+            all.flat_map(|it| it.lines.iter().map(|line| (it.source.as_str(), line.clone())))
+        };
+        let mut rows =
+            Vec::from_iter(self.cause.clone().filter(|_| !is_action).map(|it| ("cause", it)));
+        rows.extend(self.reason.clone().map(|it| ("reason", it)));
+        rows.extend(facts.by_ref().take(LEADING_FACTS).chain(evidence(true)));
+        let task = self.task_id.as_deref().map(task_usage::names::short_name);
+        let on_host = |task| self.host.iter().fold(task, |task, host| format!("{task} on {host}"));
+        rows.extend(task.map(|task| ("task", on_host(task))));
+        rows.extend(evidence(false).chain(facts));
+        rows.extend(self.concurrent.iter().map(|other| ("also", other.fact())));
+        rows
+    }
+
     fn write(&self, f: &mut fmt::Formatter<'_>, is_action: bool) -> fmt::Result {
         let is_action = is_action || self.is_action;
-        writeln!(f, "{}", escape(&self.headline(is_action)))?;
+        let unknown = if is_action || self.cause.is_some() { "" } else { "; cause unknown" };
+        writeln!(f, "{}{unknown}", escape(&self.headline(is_action)))?;
         let mut row =
             |label: &str, text: &str| writeln!(f, "    {:9}{}", escape(label), escape(text));
-        if !is_action {
-            row("cause", self.cause.as_deref().unwrap_or("unknown"))?;
-        }
-        self.reason.iter().try_for_each(|it| row("reason", it))?;
-        if let Some(task) = self.task_id.as_deref().map(task_usage::names::short_name) {
-            row("task", &self.host.iter().fold(task, |task, host| format!("{task} on {host}")))?;
-        }
-        for Evidence { source, lines } in &self.evidence {
-            lines
-                .iter()
-                .enumerate()
-                .try_for_each(|(at, line)| row(if at == 0 { source } else { "" }, line))?;
+        let mut previous = "";
+        for (label, text) in self.rows(is_action) {
+            row(if std::mem::replace(&mut previous, label) == label { "" } else { label }, &text)?;
         }
         let (gap, more) =
             (CONSEQUENCES_MAX / 2, self.consequences.len().saturating_sub(CONSEQUENCES_MAX));
@@ -230,7 +288,10 @@ impl fmt::Display for Report {
             writeln!(f)?;
             incident.write(f, false)?;
         }
-        let shown = self.causes.iter().flat_map(|cause| cause.consequences.iter().chain([cause]));
+        let shown = self
+            .causes
+            .iter()
+            .flat_map(|cause| cause.consequences.iter().chain(&cause.concurrent).chain([cause]));
         let shown: BTreeSet<_> = shown.map(|own| (&own.kind, &own.name, own.first)).collect();
         let mut conditions = self.conditions.iter().collect::<Vec<_>>();
         conditions.retain(|own| !shown.contains(&(&own.kind, &own.name, own.first)));

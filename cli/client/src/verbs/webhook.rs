@@ -18,6 +18,7 @@ use crate::table::{self, Row, or_dash};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long `test` waits. It exceeds the timeout of a delivery.
+const PASSING_TIMEOUT: Duration = Duration::from_secs(2);
 const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 const EXAMPLES: &str = "\
@@ -242,14 +243,19 @@ async fn test(leader: &Leader, name: &str) -> anyhow::Result<()> {
     };
     let before = find().await?.unwrap_or_default();
     leader.call(routes::TEST_WEBHOOK.at(name)).await?;
-    let deadline = Instant::now() + TEST_TIMEOUT;
+    let mut deadline = Instant::now() + TEST_TIMEOUT;
+    let tests = |webhook: &types::Webhook| webhook.pending_tests.unwrap_or(webhook.pending);
     loop {
         let now = find().await?.context("the webhook was removed")?;
-        if now.pending == 0 || now.delivered > before.delivered + before.pending as u64 {
+        if tests(&now) <= tests(&before) && now.delivered > before.delivered || now.pending == 0 {
             say(&format!("delivered to {}", now.origin));
             return Ok(());
         }
-        if now.failure.is_some() && now.failure != before.failure || Instant::now() >= deadline {
+        // The failure can be that of an earlier notification, which the test then passes.
+        if now.failure.is_some() && now.failure != before.failure {
+            deadline = deadline.min(Instant::now() + PASSING_TIMEOUT);
+        }
+        if Instant::now() >= deadline {
             let cause = now.failure.as_deref().unwrap_or("earlier notifications are ahead of it");
             bail!("{cause}; it stays queued, and is retried");
         }

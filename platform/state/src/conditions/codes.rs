@@ -1,13 +1,36 @@
-//! The kinds of problems. The journal stores a code as text, so a new one needs no feature level.
+//! The one list of the kinds of problems. Conditions, notifications and `mesolith why` are views of it.
+//!
+//! The journal stores a code as text, so a new one needs no feature level.
+
+use std::sync::Arc;
+
+use crate::webhooks::{Severity, plain_name};
 
 /// A kind of problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Code {
     pub name: &'static str,
-    /// The kind of object that has it.
+    /// The kind of object that has it. Empty for an event that several kinds can have.
     pub kind: &'static str,
     pub audience: Audience,
     pub source: Source,
+    pub severity: Severity,
+    pub notice: Notice,
+}
+
+/// How webhooks learn of a problem. In a title, `{}` stands for the object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// It is an outage unless it is planned, and shares the notification of related problems.
+    Outage(&'static str),
+    /// A protection is missing. It has its own notification, which nothing excuses or absorbs.
+    Risk(&'static str),
+    /// The event that causes it has a notification of its own kind.
+    OfEvent,
+    /// The service, job or host has a condition if it lasts.
+    IfLasting,
+    /// An operator has requested it.
+    Requested,
 }
 
 /// The principals that may view a condition, besides administrators.
@@ -29,66 +52,116 @@ pub enum Source {
     Report,
     /// Observations that a new leader needs some time to collect again.
     Collected,
+    /// The history of the journal or of the agents. It is no condition.
+    History,
 }
 
 macro_rules! codes {
-    ($($constant:ident = $name:literal, $kind:literal, $audience:ident, $source:ident;)*) => {
+    ($($constant:ident = $name:literal, $kind:literal, $audience:ident, $source:ident, $severity:ident,
+        $notice:ident $(($title:literal))?;)*) => {
         impl Code {
-            $(pub const $constant: Self =
-                Self { name: $name, kind: $kind, audience: Audience::$audience, source: Source::$source };)*
+            $(pub const $constant: Self = Self {
+                name: $name,
+                kind: $kind,
+                audience: Audience::$audience,
+                source: Source::$source,
+                severity: Severity::$severity,
+                notice: Notice::$notice $(($title))?,
+            };)*
 
-            /// All codes of this release. `docs/operate/conditions.md` describes them.
+            /// All codes of this release. Of one object's problems that begin together, the first in this list is shown first.
             pub const ALL: &[Self] = &[$(Self::$constant),*];
         }
     };
 }
 
 codes! {
-    SERVICE_DOWN = "service-down", "service", Viewers, State;
-    SERVICE_DEGRADED = "service-degraded", "service", Viewers, State;
-    SERVICE_CRASHING = "service-crashing", "service", Viewers, State;
-    LOGINS_INVALID = "logins-invalid", "service", Viewers, Collected;
-    REQUESTS_FAILING = "requests-failing", "service", Viewers, Collected;
-    UPDATE_STALLED = "update-stalled", "service", Viewers, State;
-    UPDATE_FAILED = "update-failed", "service", Viewers, State;
-    UPDATE_ROLLED_BACK = "update-rolled-back", "service", Viewers, State;
-    SCALING_LIMITED = "scaling-limited", "service", Viewers, State;
-    FAILOVER_BLOCKED = "failover-blocked", "service", Viewers, State;
-    FAILED_OVER = "failed-over", "service", Viewers, State;
-    JOB_FAILED = "job-failed", "job", Viewers, State;
-    AGENT_DISCONNECTED = "agent-disconnected", "host", Everyone, State;
-    AGENT_UNREACHABLE = "agent-unreachable", "host", Everyone, State;
-    AGENT_UNHEALTHY = "agent-unhealthy", "host", Everyone, State;
-    MEMORY_LOW = "memory-low", "host", Everyone, Report;
-    DISK_LOW = "disk-low", "host", Everyone, Report;
-    DATA_PATH_FAILING = "data-path-failing", "host", Members, Report;
-    HOST_SHRUNK = "host-shrunk", "host", Everyone, Report;
-    AGENT_MAINTENANCE = "agent-maintenance", "host", Everyone, State;
-    RESTIC_UNSUITABLE = "restic-unsuitable", "host", Members, Report;
-    VOLUME_CONFLICT = "volume-conflict", "host", Members, Report;
-    NODE_CLONED = "node-cloned", "host", Members, Collected;
-    NETWORK_FAILING = "network-failing", "host", Members, Report;
-    LINK_FAILING = "link-failing", "host", Members, Report;
-    PROXY_FAILING = "proxy-failing", "host", Everyone, Report;
-    LOG_SHIPPING_FAILING = "log-shipping-failing", "host", Members, Report;
-    MASTER_UNREACHABLE = "master-unreachable", "master", Everyone, Report;
-    VOTER_BEHIND = "voter-behind", "master", Everyone, Report;
-    MASTERS_CONFLICTING = "masters-conflicting", "cluster", Everyone, Report;
-    NETWORK_UNENCRYPTED = "network-unencrypted", "cluster", Members, Report;
-    RESTORE_UNCONFIRMED = "restore-unconfirmed", "cluster", Everyone, State;
-    CERTIFICATE_FAILING = "certificate-failing", "certificate", Viewers, State;
-    CERTIFICATE_EXPIRED = "certificate-expired", "certificate", Viewers, State;
-    ROLLBACK_INCOMPLETE = "rollback-incomplete", "group", Members, State;
-    BACKUPS_OFF = "backups-off", "group", Members, State;
-    BACKUP_OVERDUE = "backup-overdue", "backup", Members, State;
-    DRILL_FAILED = "drill-failed", "backup", Members, State;
-    IMAGE_UNAVAILABLE = "image-unavailable", "image", Members, Collected;
-    WEBHOOK_FAILING = "webhook-failing", "webhook", Members, State;
+    DISCONNECTED = "disconnected", "", Everyone, History, Critical, IfLasting;
+    UNREACHABLE = "unreachable", "host", Everyone, History, Critical, IfLasting;
+    AGENT_DISCONNECTED = "agent-disconnected", "host", Everyone, State, Critical, Outage("Host {} is out of contact");
+    AGENT_UNREACHABLE = "agent-unreachable", "host", Everyone, State, Critical, Outage("Host {} is out of contact");
+    AGENT_MAINTENANCE = "agent-maintenance", "host", Everyone, State, Warning, Requested;
+    DISK_FULL = "disk-full", "host", Everyone, History, Critical, IfLasting;
+    HOST_FAULT = "host-fault", "host", Everyone, History, Critical, IfLasting;
+    AGENT_UNHEALTHY = "agent-unhealthy", "host", Everyone, State, Critical, Outage("Host {} cannot run tasks");
+    DATA_PATH_FAILING = "data-path-failing", "host", Members, Report, Warning, Outage("A data path of host {} is failing");
+    LINK_FAILING = "link-failing", "host", Members, Report, Critical, Outage("Host {} cannot reach other hosts");
+    NETWORK_FAILING = "network-failing", "host", Members, Report, Warning, Outage("The cluster network on host {} is failing");
+    PROXY_FAILING = "proxy-failing", "host", Everyone, Report, Critical, Outage("The ingress on host {} is failing");
+    MEMORY_LOW = "memory-low", "host", Everyone, Report, Warning, Outage("Host {} is short of memory");
+    DISK_LOW = "disk-low", "host", Everyone, Report, Warning, Outage("Host {} is short of disk space");
+    HOST_SHRUNK = "host-shrunk", "host", Everyone, Report, Warning, Outage("Host {} has lost resources");
+    NODE_CLONED = "node-cloned", "host", Members, Collected, Warning, Outage("Another machine uses the key of host {}");
+    LOG_SHIPPING_FAILING = "log-shipping-failing", "host", Members, Report, Warning, Outage("Host {} cannot ship logs");
+    RESTIC_UNSUITABLE = "restic-unsuitable", "host", Members, Report, Warning, Risk("Host {} cannot take backups");
+    VOLUME_CONFLICT = "volume-conflict", "host", Members, Report, Warning, Risk("Host {} may have newer data of a volume");
+
+    MASTER_UNREACHABLE = "master-unreachable", "master", Everyone, Report, Warning, Outage("Master {} is unreachable");
+    VOTER_BEHIND = "voter-behind", "master", Everyone, Report, Warning, Outage("Master {} is behind");
+    FAILOVER = "failover", "cluster", Everyone, History, Warning, IfLasting;
+    MASTERS_CONFLICTING = "masters-conflicting", "cluster", Everyone, Report, Critical, Outage("Masters of another cluster are registered");
+    NETWORK_UNENCRYPTED = "network-unencrypted", "cluster", Members, Report, Warning, Risk("The cluster network is not encrypted");
+    RESTORE_UNCONFIRMED = "restore-unconfirmed", "cluster", Everyone, State, Warning, Risk("The restore of the masters is not confirmed");
+
+    LOST = "lost", "", Viewers, History, Critical, IfLasting;
+    OUT_OF_MEMORY = "out-of-memory", "", Viewers, History, Critical, IfLasting;
+    FAILED = "failed", "", Viewers, History, Critical, IfLasting;
+    EXITED = "exited", "", Viewers, History, Critical, IfLasting;
+    THROTTLED = "throttled", "", Viewers, History, Warning, IfLasting;
+    UNHEALTHY = "unhealthy", "", Viewers, History, Critical, IfLasting;
+    HEALTH_CHECK = "health-check", "service", Viewers, History, Critical, IfLasting;
+    EVACUATED = "evacuated", "", Viewers, History, Warning, IfLasting;
+    PREEMPTED = "preempted", "", Viewers, History, Warning, IfLasting;
+    SKIPPED = "skipped", "job", Viewers, History, Warning, OfEvent;
+    BLOCKED = "blocked", "job", Viewers, History, Critical, OfEvent;
+    DEPLOYMENT_FAILED = "deployment-failed", "service", Viewers, History, Critical, OfEvent;
+    UPDATE_FAILED = "update-failed", "service", Viewers, State, Warning, OfEvent;
+    UPDATE_ROLLED_BACK = "update-rolled-back", "service", Viewers, State, Warning, OfEvent;
+    UPDATE_STALLED = "update-stalled", "service", Viewers, State, Warning, Requested;
+    SERVICE_DOWN = "service-down", "service", Viewers, State, Critical, Outage("Service {} is down");
+    SERVICE_CRASHING = "service-crashing", "service", Viewers, State, Critical, Outage("Service {} keeps crashing");
+    SERVICE_DEGRADED = "service-degraded", "service", Viewers, State, Warning, Outage("Service {} lacks instances");
+    JOB_FAILED = "job-failed", "job", Viewers, State, Warning, Outage("Job {} is failing");
+    JOB_STUCK = "job-stuck", "job", Viewers, State, Warning, Outage("Job {} cannot start");
+    WAITING = "waiting", "", Viewers, History, Warning, IfLasting;
+    LOGINS_INVALID = "logins-invalid", "service", Viewers, Collected, Critical, Outage("The logins of service {} are invalid");
+    REQUESTS = "requests", "service", Viewers, History, Critical, IfLasting;
+    REQUESTS_FAILING = "requests-failing", "service", Viewers, Collected, Critical, Outage("Requests to service {} are failing");
+    SCALING_LIMITED = "scaling-limited", "service", Viewers, State, Warning, Outage("Service {} cannot scale");
+    FAILED_OVER = "failed-over", "service", Viewers, State, Warning, OfEvent;
+    FAILOVER_BLOCKED = "failover-blocked", "service", Viewers, State, Warning, Risk("Service {} cannot fail over");
+
+    CERTIFICATE_EXPIRED = "certificate-expired", "certificate", Viewers, State, Critical, Outage("The certificate of {} has expired");
+    CERTIFICATE_FAILING = "certificate-failing", "certificate", Viewers, State, Warning, Outage("The order of a certificate for {} has failed");
+    CERTIFICATE_EXPIRING = "certificate-expiring", "certificate", Viewers, State, Warning, Risk("The certificate of {} expires soon");
+    ROLLBACK_INCOMPLETE = "rollback-incomplete", "group", Members, State, Critical, Outage("The rollback of {} is incomplete");
+    BACKUPS_OFF = "backups-off", "group", Members, State, Warning, Risk("Data of {} has no backups");
+    BACKUP_OVERDUE = "backup-overdue", "backup", Members, State, Warning, Outage("The backup of {} is overdue");
+    DRILL_FAILED = "drill-failed", "backup", Members, State, Warning, Risk("The backup of {} cannot be restored");
+    IMAGE_UNAVAILABLE = "image-unavailable", "image", Members, Collected, Warning, Outage("Image {} is unavailable");
+    WEBHOOK_FAILING = "webhook-failing", "webhook", Members, State, Warning, Outage("Webhook {} cannot deliver");
+    FAILURE = "failure", "", Members, History, Warning, IfLasting;
 }
 
 impl Code {
     /// Finds a code, unless a later release has added it.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|code| code.name == name).copied()
+    }
+
+    /// Iterates over the codes of conditions, which `docs/operate/conditions.md` describes.
+    pub fn of_conditions() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|code| code.source != Source::History)
+    }
+
+    /// Returns the title of an object's outage, if it can have one.
+    pub fn title(self, object: &str) -> Option<Arc<str>> {
+        let (Notice::Outage(title) | Notice::Risk(title)) = self.notice else { return None };
+        Some(title.replace("{}", &plain_name(object)).into())
+    }
+
+    /// Returns whether it is a missing protection, which lasts without harming running work.
+    pub fn is_risk(self) -> bool {
+        matches!(self.notice, Notice::Risk(_))
     }
 }

@@ -58,12 +58,13 @@ impl Event {
     }
 
     pub(crate) fn facts(&self) -> Facts {
-        let Problem { code, object, owner, host, cause, .. } = self.problem();
+        let Problem { code, object, owner, host, cause, link, .. } = self.problem();
         let mut facts = vec![("code", code.to_string()), ("object", object.to_string())];
         facts.extend(owner.as_deref().map(|owner| {
             (if owner.starts_with('/') { "service" } else { "job" }, owner.to_owned())
         }));
         facts.extend(host.as_deref().map(|host| ("hostname", host.to_owned())));
+        facts.extend(link.as_ref().map(|link| ("waits_for", link.target().0.to_string())));
         facts.push(match self {
             Self::ConditionEnded { start, end, .. } => {
                 ("duration_ms", end.since_ms(*start).to_string())

@@ -5,8 +5,8 @@ mod decide;
 mod event;
 mod model;
 
-pub use self::codes::{Audience, Code, Source};
+pub use self::codes::{Audience, Code, Notice, Source};
 pub(crate) use self::decide::decide;
 pub use self::decide::{Command, OPEN_MAX};
 pub use self::event::Event;
-pub use self::model::{Condition, ENDED_MAX, Problem, State};
+pub use self::model::{Condition, ENDED_MAX, Link, Problem, State};

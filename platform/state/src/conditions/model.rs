@@ -40,6 +40,28 @@ pub struct Problem {
     /// The first hosts that it cannot reach, if it is about network links.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<Arc<str>>,
+    /// Its recorded cause. The journal has it from feature level 8 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<Link>,
+}
+
+/// The host that the scheduler waits for. Neither a common host nor closeness in time makes a link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Link {
+    /// The object has instances or data on a host that is out of contact.
+    AbsentHost(Arc<str>),
+    /// Its instances can start only on a host that cannot run tasks.
+    UnhealthyHost(Arc<str>),
+}
+
+impl Link {
+    /// Returns the host, and the codes of which its problem has one.
+    pub fn target(&self) -> (&Arc<str>, &'static [Code]) {
+        match self {
+            Self::AbsentHost(host) => (host, &[Code::AGENT_DISCONNECTED, Code::AGENT_UNREACHABLE]),
+            Self::UnhealthyHost(host) => (host, &[Code::AGENT_UNHEALTHY]),
+        }
+    }
 }
 
 /// A period in which an object has a problem.
@@ -70,6 +92,7 @@ impl Code {
             host: (self.kind == "host").then(|| object.into()),
             cause: cause.into(),
             peers: Vec::new(),
+            link: None,
         }
     }
 }

@@ -34,6 +34,8 @@ named! {
         TestWebhook { webhook: Arc<str> },
         /// Records that the receiver has accepted notifications or, without numbers, a periodic request.
         ConfirmDelivery { webhook: Arc<str>, numbers: Vec<u64> },
+        /// Removes a notification from the queue, undelivered.
+        DropNotification { webhook: Arc<str>, number: u64 },
         /// Records why a delivery failed.
         FailDelivery { webhook: Arc<str>, cause: String },
         /// Opens an outage with the next number, and queues its notification. No member may belong to another.
@@ -83,6 +85,11 @@ pub(crate) fn decide(
                 (webhook.clone(), pending.is_empty() && failure.is_some());
             (!numbers.is_empty() || has_recovered)
                 .then_some(Event::NotificationsDelivered { webhook, numbers })
+        }
+        Command::DropNotification { webhook, number } => {
+            let is_pending = find(webhook)?.pending.contains_key(number);
+            is_pending
+                .then(|| Event::NotificationDropped { webhook: webhook.clone(), number: *number })
         }
         Command::FailDelivery { webhook, cause } => {
             let cause: Arc<str> = cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into();

@@ -33,6 +33,8 @@ named! {
         OutageChanged { webhook: Arc<str>, outage: Arc<Outage>, joined: Vec<Member>, left: Vec<Arc<str>> },
         /// The last problem of an outage is over.
         OutageEnded { webhook: Arc<str>, number: u64 },
+        /// A receiver has kept rejecting a notification. It needs feature level 8.
+        NotificationDropped { webhook: Arc<str>, number: u64 },
     }
 }
 
@@ -67,6 +69,12 @@ impl State {
                 for number in numbers {
                     it.delivered += u64::from(it.pending.remove(number).is_some());
                 }
+                if it.pending.is_empty() {
+                    it.failure = None;
+                }
+            }),
+            Event::NotificationDropped { webhook, number } => self.change(webhook, |it| {
+                it.dropped += u64::from(it.pending.remove(number).is_some());
                 if it.pending.is_empty() {
                     it.failure = None;
                 }
@@ -134,6 +142,9 @@ impl Event {
             Self::NotificationsDelivered { webhook, numbers } => {
                 let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
                 vec![("webhook", webhook.to_string()), ("notifications", numbers.join(","))]
+            }
+            Self::NotificationDropped { webhook, number } => {
+                vec![("webhook", webhook.to_string()), ("notifications", number.to_string())]
             }
             Self::DeliveryFailed { webhook, cause } => {
                 vec![("webhook", webhook.to_string()), ("message", cause.to_string())]

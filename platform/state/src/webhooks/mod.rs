@@ -13,7 +13,7 @@ pub(crate) use self::decide::decide;
 pub use self::events::Event;
 pub use self::hosts::{Hosts, entry_of, origin_of};
 pub use self::model::{
-    Format, Kind, Notification, NotifiedCondition, PENDING_MAX, State, Subscription, Webhook,
-    url_context,
+    Format, Kind, Notification, NotifiedCondition, PENDING_MAX, State, Subscription, Undelivered,
+    Webhook, url_context,
 };
 pub use self::outages::{Member, OpenOutage, Outage, Severity, plain_name};

@@ -104,6 +104,8 @@ pub enum Kind {
     OutageBegan,
     /// Only a webhook that selects it receives it.
     OutageEnded,
+    /// A failover has left acknowledged writes behind. Every webhook but a heartbeat receives it, from feature level 8 on.
+    DataLost,
 }
 
 /// One message to webhooks.
@@ -146,6 +148,21 @@ pub struct NotifiedCondition {
     pub end: Option<Time>,
 }
 
+/// Why a receiver has not accepted a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Undelivered {
+    /// It works, and objects to the content of this request.
+    Rejected(String),
+    /// It accepts nothing now, and may have asked for a pause.
+    Unavailable { cause: String, retry_after_ms: u64 },
+}
+
+impl From<String> for Undelivered {
+    fn from(cause: String) -> Self {
+        Self::Unavailable { cause, retry_after_ms: 0 }
+    }
+}
+
 impl Format {
     /// All formats.
     pub const ALL: [Self; 5] =
@@ -168,7 +185,8 @@ impl Kind {
     pub const OF_OUTAGES: [Self; 2] = [Self::OutageBegan, Self::OutageEnded];
 
     /// The kinds that a webhook can select.
-    pub const SELECTABLE: [Self; 10] = [
+    pub const SELECTABLE: [Self; 11] = [
+        Self::DataLost,
         Self::OutageBegan,
         Self::OutageEnded,
         Self::RunFailed,
@@ -206,6 +224,7 @@ impl Kind {
             Self::ConditionEnded => "condition-ended",
             Self::OutageBegan => "outage-began",
             Self::OutageEnded => "outage-ended",
+            Self::DataLost => "data-lost",
             Self::Test => "test",
         }
     }
@@ -215,7 +234,8 @@ impl Subscription {
     /// Returns whether it receives a kind.
     pub fn selects(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
-            || self.kinds.is_empty() && kind.is_default() && self.format != Format::Heartbeat
+            || (kind == Kind::DataLost || self.kinds.is_empty() && kind.is_default())
+                && self.format != Format::Heartbeat
     }
 
     /// Returns whether it receives the begin or the end of outages.

@@ -1,4 +1,4 @@
-//! The outages that a webhook was notified of. Each groups the conditions that have one cause.
+//! The outages that a webhook was notified of. Each groups related conditions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct Outage {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<Time>,
     pub severity: Severity,
-    /// The kind of the object that has caused it.
+    /// The kind of the object that its title names.
     pub kind: Arc<str>,
     pub object: Arc<str>,
     /// A sentence without a full stop, in which names are [plain](plain_name).
@@ -113,20 +113,34 @@ impl Outage {
         }
     }
 
-    /// Describes it without any text that a task has written.
+    /// Describes it without any text that a task has written. Only a problem with a link to its host counts as affected.
     pub fn summary(&self) -> String {
         let state = self.end.map_or_else(String::new, |end| {
             format!("Resolved after {}: ", duration(end.since_ms(self.start) / 1000))
         });
-        let workloads = self.problems.iter().filter(|it| matches!(&*it.kind, "service" | "job"));
-        let others: BTreeSet<&str> =
-            workloads.map(|it| &*it.object).filter(|it| **it != *self.object).collect();
-        if others.is_empty() {
-            return format!("{state}{}.", self.title);
-        }
-        let names: Vec<String> = others.iter().take(NAMED_MAX).map(|it| plain_name(it)).collect();
-        let more = if others.len() > NAMED_MAX || self.omitted > 0 { " and others" } else { "" };
-        format!("{state}{}. Affected: {}{more}.", self.title, names.join(", "))
+        let mut workloads: Vec<&Problem> = self.problems.iter().collect();
+        workloads.retain(|it| matches!(&*it.kind, "service" | "job") && it.object != self.object);
+        let is_linked =
+            |it: &Problem| it.link.as_ref().is_some_and(|link| *link.target().0 == self.object);
+        let caused: BTreeSet<&str> =
+            workloads.iter().filter(|it| is_linked(it)).map(|it| &*it.object).collect();
+        let others =
+            workloads.iter().map(|it| &*it.object).filter(|it| !caused.contains(it)).collect();
+        let list = |label: &str, all: &BTreeSet<&str>| {
+            let names: Vec<String> = all.iter().take(NAMED_MAX).map(|it| plain_name(it)).collect();
+            let more = if all.len() > NAMED_MAX || self.omitted > 0 { " and others" } else { "" };
+            if names.is_empty() {
+                String::new()
+            } else {
+                format!(" {label}: {}{more}.", names.join(", "))
+            }
+        };
+        format!(
+            "{state}{}.{}{}",
+            self.title,
+            list("Affected", &caused),
+            list("Also failing", &others)
+        )
     }
 }
 

@@ -23,12 +23,15 @@ pub(super) fn notification(renderer: &Renderer<'_>, notification: &Notification)
     if let Some(outage) = &notification.outage {
         return outages(renderer, std::slice::from_ref(outage));
     }
-    let is_good =
-        matches!(notification.kind, Kind::Test | Kind::RunSucceeded | Kind::ConditionEnded);
+    let severity = match notification.kind {
+        Kind::Test | Kind::RunSucceeded | Kind::ConditionEnded => "info",
+        Kind::DataLost => "critical",
+        _ => "warning",
+    };
     let alert = json!({
         "labels": {
             "alertname": "MesolithEvent",
-            "severity": if is_good { "info" } else { "warning" },
+            "severity": severity,
             "webhook": renderer.webhook,
             "event": notification.kind.as_str(),
             "object": notification.workload,

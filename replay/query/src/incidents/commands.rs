@@ -15,6 +15,8 @@ pub struct Live<'a> {
     pub open: &'a dyn Fn(&Sealed) -> Option<String>,
     /// Has the settings of the allocator.
     pub context: Context,
+    /// The keys of the open conditions whose problems are absent now.
+    pub clearing: std::collections::BTreeSet<std::sync::Arc<str>>,
 }
 
 impl std::fmt::Debug for Live<'_> {

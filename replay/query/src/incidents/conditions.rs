@@ -1,9 +1,11 @@
 //! Adds the recorded conditions to a report.
 
 use event_log::incidents::{Clues, ConditionClues, Incident, Report, time_text};
-use platform_state::conditions::{Condition, ENDED_MAX};
+use platform_state::conditions::{Audience, Code, Condition, ENDED_MAX, Link, State};
 
 use super::search::Search;
+
+const HIDDEN_CAUSE: &str = "an administrator can view the cause with `mesolith why HOST`";
 
 /// Adds the latest `limit` conditions that overlap the report's period, and concern its paths or its host.
 pub(super) fn add(search: &Search<'_>, report: &mut Report, limit: usize) {
@@ -23,7 +25,10 @@ pub(super) fn add(search: &Search<'_>, report: &mut Report, limit: usize) {
             && start.0 <= report.until
             && end.is_none_or(|end| end.0 >= report.since)
         {
-            found.push(describe(condition, report.until));
+            let mut incident = describe(search, condition, report.until);
+            let target = problem.link.as_ref().and_then(|link| target(state, link, condition));
+            incident.clues.trigger = target.map(|it| Box::new(describe(search, it, report.until)));
+            found.push(incident);
         }
     }
     found.sort_by_key(|incident| incident.first);
@@ -45,20 +50,42 @@ pub(super) fn add(search: &Search<'_>, report: &mut Report, limit: usize) {
     }));
 }
 
-/// Describes a condition as it was at `until`.
-pub(super) fn describe(Condition { problem, start, end, .. }: &Condition, until: u64) -> Incident {
+/// Finds the host's condition that another is linked to.
+fn target<'a>(state: &'a State, link: &Link, of: &Condition) -> Option<&'a Condition> {
+    let (host, codes) = link.target();
+    let mut all = state.open.values().chain(state.ended.iter().rev()).map(AsRef::as_ref);
+    all.find(|own| {
+        own.problem.object == *host
+            && codes.iter().any(|code| *code.name == *own.problem.code)
+            && of.end.is_none_or(|end| own.start <= end)
+            && own.end.is_none_or(|end| of.start <= end)
+    })
+}
+
+/// Describes a condition as it was at `until`, as far as the client may view it.
+pub(super) fn describe(search: &Search<'_>, condition: &Condition, until: u64) -> Incident {
+    let Condition { problem, start, end, .. } = condition;
     let end = end.map(|end| end.0).filter(|end| *end <= until);
+    let is_clearing = end.is_none() && search.replayed.clearing.contains(&problem.key());
     let peers = problem.peers.iter().map(ToString::to_string).collect();
-    let condition = Some(ConditionClues { is_open: end.is_none(), peers });
+    let condition = Some(ConditionClues { is_open: end.is_none() && !is_clearing, peers });
+    let is_public =
+        Code::named(&problem.code).is_some_and(|code| code.audience != Audience::Members);
+    let is_hidden = search.tenancy.is_some() && problem.owner.is_none() && !is_public;
     Incident {
         clues: Clues { condition, ..Clues::default() },
         kind: problem.code.to_string(),
         object: problem.kind.to_string(),
-        summary: end.map_or_else(
-            || format!("{}, still open", problem.code),
-            |end| format!("{} until {}", problem.code, time_text(end)),
-        ),
-        cause: Some(problem.cause.to_string()),
+        summary: match end {
+            Some(end) => format!("{} until {}", problem.code, time_text(end)),
+            None if is_clearing => format!("{}, just recovered", problem.code),
+            None => format!("{}, still open", problem.code),
+        },
+        cause: Some(if is_hidden {
+            HIDDEN_CAUSE.replace("HOST", &problem.object)
+        } else {
+            problem.cause.to_string()
+        }),
         last: end.unwrap_or(until),
         host: problem.host.as_deref().map(str::to_owned),
         ..Incident::of_workload(&problem.object, start.0)

@@ -3,6 +3,7 @@
 use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Note, Object, Recorded};
 use platform_state::audit::{Access, Event as Audit, SIGNAL};
+use platform_state::conditions::Code;
 use platform_state::{Event as Platform, backups, failover, people, secrets};
 use protocol::redact::uri_passwords;
 use scheduler_core::model::{
@@ -28,26 +29,15 @@ pub(super) struct Draft {
     pub(super) agent: Option<AgentId>,
     /// The version of the instance that failed.
     pub(super) version: Option<Time>,
-    /// Whether another version failed in the same way just before, which clears the update.
-    pub(super) is_recurrence: bool,
+    /// The time between its latest two occurrences.
+    pub(super) pause_ms: u64,
     /// An instance whose event recurs, and counts once.
     pub(super) instance: Option<Uuid>,
-    /// The work that preempted it, if the client may view that.
-    pub(super) claimant: Option<String>,
 }
 
 impl Draft {
     pub(super) fn new(incident: Incident, category: Category, index: u64) -> Self {
-        Self {
-            incident,
-            category,
-            index,
-            agent: None,
-            version: None,
-            is_recurrence: false,
-            instance: None,
-            claimant: None,
-        }
+        Self { incident, category, index, agent: None, version: None, pause_ms: 0, instance: None }
     }
 
     pub(super) fn of(search: &mut Search<'_>, entry: &Entry, note: &Note<'_>) -> Found<Self> {
@@ -78,7 +68,7 @@ impl Draft {
                 draft.read_use(search.live, event, record);
             }
         }
-        if draft.incident.kind == "deployment-failed" {
+        if draft.incident.is_any(&[Code::DEPLOYMENT_FAILED]) {
             let events = entry.scheduled.iter().flat_map(|it| &it.events);
             let mut own = events
                 .filter(|it| it.service().is_some_and(|it| it.as_str() == draft.incident.name));
@@ -91,7 +81,7 @@ impl Draft {
         Ok(draft)
     }
 
-    /// Returns it as the possible cause of an incident.
+    /// Returns it as a cause or a fact.
     pub(super) fn into_event(self) -> Incident {
         Incident { is_action: self.category != Category::Failure, ..self.incident }
     }
@@ -100,8 +90,8 @@ impl Draft {
         (self.incident.kind, self.incident.summary) = (kind.into(), summary.into());
     }
 
-    fn because(&mut self, kind: &str, summary: &str, cause: &str) {
-        self.set(kind, summary);
+    fn because(&mut self, code: Code, summary: &str, cause: &str) {
+        self.set(code.name, summary);
         self.incident.cause =
             Some(uri_passwords(cause).trim().to_owned()).filter(|it| !it.is_empty());
     }
@@ -113,7 +103,7 @@ impl Draft {
             .chars()
             .flat_map(|it| it.is_uppercase().then_some(' ').into_iter().chain(it.to_lowercase()));
         self.set(
-            if self.category == Category::Failure { "failure" } else { "change" },
+            if self.category == Category::Failure { Code::FAILURE.name } else { "change" },
             spaced.collect::<String>().trim(),
         );
         self.incident.cause = facts.get("failure").map(ToString::to_string);
@@ -128,15 +118,20 @@ impl Draft {
     }
 
     fn read_cluster(&mut self, event: &Event) {
-        const SILENT: &str = "its agent stopped responding; whether the host, the network or the agent failed is unknown";
+        const SILENT: &str = "the leader lost contact with its agent; whether the host, the network, the agent or a master failed is unknown";
         match event {
             Event::LeaderElected(it) => {
-                self.set("failover", &format!("master {} took over as the leader", it.leader));
+                self.set(
+                    Code::FAILOVER.name,
+                    &format!("master {} took over as the leader", it.leader),
+                );
             }
             Event::AgentDisconnected(_) => {
-                self.because("disconnected", "lost its connection", SILENT);
+                self.because(Code::DISCONNECTED, "lost its connection", SILENT);
             }
-            Event::AgentUnreachable(_) => self.because("unreachable", "became unreachable", SILENT),
+            Event::AgentUnreachable(_) => {
+                self.because(Code::UNREACHABLE, "became unreachable", SILENT)
+            }
             Event::AgentUnregistered(it) if it.replaced => {
                 self.set("removed", "registered as a new agent");
             }
@@ -145,6 +140,13 @@ impl Draft {
             Event::AgentDraining(_) => self.set("drained", "was drained"),
             Event::AgentDeactivated(_) => self.set("change", "was deactivated"),
             Event::AgentReactivated(_) => self.set("reactivated", "was reactivated"),
+            Event::MaintenanceScheduled(it) => {
+                let machines = it.windows.iter().flat_map(|window| &window.machines);
+                let hosts: Vec<&str> = machines.map(|machine| &*machine.hostname).collect();
+                let hosts = if hosts.is_empty() { "no host".into() } else { hosts.join(", ") };
+                self.set("change", "had its maintenance schedule replaced");
+                self.incident.add("hosts", [hosts]);
+            }
             Event::TaskKillRequested(it) => {
                 self.set("killed", "had a task killed");
                 self.incident.task_id = Some(it.key.task.to_string());
@@ -165,7 +167,7 @@ impl Draft {
             }
             Scheduled::HealthReported { task, cause, .. } => {
                 self.because(
-                    "health-check",
+                    Code::HEALTH_CHECK,
                     "failed a health check",
                     cause.as_deref().unwrap_or_default(),
                 );
@@ -175,21 +177,21 @@ impl Draft {
                 outcome: Outcome::Failed { cause, rollback, .. }, ..
             } => {
                 let end = if rollback.is_some() { ", and was rolled back" } else { "" };
-                self.because("deployment-failed", &format!("failed to deploy{end}"), cause);
+                self.because(Code::DEPLOYMENT_FAILED, &format!("failed to deploy{end}"), cause);
             }
             Scheduled::InstanceContactChanged { service, instance, .. }
             | Scheduled::InstanceWithdrawn { service, instance, .. } => {
                 if matches!(event, Scheduled::InstanceWithdrawn { .. }) {
-                    self.set("evacuated", "had to stop an instance");
+                    self.set(Code::EVACUATED.name, "had to stop an instance");
                 } else {
-                    self.set("lost", "lost contact with an instance");
+                    self.set(Code::LOST.name, "lost contact with an instance");
                 }
                 self.incident.task_id = Some(format!("{}{instance}", service.task_prefix()));
                 self.instance = Some(*instance);
                 self.agent = search.agent_of(Launched::Instance(service, *instance), self.index)?;
             }
             Scheduled::AttemptEvacuated { task, .. } => {
-                self.set("evacuated", "had to stop a task");
+                self.set(Code::EVACUATED.name, "had to stop a task");
                 self.incident.task_id = Some(task.to_string());
                 self.agent = search.agent_of(Launched::Attempt(task), self.index)?;
             }
@@ -199,11 +201,12 @@ impl Draft {
                 } else {
                     "its time passed before a leader could start it"
                 };
-                self.because("skipped", "skipped a run", cause);
+                self.because(Code::SKIPPED, "skipped a run", cause);
                 self.incident.count = skip.count.into();
             }
             Scheduled::AgentHealthChanged { fault: Some(fault), .. } => {
-                let kind = if &*fault.cause == "DISK_FULL" { "disk-full" } else { "host-fault" };
+                let kind =
+                    if &*fault.cause == "DISK_FULL" { Code::DISK_FULL } else { Code::HOST_FAULT };
                 self.because(kind, "could not accept tasks", &fault.message);
             }
             Scheduled::Platform(Platform::Failover(failover::Event::FailoverCompleted {
@@ -211,7 +214,7 @@ impl Draft {
                 ..
             })) => {
                 self.agent = Some(failover.former);
-                self.set("failed-over", &failover.describe(|time| time_text(time.0)));
+                self.set(Code::FAILED_OVER.name, &failover.describe(|time| time_text(time.0)));
             }
             Scheduled::TasksPreempted { eviction } => self.read_eviction(search, eviction),
             _ => {}
@@ -224,12 +227,12 @@ impl Draft {
         let detail = messages::detail(cause, message);
         self.incident.task_id = Some(task.into());
         match cause {
-            EndCause::Unhealthy => self.because("unhealthy", "was killed as unhealthy", detail),
-            EndCause::OutOfMemory => self.because("out-of-memory", "was OOM-killed", detail),
-            EndCause::Lost => self.because("lost", "lost a task", detail),
-            EndCause::Reclaimed => self.because("preempted", "had a task preempted", detail),
-            EndCause::Exited => self.set("exited", &uri_passwords(detail)),
-            EndCause::TimeLimit | EndCause::Other => self.because("failed", "failed", detail),
+            EndCause::Unhealthy => self.because(Code::UNHEALTHY, "was killed as unhealthy", detail),
+            EndCause::OutOfMemory => self.because(Code::OUT_OF_MEMORY, "was OOM-killed", detail),
+            EndCause::Lost => self.because(Code::LOST, "lost a task", detail),
+            EndCause::Reclaimed => self.because(Code::PREEMPTED, "had a task preempted", detail),
+            EndCause::Exited => self.set(Code::EXITED.name, &uri_passwords(detail)),
+            EndCause::TimeLimit | EndCause::Other => self.because(Code::FAILED, "failed", detail),
         }
     }
 
@@ -242,15 +245,15 @@ impl Draft {
         else {
             return;
         };
-        self.claimant = Some(claimant)
+        self.incident.clues.claimant = Some(claimant)
             .filter(|it| eviction.framework.is_none() && search.may_view(it, eviction.at));
-        let text = if self.claimant.is_some() {
+        let text = if self.incident.clues.claimant.is_some() {
             eviction.explain(victim)
         } else {
             eviction.explain_anonymously(victim)
         };
         self.because(
-            "preempted",
+            Code::PREEMPTED,
             "had a task preempted",
             text.split(". ").next().unwrap_or_default(),
         );

@@ -8,6 +8,7 @@ use history::IndexKey;
 use history::explanation::explain_with;
 use history::notes::Category;
 use history::resolve::framework_name;
+use platform_state::conditions::Code;
 use scheduler_core::model::EndCause;
 use statemachine::allocator::Question;
 use statemachine::framework::Framework;
@@ -36,7 +37,8 @@ pub(super) fn add(
 ) -> Found<()> {
     let newest = search.newest;
     let is_cluster = scope.paths.iter().any(String::is_empty);
-    let all = newest.cluster.frameworks.values().filter(|_| is_cluster);
+    let removed = newest.cluster.completed_frameworks.iter().map(|removed| &removed.framework);
+    let all = newest.cluster.frameworks.values().chain(removed).filter(|_| is_cluster);
     let selected: Vec<&Arc<Framework>> = all.chain(&scope.frameworks).collect();
     let mut drafts = Vec::new();
     for framework in selected.into_iter().filter(|own| Some(own.id) != newest.scheduler.framework) {
@@ -101,7 +103,8 @@ fn add_sessions(
             for event in &record.events {
                 match event {
                     Event::FrameworkDisconnected(own) if own.id == framework.id => {
-                        let (kind, summary) = ("disconnected".into(), "lost its connection".into());
+                        let (kind, summary) =
+                            (Code::DISCONNECTED.name.into(), "lost its connection".into());
                         let incident = Incident { kind, summary, ..base.clone() };
                         drafts.push(Draft::new(incident, Category::Failure, index));
                     }
@@ -145,7 +148,7 @@ fn starvation(search: &Search<'_>, framework: &Framework, until: u64) -> Option<
     }
     let commonest = verdicts.values().max_by_key(|agents| agents.len())?.first()?;
     let mut starved = Incident {
-        kind: "waiting".into(),
+        kind: Code::WAITING.name.into(),
         summary: "receives no offers now".into(),
         cause: Some(format!("{}: {}", commonest.hostname, commonest.message)),
         ..incident(framework, context.now.0)

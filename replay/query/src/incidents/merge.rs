@@ -4,17 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use event_log::incidents::Incident;
 use history::notes::Category;
+use platform_state::conditions::Code;
 use scheduler_core::model::Uuid;
 
 use super::describe::Draft;
 
 /// A repetition after a longer pause is another incident.
 const PAUSE_MS_MAX: u64 = 3_600_000;
-/// A repetition after a longer pause can have another cause.
-const SERIES_PAUSE_MS_MAX: u64 = 300_000;
-/// Pairs of a kind, and the kind that replaces it if that follows within [`ESCALATION_MS`].
-const ESCALATIONS: [(&str, &str); 2] =
-    [("health-check", "unhealthy"), ("disconnected", "unreachable")];
+/// A repetition after a longer pause can have another cause, unless the pauses only grow as those of a crash loop do.
+const SERIES_PAUSE_MS_MAX: u64 = 60_000;
+const SERIES_GROWTH_MAX: u64 = 3;
+/// Each series of these is an incident of its own, because it has its own cause or consequences.
+const LINKED: [Code; 4] = [Code::DISCONNECTED, Code::UNREACHABLE, Code::LOST, Code::EVACUATED];
+/// Pairs of a code, and the code that replaces it if that follows within [`ESCALATION_MS`].
+const ESCALATIONS: [(Code, Code); 2] =
+    [(Code::HEALTH_CHECK, Code::UNHEALTHY), (Code::DISCONNECTED, Code::UNREACHABLE)];
 const ESCALATION_MS: u64 = 15 * 60_000;
 
 #[derive(Default)]
@@ -32,7 +36,7 @@ fn key(draft: &Draft) -> String {
         &draft.incident;
     let cause =
         cause.as_ref().map(|it| it.replace(|it: char| it.is_ascii_hexdigit() || it == '.', ""));
-    let agent = draft.agent.filter(|_| matches!(kind.as_str(), "lost" | "evacuated"));
+    let agent = draft.agent.filter(|_| draft.incident.is_any(&LINKED));
     let index = (draft.category == Category::Change && kind != "sign-in").then_some(draft.index);
     format!(
         "{:?}",
@@ -47,7 +51,7 @@ fn key(draft: &Draft) -> String {
             evidence,
             agent,
             index,
-            &draft.claimant
+            &draft.incident.clues.claimant
         )
     )
 }
@@ -56,8 +60,10 @@ impl Merger {
     /// Adds the next occurrence.
     pub(super) fn add(&mut self, mut new: Draft) {
         let alike = self.alike.entry(key(&new)).or_default();
+        let pause_max =
+            if new.incident.is_any(&LINKED) { SERIES_PAUSE_MS_MAX } else { PAUSE_MS_MAX };
         alike.retain(|it| {
-            new.incident.first.saturating_sub(self.drafts[*it].incident.last) <= PAUSE_MS_MAX
+            new.incident.first.saturating_sub(self.drafts[*it].incident.last) <= pause_max
         });
         let same = alike.iter().copied().find(|it| self.drafts[*it].version == new.version);
         let position = same.unwrap_or(self.drafts.len());
@@ -67,13 +73,13 @@ impl Merger {
         if let Some(known) = self.drafts.get_mut(position) {
             let (first, count) =
                 (known.incident.first, known.incident.count.saturating_add(new.incident.count));
-            let is_series =
-                new.incident.first.saturating_sub(known.incident.last) <= SERIES_PAUSE_MS_MAX;
+            let pause = new.incident.first.saturating_sub(known.incident.last);
+            let is_series = pause <= SERIES_PAUSE_MS_MAX.max(SERIES_GROWTH_MAX * known.pause_ms);
             new.incident.clues.onset =
-                if is_series { known.incident.clues.onset } else { new.incident.first };
+                Some(if is_series { &known.incident } else { &new.incident }.onset());
+            known.pause_ms = pause;
             (known.incident, known.agent) = (Incident { count, first, ..new.incident }, new.agent);
         } else {
-            new.is_recurrence = !alike.is_empty();
             alike.push(position);
             self.drafts.push(new);
         }
@@ -83,14 +89,14 @@ impl Merger {
     pub(super) fn finish(mut self) -> (Vec<Draft>, Vec<Draft>) {
         for (mild, severe) in ESCALATIONS {
             let mut periods = BTreeMap::<String, Vec<_>>::new();
-            for it in self.drafts.iter().map(|it| &it.incident).filter(|it| it.kind == severe) {
+            for it in self.drafts.iter().map(|it| &it.incident).filter(|it| it.is_any(&[severe])) {
                 periods
                     .entry(it.name.clone())
                     .or_default()
                     .push(it.first.saturating_sub(ESCALATION_MS)..=it.last);
             }
             self.drafts.retain(|Draft { incident, .. }| {
-                incident.kind != mild
+                !incident.is_any(&[mild])
                     || !periods
                         .get(&incident.name)
                         .into_iter()

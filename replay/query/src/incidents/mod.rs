@@ -1,24 +1,28 @@
-//! The journal's part of `mesolith why`: the incidents of a period, each traced to a client or a failure.
+//! The journal's part of `mesolith why`: the problems of a period, each with its recorded cause or its timeline.
 //!
-//! It reads only the entries that the index lists for the name, so its cost does not depend on unrelated work.
+//! It reads only entries that the index lists, so its cost does not depend on the size of the journal.
 
-mod causes;
 mod commands;
 mod conditions;
+mod dependencies;
 mod describe;
+mod folding;
 mod frameworks;
 mod merge;
 mod pipelines;
 mod placements;
 mod scope;
 mod search;
+#[cfg(test)]
+mod tests;
+mod timeline;
 mod trace;
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 pub use event_log::incidents::{
-    Clues, Evidence, Incident, LIMIT_DEFAULT, LIMIT_MAX, Report, time_text,
+    Clues, ERRORS, Evidence, Incident, LIMIT_DEFAULT, LIMIT_MAX, Report, time_text,
 };
 use history::Journal;
 use history::notes::{Category, Object};
@@ -76,7 +80,7 @@ impl Question {
     }
 }
 
-/// Lists the incidents up to the entry of `newest`, with their root causes.
+/// Lists the incidents up to the entry of `newest`, with their causes and timelines.
 ///
 /// # Errors
 /// Fails if the name is unknown, the period is reversed, or the journal cannot be read.
@@ -87,11 +91,11 @@ pub fn incidents(
 ) -> Result<Report, WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
     let mut report = list_with(search, question)?;
-    causes::add(search, &mut report, !question.hides_definitions)?;
+    complete(search, &mut report, !question.hides_definitions)?;
     Ok(report)
 }
 
-/// Lists the incidents without their root causes, so that a master can add those that the agents have observed.
+/// Lists the incidents without folding them, so that a master can add those that the agents have observed.
 pub(crate) fn list(
     journal: &Journal,
     newest: &States,
@@ -100,11 +104,12 @@ pub(crate) fn list(
 ) -> Result<(Report, Replayed), WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
     search.live = Some(live);
+    search.replayed.clearing.clone_from(&live.clearing);
     let report = list_with(search, question)?;
     Ok((report, std::mem::take(&mut search.replayed)))
 }
 
-/// Adds the root causes to the result of [`list`].
+/// Adds the causes and timelines to the result of [`list`].
 pub(crate) fn explain(
     journal: &Journal,
     newest: &States,
@@ -113,8 +118,18 @@ pub(crate) fn explain(
 ) -> Result<Report, WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
     search.replayed = replayed;
-    causes::add(search, &mut report, !question.hides_definitions)?;
+    complete(search, &mut report, !question.hides_definitions)?;
     Ok(report)
+}
+
+/// Sets the report's `causes`. `has_values` allows the contents of definitions.
+fn complete(search: &mut Search<'_>, report: &mut Report, has_values: bool) -> Found<()> {
+    report.incidents.sort_by_key(|incident| incident.last);
+    let graph = dependencies::Graph::new(search, report);
+    let mut causes = folding::fold(report, |name| graph.needs(search, name));
+    timeline::add(search, (report, &graph), &mut causes, has_values)?;
+    report.causes = causes;
+    Ok(())
 }
 
 fn list_with(search: &mut Search<'_>, question: &Question) -> Result<Report, WhyError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use event_log::incidents::{Incident, Report};
+use platform_state::conditions::Code;
 use scheduler_core::State;
 use scheduler_core::model::{Job, RunOutcome, Trigger};
 
@@ -50,10 +51,8 @@ pub(super) fn add(search: &Search<'_>, report: &mut Report, limit: usize) {
         });
         let (at, parent, run) = relevant.max()?;
         Some(Incident {
-            kind: "blocked".into(),
-            summary: "did not run".into(),
             cause: Some(format!("it runs after {parent}, whose run {run} failed")),
-            ..Incident::of_workload(&job.name, at.0)
+            ..Incident::of(Code::BLOCKED, &job.name, "did not run", at.0)
         })
     });
     let found: Vec<_> = blocked.take(limit).collect();

@@ -27,7 +27,7 @@ pub(super) struct Scope {
     pub(super) frameworks: Vec<Arc<Framework>>,
 }
 
-/// Prefers workloads to hosts. A member may leave out its namespace.
+/// Prefers workloads to hosts, and includes the frameworks of the same name. A member may leave out its namespace.
 pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyError> {
     let roots: Vec<String> = match search.tenancy {
         Some(tenancy) => tenancy.namespaces().map(|it| format!("/{it}")).collect(),
@@ -55,14 +55,14 @@ pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyE
             paths.push(path);
         }
     }
+    let frameworks = frameworks_named(search, name);
     if !paths.is_empty() {
-        return Ok(Scope { paths, ..Scope::default() });
+        return Ok(Scope { paths, frameworks, ..Scope::default() });
     }
     let agents = agents_named(search, name)?;
     if !agents.is_empty() {
         return Ok(Scope { paths: roots, agents, ..Scope::default() });
     }
-    let frameworks = frameworks_named(search, name);
     let paths = owners_of_task(name, &current);
     if !frameworks.is_empty() || !paths.is_empty() {
         return Ok(Scope { paths, frameworks, ..Scope::default() });

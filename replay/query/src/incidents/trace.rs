@@ -1,10 +1,11 @@
-//! Traces an incident back to an earlier change, or to what happened to its host.
+//! Follows the links that the journal has: from a task to its version, and from a lost or evacuated task to its host's event.
 
 use event_log::incidents::{Incident, time_text};
 use history::notes::{Category, Object, Recorded};
 use history::topics::{Topic, path_of};
 use history::workloads::{redefinition, redefinition_for_viewer};
 use history::{Fact, IndexKey};
+use platform_state::conditions::Code;
 use scheduler_core::Event as Scheduled;
 use statemachine::{AgentId, Event, Time};
 
@@ -12,8 +13,6 @@ use super::commands;
 use super::describe::Draft;
 use super::search::{Found, Launched, Search};
 
-/// An event can be the cause of the failures that begin within this time.
-pub(super) const SUSPECT_MS: u64 = 10 * 60_000;
 /// An agent reports the tasks that it has lost within this time of its return.
 const REPORT_MS: u64 = 10_000;
 /// The number of earlier entries about an object that are searched for a cause.
@@ -66,12 +65,12 @@ fn replaced(search: &mut Search<'_>, change: &Incident) -> Found<Option<Schedule
 }
 
 /// Returns whether an event stops a service, and keeps its containers.
-pub(super) fn is_stop(event: &Scheduled) -> bool {
+fn is_stop(event: &Scheduled) -> bool {
     matches!(event, Scheduled::ServiceDefined { spec: Some(spec), .. } if spec.lifecycle.stopped)
 }
 
 /// Lists the fields in which two definitions of a workload differ.
-pub(super) fn changed_fields(
+fn changed_fields(
     search: &Search<'_>,
     name: &str,
     (before, event): (&Scheduled, &Scheduled),
@@ -93,17 +92,12 @@ pub(super) fn changed_fields(
 }
 
 /// Describes an action with its client, or a failure.
-pub(super) fn sentence(of: &Incident) -> String {
+fn sentence(of: &Incident) -> String {
     let by = if of.is_action { of.by() } else { String::new() };
-    let at = time_text(of.first.max(of.clues.onset));
-    if of.clues.condition.is_some() {
-        format!("{} had the condition {} from {at} on", of.name, of.kind)
-    } else {
-        format!("{} {}{by} at {at}", of.name, of.summary)
-    }
+    format!("{} {}{by} at {}", of.name, of.summary, time_text(of.onset()))
 }
 
-/// Appends an earlier event to the cause, and adopts its client.
+/// Appends the recorded cause to an incident's own, and adopts its client.
 pub(super) fn attribute(incident: &mut Incident, prefix: &str, earlier: &Incident) {
     let own = incident.cause.take().map_or_default(|it| format!("{it}; "));
     incident.cause = Some(format!("{own}{prefix}{}", sentence(earlier)));
@@ -132,26 +126,18 @@ pub(super) fn trace(
         )?;
     }
     draft.incident.host = draft.agent.map(|it| search.hostname(it)).transpose()?;
-    draft.incident.clues.version = draft.version.map(|version| version.0);
-    draft.incident.clues.is_recurrence = draft.is_recurrence;
-    match draft.incident.kind.as_str() {
-        "exited" | "failed" | "out-of-memory" | "unhealthy" | "health-check"
-        | "deployment-failed" => {
-            to_definition(search, &mut draft, has_values)?;
-        }
-        "lost" | "evacuated" => to_host(search, &mut draft)?,
-        "disconnected" | "unreachable" => add_return(search, &mut draft)?,
-        "preempted" => {
-            let is_demand = |it: &Scheduled, _: Time| {
-                matches!(it, Scheduled::ServiceDefined { .. } | Scheduled::JobDefined { .. })
-            };
-            if let Some(claimant) = &draft.claimant
-                && let Some((change, _)) = last_change(search, claimant, draft.index, is_demand)?
-            {
-                attribute(&mut draft.incident, "", &change);
-            }
-        }
-        "updated" => add_update(search, &mut draft, has_values)?,
+    match draft.incident.code() {
+        Some(
+            Code::EXITED
+            | Code::FAILED
+            | Code::OUT_OF_MEMORY
+            | Code::UNHEALTHY
+            | Code::HEALTH_CHECK
+            | Code::DEPLOYMENT_FAILED,
+        ) => to_definition(search, &mut draft, has_values)?,
+        Some(Code::LOST | Code::EVACUATED) => to_host(search, &mut draft)?,
+        Some(Code::DISCONNECTED | Code::UNREACHABLE) => add_return(search, &mut draft)?,
+        None if draft.incident.kind == "updated" => add_update(search, &mut draft, has_values)?,
         _ => {}
     }
     Ok(draft.incident)
@@ -177,7 +163,7 @@ fn add_update(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -> F
     Ok(())
 }
 
-/// Adds the change that defined the failing version. Whether it is the cause depends on what else has failed.
+/// Adds the change that defined the failing version, which need not be the cause.
 fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -> Found<()> {
     let (incident, version) = (&mut draft.incident, draft.version);
     let is_own =
@@ -191,8 +177,8 @@ fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -
     if let Some(before) = replaced(search, &change)? {
         incident.add("change", changed_fields(search, &change.name, (&before, &event), has_values));
     }
-    if incident.kind == "deployment-failed" {
-        incident.clues.trigger = Some(Box::new(change));
+    if incident.is_any(&[Code::DEPLOYMENT_FAILED]) {
+        incident.clues.onset = Some(change.first);
     }
     Ok(())
 }
@@ -200,7 +186,7 @@ fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -
 /// Finds the drain, the maintenance or the failure of the task's host.
 fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
     let Some(agent) = draft.agent else { return Ok(()) };
-    let is_lost = draft.incident.kind == "lost";
+    let is_lost = draft.incident.is_any(&[Code::LOST]);
     let mut earlier = Vec::new();
     for index in search.before(Topic::Host(agent), draft.index, EARLIER_MAX)? {
         let entry = search.entry(index)?;
@@ -210,7 +196,7 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
     }
     let host = draft.incident.host.clone().unwrap_or_default();
     let kinds: &[&str] = if is_lost {
-        &["disconnected", "unreachable", "removed"]
+        &[Code::DISCONNECTED.name, Code::UNREACHABLE.name, "removed"]
     } else {
         &["drained", "reactivated"]
     };
@@ -220,8 +206,7 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
         latest.as_ref().map(|it| returned_at(search, agent, it.index)).transpose()?.flatten();
     let is_current = |it: &Incident| {
         if is_lost {
-            draft.incident.first.saturating_sub(it.last) <= SUSPECT_MS
-                && returned.is_none_or(|at| draft.incident.first.saturating_sub(at.0) <= REPORT_MS)
+            returned.is_none_or(|at| draft.incident.first.saturating_sub(at.0) <= REPORT_MS)
         } else {
             it.kind == "drained"
         }
@@ -229,7 +214,10 @@ fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
     match latest.filter(is_current) {
         Some(event) => attribute_to_host(&mut draft.incident, event),
         None if is_lost => {
-            draft.incident.cause.get_or_insert_with(|| format!("host {host} stopped responding"));
+            draft
+                .incident
+                .cause
+                .get_or_insert_with(|| format!("the leader had no contact with host {host}"));
         }
         None => {
             let Some(index) = search.before(IndexKey::Schedule, draft.index, 1)?.pop() else {

@@ -7,6 +7,7 @@ use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::is_administrator;
 use scheduler_admission::{Attachment, Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::services;
+use statemachine::cluster::FeatureLevel;
 
 use super::Route;
 
@@ -62,6 +63,10 @@ fn set(
         format,
         link: body.link.map(Into::into),
     };
+    let level = reader.context.view.cluster.cluster.feature_level;
+    if subscription.kinds.contains(&Kind::DataLost) && level < FeatureLevel::SAFE_DEFAULTS {
+        return Err(Error::invalid("/kinds", "data-lost needs all masters to be upgraded first"));
+    }
     if subscription.kinds.is_empty() && !matches!(format, Format::Json | Format::Heartbeat) {
         subscription.kinds.extend(Kind::OF_OUTAGES);
     }
@@ -89,6 +94,7 @@ fn show(name: &str, webhook: &webhooks::Webhook) -> Webhook {
         kinds: kinds.iter().map(|it| it.as_str().to_owned()).collect(),
         workloads: workloads.iter().map(ToString::to_string).collect(),
         pending: webhook.pending.len(),
+        pending_tests: Some(webhook.pending.values().filter(|it| it.kind == Kind::Test).count()),
         pending_since: webhook.pending.values().next().map(|it| timestamp(it.at)),
         delivered: webhook.delivered,
         dropped: webhook.dropped,

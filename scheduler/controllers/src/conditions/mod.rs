@@ -7,6 +7,7 @@ mod backups;
 mod failover;
 mod findings;
 mod hosts;
+mod links;
 mod outages;
 mod platform;
 mod recorder;

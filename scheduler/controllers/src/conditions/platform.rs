@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use platform_state::conditions::Code;
-use platform_state::ingress::Issuer;
+use platform_state::ingress::{Certificate, Issuer};
 use platform_state::namespaces::prefix_of_job;
 use scheduler_core::ingress::routes;
+use scheduler_core::volumes::failover::timestamp;
 use scheduler_core::{State, View};
 use statemachine::Time;
 
 use super::findings::Findings;
+
+const WARNING_MS_MAX: u64 = 14 * 86_400_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     certificates(state, view.now, findings);
@@ -48,8 +51,23 @@ fn certificates(state: &State, now: Time, findings: &mut Findings) {
         };
         if findings.has_passed(certificate.expires_at, now) {
             findings.add(Code::CERTIFICATE_EXPIRED.of(name, cause).owned_by(owner));
+            findings.supersede(Code::CERTIFICATE_EXPIRING, name);
+        } else if findings.has_passed(warning_time(certificate), now) {
+            let advice = if certificate.issuer == Issuer::Uploaded {
+                "upload another one"
+            } else {
+                "it has not been renewed; see `mesolith ingress show`"
+            };
+            let cause = format!("it expires at {}; {advice}", timestamp(certificate.expires_at));
+            findings.add(Code::CERTIFICATE_EXPIRING.of(name, &cause).owned_by(owner));
         }
     }
+}
+
+/// Returns the moment halfway between a certificate's due renewal and its expiry, but at most [`WARNING_MS_MAX`] before that.
+fn warning_time(certificate: &Certificate) -> Time {
+    let margin_ms = certificate.expires_at.since_ms(certificate.renew_at) / 2;
+    Time(certificate.expires_at.0 - margin_ms.min(WARNING_MS_MAX))
 }
 
 /// Describes the expiry of a certificate, if that is a problem. One that no route uses is left to expire, unless it was uploaded.

@@ -16,9 +16,8 @@ pub(super) type Round<'a> = crate::Round<'a, Infallible, Infallible>;
 
 /// A condition opens if its problem is present this long after it appeared.
 const OPENING_SECS: u64 = 10;
-/// A problem is over once it has been absent for this long. Each recurrence of a condition doubles that.
+/// A problem is over once it has been absent for this long.
 const CLEARING_SECS: u64 = 30;
-const DOUBLINGS_MAX: u32 = 5;
 /// A problem that is over before its condition opens still opens it at this return, after absences of less than [`RETURN_SECS`].
 const OPENING_RETURNS: u32 = 2;
 const RETURN_SECS: u64 = 600;
@@ -116,14 +115,13 @@ impl<const SECOND_MS: u64> Recorder<SECOND_MS> {
     }
 
     fn end(&mut self, round: &mut Round<'_>) {
-        for (key, condition) in &*round.state.platform.conditions.open {
+        for key in round.state.platform.conditions.open.keys() {
             let Some(since) =
                 self.disappeared.get(key).copied().filter(|_| !planted("ConditionNeverEnds"))
             else {
                 continue;
             };
-            let clearing_ms =
-                (CLEARING_SECS * SECOND_MS) << condition.recurrences.min(DOUBLINGS_MAX);
+            let clearing_ms = CLEARING_SECS * SECOND_MS;
             if (round.has_uptime(since.uptime_ms + clearing_ms) || planted("ConditionNotDamped"))
                 && self.may_record(round)
             {
@@ -161,12 +159,21 @@ impl<const SECOND_MS: u64> Recorder<SECOND_MS> {
 
     /// Records other causes. Their number grows only with the logarithm of a condition's duration.
     fn change(&mut self, round: &mut Round<'_>, survey: &Survey<'_>) {
-        for (key, condition) in &*round.state.platform.conditions.open {
+        let open = &*round.state.platform.conditions.open;
+        for (key, condition) in open {
             let Some(Verdict::Present(problem)) = survey.verdict(key) else { continue };
+            // A service needs a moment to start after its host has returned.
+            let is_recovering = problem.link.is_none()
+                && condition.problem.link.as_ref().is_some_and(|link| {
+                    let (host, codes) = link.target();
+                    codes.iter().any(|code| open.contains_key(&code.key(host)))
+                });
+            let has_new_link = problem.link.is_some() && condition.problem.link.is_none();
             let pause_ms =
                 condition.changed_at.since_ms(condition.start).max(CHANGE_SECS * SECOND_MS);
             if survey.differs(problem, &condition.problem)
-                && round.is_due(condition.changed_at.after_ms(pause_ms))
+                && !is_recovering
+                && (has_new_link || round.is_due(condition.changed_at.after_ms(pause_ms)))
                 && self.may_record(round)
             {
                 round.commit(Command::RaiseCondition {

@@ -42,7 +42,7 @@ impl<'a> Survey<'a> {
             let is_known = match Code::named(&condition.problem.code)
                 .map_or(Source::Collected, |code| code.source)
             {
-                Source::State => true,
+                Source::State | Source::History => true,
                 Source::Report => reports.is_some(),
                 Source::Collected => {
                     reports.is_some() && findings.has_passed(collected_at, view.now)
@@ -101,7 +101,7 @@ impl<'a> Survey<'a> {
     /// Returns whether a problem differs from its record in more than its [explanation](Self::explained).
     pub(super) fn differs(&self, problem: &Problem, recorded: &Problem) -> bool {
         if self.unplaced.contains_key(&problem.key()) {
-            return !recorded.cause.starts_with(&*problem.cause);
+            return !recorded.cause.starts_with(&*problem.cause) || problem.link != recorded.link;
         }
         problem.truncated() != *recorded
     }

@@ -231,7 +231,7 @@ fn the_latest_failover_survives_the_truncation_of_a_cause() {
 #[test]
 fn the_manual_lists_every_code() {
     let page = include_str!("../../../../docs/operate/conditions.md");
-    for Code { name, kind, .. } in Code::ALL {
+    for Code { name, kind, .. } in Code::of_conditions() {
         assert!(page.contains(&format!("| `{name}` | {kind} |")), "{name}");
     }
 }
@@ -244,7 +244,7 @@ proptest! {
     fn flapping_is_recorded_completely_in_few_events(
         periods in prop::collection::vec((1..40_u64, prop_oneof![1..100_u64, 1..1200_u64], any::<bool>()), 1..100),
     ) {
-        let (mut rig, mut outages, mut seconds) = (rig(), Vec::new(), 0);
+        let (mut rig, mut outages, mut recoveries) = (rig(), Vec::new(), 0);
         for (down, up, fails_over) in periods {
             let start = rig.harness.host.view().now;
             hold(&mut rig, &reported(Some(&["down"])), down);
@@ -253,14 +253,14 @@ proptest! {
                 rig.fail_over();
             }
             hold(&mut rig, &Findings::default(), up);
-            seconds += down + up;
+            recoveries += usize::from(up >= 30);
         }
-        hold(&mut rig, &Findings::default(), 960);
+        hold(&mut rig, &Findings::default(), 60);
         prop_assert!(recorded(&rig).open.is_empty());
         for (start, end) in outages {
             prop_assert!(recorded(&rig).ended.iter().any(|condition| condition.start <= start && Some(end) <= condition.end));
         }
-        prop_assert!(events(&rig) as u64 <= 12 + seconds / 360, "{} events in {seconds} s", events(&rig));
+        prop_assert!(events(&rig) <= 2 + 2 * recoveries, "{} events for {recoveries} recoveries", events(&rig));
     }
 }
 
@@ -273,9 +273,10 @@ fn a_service_on_a_disconnected_agent_names_its_host() {
     let session = harness.cluster().agents[&agent].session().expect("it is connected");
     harness.call(Disconnect { agent, session, cause: Cause::Closed });
     let mut findings = Findings::default();
+    super::hosts::check(harness.state(), harness.host.view(), &mut findings);
     super::workloads::check(harness.state(), harness.host.view(), &mut findings);
-    assert!(
-        format!("{findings:?}").contains("the agent on node-0 is disconnected"),
-        "{findings:?}"
-    );
+    let verdict = &findings.verdicts[&Code::SERVICE_DOWN.key("/web")];
+    let super::findings::Verdict::Present(problem) = verdict else { panic!("{verdict:?}") };
+    assert!(problem.cause.contains("the agent on node-0 is disconnected"), "{problem:?}");
+    assert_eq!(problem.link, Some(platform_state::conditions::Link::AbsentHost("node-0".into())));
 }

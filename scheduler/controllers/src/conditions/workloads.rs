@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
 use scheduler_core::model::{Job, Path, Phase, RunCause, RunOutcome, Scale, Service};
+use scheduler_core::placement::never_fits;
 use scheduler_core::services::autoscale::settings_of;
 use scheduler_core::services::{Hold, Status, is_serving, status};
 use scheduler_core::{State, View};
 use statemachine::Time;
 
 use super::findings::Findings;
+use super::links;
 use crate::autoscale::holds_data;
 
 /// How long the instances that autoscaling adds may take to become ready.
@@ -47,7 +49,8 @@ pub(super) fn check(
             status.desired,
             reason(state, view, service, &status)
         );
-        findings.add(code.of(id, &cause));
+        let link = links::of_shortage((state, view), service, &status, findings);
+        findings.add(Problem { link, ..code.of(id, &cause) });
         if code == Code::SERVICE_DOWN {
             findings.supersede(Code::SERVICE_DEGRADED, id);
         }
@@ -59,7 +62,8 @@ pub(super) fn check(
             findings.add(problem);
         }
     }
-    for problem in state.jobs.values().filter_map(|job| of_job(job)) {
+    for problem in state.jobs.values().flat_map(|job| [of_job(job), of_queue(view, job)]).flatten()
+    {
         findings.add(problem);
     }
     // Its services are stopped, so none of them counts as down.
@@ -206,6 +210,14 @@ fn grows_until(service: &Service, status: &Status) -> Option<Time> {
         && status.serving > 0
         && status.serving + starting.count() >= step.to as usize;
     is_growing.then(|| at.after_ms(GROWTH_MS))
+}
+
+/// Finds a job whose next run no host and no quota can ever hold. Runs start in order.
+fn of_queue(view: View<'_>, job: &Job) -> Option<Problem> {
+    let is_idle = !job.is_removed && job.active.values().all(|run| run.running.is_empty());
+    let run = job.active.values().next().filter(|_| is_idle)?;
+    let cause = never_fits(view, &job.spec_of(run).task.needs)?;
+    Some(Code::JOB_STUCK.of(&job.name, &format!("run {} waits, and {cause}", run.number)))
 }
 
 fn of_job(job: &Job) -> Option<Problem> {

@@ -1,6 +1,6 @@
 //! The order, pauses and concurrency of deliveries.
 
-use platform_state::webhooks::{Format, Kind};
+use platform_state::webhooks::Format;
 use scheduler_core::testing::Harness;
 
 use super::*;
@@ -33,6 +33,10 @@ fn rig(webhooks: usize) -> Rig<Webhooks> {
 
 /// Ends the oldest delivery, and returns the number of its notification, or 0.
 fn respond(rig: &mut Rig<Webhooks>, outcome: Result<(), String>) -> u64 {
+    complete(rig, outcome.map_err(Undelivered::from))
+}
+
+fn complete(rig: &mut Rig<Webhooks>, outcome: Result<(), Undelivered>) -> u64 {
     rig.settle(REPORTS);
     let delivery = rig.complete(|_| true, outcome);
     rig.settle(REPORTS);
@@ -127,4 +131,49 @@ fn an_alert_is_repeated_until_its_end_which_follows_its_begin() {
     assert_eq!(respond(&mut rig, Ok(())), 0);
     end(&mut rig, 3);
     assert_eq!((respond(&mut rig, Ok(())), rig.wake_in_ms), (4, None));
+}
+
+fn reject(rig: &mut Rig<Webhooks>) -> u64 {
+    complete(rig, Err(Undelivered::Rejected("too long".into())))
+}
+
+#[test]
+fn a_rejected_notification_delays_no_other_and_is_dropped_after_a_day() {
+    let mut rig = rig(1);
+    assert_eq!((reject(&mut rig), respond(&mut rig, Ok(()))), (1, 2));
+    rig.request(Command::TestWebhook { webhook: "w00".into() });
+    assert_eq!((respond(&mut rig, Ok(())), rig.orders.len()), (3, 0));
+    assert_eq!(stored(&rig).failure.as_deref(), Some("too long"));
+    rig.pass_ms(REJECTED_PAUSE_MS);
+    assert_eq!(reject(&mut rig), 1);
+    set(&mut rig, "w00", "other");
+    assert_eq!(reject(&mut rig), 1);
+    rig.pass_ms(REJECTED_AGE_MS_MAX);
+    rig.settle(REPORTS);
+    let Webhook { pending, dropped, failure, .. } = stored(&rig);
+    assert_eq!((pending.len(), *dropped, failure), (0, 1, &None));
+}
+
+#[test]
+fn the_end_of_an_outage_arrives_although_its_begin_is_rejected() {
+    let mut rig = with_format(Format::Slack, &Kind::OF_OUTAGES);
+    let (outage, members) = Default::default();
+    rig.request(Command::BeginOutage { webhook: "w00".into(), outage, members });
+    assert_eq!(reject(&mut rig), 1);
+    rig.request(Command::EndOutage {
+        webhook: "w00".into(),
+        number: 1,
+        end: statemachine::Time(0),
+    });
+    assert_eq!((respond(&mut rig, Ok(())), stored(&rig).pending.len()), (2, 0));
+}
+
+#[test]
+fn a_receiver_gets_the_pause_that_it_asks_for() {
+    let mut rig = rig(1);
+    complete(
+        &mut rig,
+        Err(Undelivered::Unavailable { cause: "busy".into(), retry_after_ms: 90_000 }),
+    );
+    assert_eq!((rig.orders.len(), rig.wake_in_ms), (0, Some(90_000)));
 }

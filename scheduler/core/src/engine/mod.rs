@@ -386,7 +386,8 @@ impl Step<'_> {
             .projects
             .extend(crate::releases::concerned(&self.scheduler.state, event));
         self.scheduler.failures.note(&self.scheduler.state, now, event);
-        let notice = crate::jobs::notice(&self.scheduler.state, now, event);
+        let level = self.host.view().cluster.cluster.feature_level;
+        let notice = crate::jobs::notice(&self.scheduler.state, (now, level), event);
         let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event);
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);

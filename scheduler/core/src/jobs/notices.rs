@@ -1,10 +1,13 @@
 //! Decides which events cause a notification, and what it reports.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platform_state::conditions;
+use platform_state::failover::{self, Failover};
 use platform_state::webhooks::{Kind, Notification, NotifiedCondition, plain_name};
 use statemachine::Time;
+use statemachine::cluster::FeatureLevel;
 
 use crate::event::Event;
 use crate::model::{Job, Outcome, Run, RunCause, RunOutcome, Skip, State, Verdict};
@@ -15,11 +18,16 @@ const MESSAGE_CHARS_MAX: usize = 1000;
 
 /// Returns the event that queues the notification of `event`, which is about to be applied to `state`. Both commit in
 /// one entry, so no failover can separate them.
-pub(crate) fn notice(state: &State, now: Time, event: &Event) -> Option<Event> {
+pub(crate) fn notice(
+    state: &State,
+    (now, level): (Time, FeatureLevel),
+    event: &Event,
+) -> Option<Event> {
     let webhooks = &state.platform.webhooks;
     if webhooks.webhooks.is_empty() || crate::planted("NotificationNotQueued") {
         return None;
     }
+    let mut others: &[Arc<str>] = &[];
     let notification = match event {
         Event::RunEnded { job, run, outcome } => {
             let job = state.jobs.get(job)?;
@@ -56,11 +64,37 @@ pub(crate) fn notice(state: &State, now: Time, event: &Event) -> Option<Event> {
             }
         }
         Event::Platform(platform_state::Event::Conditions(event)) => of_condition(event)?,
+        Event::Platform(platform_state::Event::Failover(failover::Event::FailoverCompleted {
+            failover,
+            ..
+        })) if level >= FeatureLevel::SAFE_DEFAULTS => {
+            others = &failover.services;
+            of_failover(failover)?
+        }
         _ => return None,
     };
-    let recipients = webhooks.recipients(notification.kind, &notification.workload);
+    let concerned = others.iter().chain([&notification.workload]);
+    let recipients = concerned.flat_map(|name| webhooks.recipients(notification.kind, name));
+    let recipients = Vec::from_iter(recipients.collect::<BTreeSet<_>>());
     (!recipients.is_empty())
         .then(|| Event::Platform(webhooks.queue(now, recipients, notification).into()))
+}
+
+fn of_failover(failover: &Failover) -> Option<Notification> {
+    let Failover { services, former_host, saved_at, stopped_at, .. } = failover;
+    let summary = format!(
+        "{} lost up to {} s of writes in a failover. Only the copy on host {} has them.",
+        services.join(", "),
+        stopped_at.since_ms(*saved_at).div_ceil(1000),
+        plain_name(former_host)
+    );
+    Some(Notification {
+        kind: Kind::DataLost,
+        workload: services.first()?.clone(),
+        summary: summary.into(),
+        message: Some(crate::volumes::failover::describe(failover).into()),
+        ..Notification::default()
+    })
 }
 
 fn of_condition(event: &conditions::Event) -> Option<Notification> {

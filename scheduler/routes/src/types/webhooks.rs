@@ -42,9 +42,11 @@ body! {
         pub workloads: Vec<String>,
         /// The number of notifications that are not delivered yet.
         pub pending: usize,
+        /// How many of those are tests.
+        pub pending_tests: Option<usize>,
         pub pending_since: Option<String>,
         pub delivered: u64,
-        /// The number of notifications that a full queue has dropped.
+        /// The number of notifications that were dropped, because the queue was full or the receiver kept rejecting them.
         pub dropped: u64,
         /// Why the latest delivery failed.
         pub failure: Option<String>,

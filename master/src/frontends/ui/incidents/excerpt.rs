@@ -1,5 +1,7 @@
 //! Chooses the few lines of a log that are most likely to say what went wrong. Nothing is decided by them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 /// The words that mark an error, in any case.
 pub(super) const ERROR_WORDS: [&str; 12] = [
     "error",
@@ -18,6 +20,8 @@ pub(super) const ERROR_WORDS: [&str; 12] = [
 /// The number of last lines, and of errors before those.
 const LAST_LINES_MAX: usize = 5;
 const ERRORS_MAX: usize = 3;
+/// The number of errors from a workload and its dependencies.
+const FIRST_ERRORS_MAX: usize = 4;
 const OMISSION: &str = "…";
 
 /// The frames of a stack trace are indented, and the line that starts it is not.
@@ -27,20 +31,22 @@ fn is_error(line: &str) -> bool {
         && ERROR_WORDS.iter().any(|word| lowercase.contains(word))
 }
 
-/// Returns the positions of the first of each different error, in the given order. Times and ids do not count.
+/// Removes the times and ids from a line.
+fn pattern(line: &str) -> String {
+    line.replace(|it: char| it.is_ascii_hexdigit(), "")
+}
+
+/// Returns the positions of the first of each different error, in the given order.
 fn distinct_errors(lines: &[&str], order: impl Iterator<Item = usize>) -> Vec<usize> {
-    let mut seen = std::collections::BTreeSet::new();
-    let is_new = |at: &usize| {
-        is_error(lines[*at])
-            && seen.insert(lines[*at].replace(|it: char| it.is_ascii_hexdigit(), ""))
-    };
+    let mut seen = BTreeSet::new();
+    let is_new = |at: &usize| is_error(lines[*at]) && seen.insert(pattern(lines[*at]));
     order.filter(is_new).take(ERRORS_MAX).collect()
 }
 
 /// Returns the last lines, after the latest errors that precede them, each with its first frame.
 pub(super) fn ending(lines: &[&str]) -> Vec<String> {
     let tail = lines.len().saturating_sub(LAST_LINES_MAX);
-    let mut chosen: std::collections::BTreeSet<usize> = (tail..lines.len()).collect();
+    let mut chosen: BTreeSet<usize> = (tail..lines.len()).collect();
     for at in distinct_errors(lines, (0..lines.len()).rev()) {
         let has_frame = lines.get(at + 1).is_some_and(|next| next.starts_with(char::is_whitespace));
         chosen.extend(at..=at + usize::from(has_frame));
@@ -54,9 +60,26 @@ pub(super) fn ending(lines: &[&str]) -> Vec<String> {
     shown
 }
 
-/// Returns the first errors.
-pub(super) fn errors(lines: &[&str]) -> Vec<String> {
-    distinct_errors(lines, 0..lines.len()).into_iter().map(|at| lines[at].to_owned()).collect()
+/// Returns the first error of each workload, and then their next ones. Errors that are also among the `usual` come last.
+pub(super) fn errors<'a>(
+    lines: &[(&'a str, &'a str)],
+    usual: &[(&str, &str)],
+) -> Vec<(&'a str, &'a str)> {
+    let usual: BTreeSet<_> =
+        usual.iter().map(|(workload, line)| (*workload, pattern(line))).collect();
+    let (mut seen, mut counts) = (BTreeSet::new(), BTreeMap::new());
+    let mut found = Vec::new();
+    for &(workload, line) in lines.iter().filter(|(_, line)| is_error(line)) {
+        let key = (workload, pattern(line));
+        let is_usual = usual.contains(&key);
+        if seen.insert(key) {
+            let count: &mut usize = counts.entry((workload, is_usual)).or_default();
+            found.push(((is_usual, *count), (workload, line)));
+            *count += 1;
+        }
+    }
+    found.sort_by_key(|(rank, _)| *rank);
+    found.into_iter().take(FIRST_ERRORS_MAX).map(|(_, line)| line).collect()
 }
 
 #[cfg(test)]
@@ -76,9 +99,16 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_error_is_shown_once() {
-        let lines =
-            ["GET /", "12:01 ERROR: no table", "12:02 ERROR: no table", "FATAL: too many clients"];
-        assert_eq!(errors(&lines), [lines[1], lines[3]]);
+    fn new_errors_of_each_workload_come_first_and_once() {
+        let lines = [
+            ("web", "GET /"),
+            ("web", "12:00 error: no favicon"),
+            ("web", "12:01 ERROR: no table"),
+            ("web", "12:02 ERROR: no table"),
+            ("web", "12:03 request failed"),
+            ("db", "FATAL: too many clients"),
+        ];
+        let found = errors(&lines, &[("web", "11:00 error: no favicon")]);
+        assert_eq!(found, [lines[2], lines[5], lines[4], lines[1]]);
     }
 }

@@ -1,7 +1,8 @@
 //! Adds the last lines of failed tasks, and the errors that services have logged during an incident.
 
 use http::request::Parts;
-use query::incidents::Incident;
+use platform_state::conditions::Code;
+use query::incidents::{ERRORS, Incident};
 use task_logs::api::{Entry, Query};
 
 use super::excerpt::{self, ERROR_WORDS};
@@ -12,8 +13,20 @@ use crate::service::master::Master;
 const SEARCHED_LINES_MAX: u64 = 200;
 const SEARCHED_US_MAX: u64 = 60_000_000;
 /// Errors are searched from this long before the start of an incident, until that long after it.
-const ERRORS_BEFORE_MS: u64 = 5000;
+const ERRORS_BEFORE_MS: u64 = 15_000;
 const ERRORS_AFTER_MS: u64 = 60_000;
+/// An error that was logged this long before is usual, and not shown.
+const USUAL_MS: [u64; 2] = [30 * 60_000, 3 * 60_000];
+const USUAL_LINES_MAX: u64 = 500;
+/// The problems that are explained by the end of one task's output.
+pub(super) const OF_TASKS: [Code; 6] = [
+    Code::EXITED,
+    Code::FAILED,
+    Code::DEPLOYMENT_FAILED,
+    Code::OUT_OF_MEMORY,
+    Code::UNHEALTHY,
+    Code::HEALTH_CHECK,
+];
 /// Allows for the difference between the clocks of the masters and an agent.
 pub(super) const MARGIN_MS: u64 = 2000;
 
@@ -23,8 +36,8 @@ pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut In
         workloads: vec![incident.name.clone()],
         tasks: Some([task].into()),
         // These tasks can have run on since.
-        until: ["health-check", "deployment-failed"]
-            .contains(&incident.kind.as_str())
+        until: incident
+            .is_any(&[Code::HEALTH_CHECK, Code::DEPLOYMENT_FAILED])
             .then(|| (incident.last + MARGIN_MS) * 1000),
         tail: Some(SEARCHED_LINES_MAX),
         ..Query::default()
@@ -43,38 +56,28 @@ pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut In
     incident.add("log", excerpt::ending(&lines).into_iter().chain(unavailable));
 }
 
-/// Returns the errors that each of some services has logged as an incident began.
-pub(super) async fn errors(
-    master: &Master,
-    parts: &Parts,
-    services: &[String],
-    incident: &Incident,
-) -> Vec<Vec<String>> {
-    let start = incident.first.max(incident.clues.onset);
+/// Adds the first errors that a workload and its dependencies have logged as a problem began, earliest first.
+pub(super) async fn add_errors(master: &Master, parts: &Parts, item: &mut Incident) {
+    if !matches!(&*item.object, "service" | "job") || item.code().is_none_or(Code::is_risk) {
+        return;
+    }
+    let onset = item.onset();
+    let before = |milliseconds: u64| Some(onset.saturating_sub(milliseconds) * 1000);
     let query = Query {
-        workloads: services.to_vec(),
-        since: Some(start.saturating_sub(ERRORS_BEFORE_MS) * 1000),
-        until: Some((incident.last + MARGIN_MS).min(start + ERRORS_AFTER_MS) * 1000),
+        workloads: item.clues.dependencies.iter().chain([&item.name]).cloned().collect(),
+        since: before(ERRORS_BEFORE_MS),
+        until: Some((item.last.max(onset) + MARGIN_MS).min(onset + ERRORS_AFTER_MS) * 1000),
         grep: Some(format!("(?i){}", ERROR_WORDS.join("|"))),
         ..Query::default()
     };
-    let entries = read(master, parts, query).await.map_or_default(|page| page.entries);
-    let of_service = |service: &String| {
-        let own = entries.iter().filter(|entry| entry.workload == *service);
-        excerpt::errors(&own.flat_map(Entry::lines).collect::<Vec<_>>())
-    };
-    services.iter().map(of_service).collect()
+    let [since, until] = USUAL_MS.map(before);
+    let earlier = Query { since, until, tail: Some(USUAL_LINES_MAX), ..query.clone() };
+    let pages = futures::join!(read(master, parts, query), read(master, parts, earlier));
+    let [found, usual] = <[_; 2]>::from(pages).map(|page| page.map_or_default(|it| it.entries));
+    let lines = excerpt::errors(&lines_of(&found), &lines_of(&usual));
+    item.add(ERRORS, lines.into_iter().map(|(workload, line)| format!("{workload}: {line}")));
 }
 
-/// Adds the errors of the services that an unexplained incident depends on.
-pub(super) async fn add_dependencies(master: &Master, parts: &Parts, incident: &mut Incident) {
-    let services = incident.clues.dependencies.clone();
-    if services.is_empty() {
-        return;
-    }
-    let found = errors(master, parts, &services, incident).await;
-    let lines = services.iter().zip(found).flat_map(|(service, lines)| {
-        lines.into_iter().map(move |line| format!("{service}: {line}"))
-    });
-    incident.add("errors", lines);
+fn lines_of(entries: &[Entry]) -> Vec<(&str, &str)> {
+    entries.iter().flat_map(|entry| entry.lines().map(|line| (&*entry.workload, line))).collect()
 }

@@ -7,10 +7,12 @@ mod throttling;
 mod usage;
 mod waiting;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use controllers::conditions::Survey;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use http::Response;
@@ -18,6 +20,7 @@ use http::request::Parts;
 use http_body_util::Full;
 use platform_state::Sealed;
 use platform_state::audit::COMMAND_CONTEXT;
+use platform_state::conditions::Code;
 use platform_state::namespaces::{prefix_of, prefix_of_job};
 use query::incidents::{Incident, Live, Report};
 use query::{Engine, Request};
@@ -29,6 +32,8 @@ use super::{proxy, reads};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::caller;
 use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::{self, Snapshot};
+use crate::service::conditions;
 use crate::service::master::Master;
 
 /// When the two rounds that read evidence from agents end, from the request's arrival on. The CLI waits for 30 seconds.
@@ -38,6 +43,8 @@ const CAUSES_DEADLINE: Duration = Duration::from_secs(26);
 const LEADER_DEADLINE: Duration = Duration::from_secs(28);
 /// The number of incidents whose evidence is read at once.
 const CONCURRENT_INCIDENTS: usize = 4;
+/// The number of a report's first items whose logs are searched for errors.
+const SEARCHED_ITEMS_MAX: usize = 20;
 const LATE: &str = "the agents did not return all evidence in time";
 const WITHOUT_LEADER: &str =
     "this master has no contact with a leader, so recent events may be missing";
@@ -64,13 +71,15 @@ pub(super) async fn handle(
     let context =
         Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
     let own = master.clone();
+    let clearing = builtin::read(master, clearing).await.ok_or_else(reads::busy)?;
     let read = move |engine: &Engine, request: &Request| {
         let may_read = |workload: &str| may_read_commands(request, workload);
         let open = |sealed: &Sealed| {
             let plaintext = own.keyring.open(COMMAND_CONTEXT, sealed).ok()?;
             Some(String::from_utf8_lossy(&plaintext).into_owned())
         };
-        engine.list_incidents(request, &Live { may_read: &may_read, open: &open, context })
+        engine
+            .list_incidents(request, &Live { may_read: &may_read, open: &open, context, clearing })
     };
     let (mut report, replayed) =
         master.queries.run(request.clone(), read).await.ok_or_else(reads::busy)??;
@@ -85,14 +94,25 @@ pub(super) async fn handle(
         move |engine: &Engine, request: &Request| engine.explain(request, &(report, replayed));
     let mut report = master.queries.run(request, explain).await.ok_or_else(reads::busy)??;
     if has_evidence {
-        let reads =
-            report.causes.iter_mut().map(|root| complete_cause(master, parts, root).boxed());
+        let items = report.causes.iter_mut().take(SEARCHED_ITEMS_MAX);
+        let reads = items.map(|item| logs::add_errors(master, parts, item).boxed());
         let is_complete = read_all(reads.collect(), arrival + CAUSES_DEADLINE).await;
         report.warnings.extend((!is_complete).then(|| LATE.to_owned()));
         report.warnings.dedup();
     }
     report.warnings.extend((!is_current).then(|| WITHOUT_LEADER.to_owned()));
     Ok(body::json(serde_json::to_vec(&report).unwrap_or_default()))
+}
+
+/// Lists the keys of the open conditions whose problems are absent now.
+fn clearing(master: &Master, snapshot: &Snapshot) -> BTreeSet<Arc<str>> {
+    let (state, view) = (&snapshot.machines.scheduler, snapshot.view());
+    let open = &state.platform.conditions.open;
+    if open.is_empty() || !matches!(master.leadership.now(), LeaderStatus::Leading(_)) {
+        return BTreeSet::new();
+    }
+    let survey = Survey::new(state, view, Some(&conditions::collect(master, state, view)));
+    open.keys().filter(|key| survey.verdict(key).is_none()).cloned().collect()
 }
 
 /// Returns the leader's response, if it sends one in time.
@@ -151,7 +171,7 @@ async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report, 
     report.incidents.extend(outages.into_iter().flatten());
     for incident in related.into_iter().flatten() {
         let overlaps = |known: &Incident| {
-            known.name == incident.name
+            (&known.name, &known.kind) == (&incident.name, &incident.kind)
                 && known.first <= incident.last
                 && incident.first <= known.last
         };
@@ -165,27 +185,16 @@ async fn complete(master: &Arc<Master>, parts: &Parts, incident: &mut Incident) 
     if incident.object == "framework" {
         return;
     }
-    if incident.kind == "out-of-memory" && incident.index.is_none() {
-        usage::locate_kills(master, parts, incident).await;
-    } else if incident.kind == "out-of-memory" {
-        usage::add_memory(master, parts, incident).await;
-    } else if incident.kind == "disk-full" {
-        usage::add_disk(master, parts, incident).await;
-    }
-    match incident.kind.as_str() {
-        "requests" => requests::complete(master, parts, incident).await,
-        "exited" | "failed" | "deployment-failed" | "out-of-memory" | "unhealthy"
-        | "health-check" => {
-            logs::add_output(master, parts, incident).await;
+    match incident.code() {
+        Some(Code::OUT_OF_MEMORY) if incident.index.is_none() => {
+            usage::locate_kills(master, parts, incident).await;
         }
+        Some(Code::OUT_OF_MEMORY) => drop(usage::add_memory(master, parts, incident).await),
+        Some(Code::DISK_FULL) => drop(usage::add_disk(master, parts, incident).await),
+        Some(Code::REQUESTS) => requests::complete(master, parts, incident).await,
         _ => {}
     }
-}
-
-/// Adds the evidence of a root cause in a dependency, and the errors of the dependencies of an unexplained one.
-async fn complete_cause(master: &Arc<Master>, parts: &Parts, root: &mut Incident) {
-    if root.clues.is_related {
-        complete(master, parts, root).await;
+    if incident.is_any(&logs::OF_TASKS) {
+        logs::add_output(master, parts, incident).await;
     }
-    logs::add_dependencies(master, parts, root).await;
 }

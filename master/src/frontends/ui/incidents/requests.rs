@@ -1,13 +1,11 @@
-//! Completes an incident of failing requests from the ingress's logs: when it began, and when those requests last succeeded.
-
-use std::fmt::Write;
+//! Completes an incident of failing requests from the ingress's logs: when it began, and why the proxy responded.
 
 use http::request::Parts;
 use query::incidents::Incident;
 use task_logs::api::{Entry, Query, Stream};
 use task_samples::api::FAILING_ERRORS_MIN;
 
-use super::logs::{self, MARGIN_MS};
+use super::logs::MARGIN_MS;
 use super::usage::INTERVAL_MS;
 use crate::frontends::logs::read;
 use crate::service::master::Master;
@@ -15,8 +13,6 @@ use crate::service::master::Master;
 const SHOWN_MAX: usize = 3;
 /// A longer pause separates stray errors from an outage.
 const STRAY_PAUSE_MS: u64 = 10_000;
-/// How far back a request's last success is searched.
-const SUCCESS_AGE_MS_MAX: u64 = 3_600_000;
 
 /// A line of the ingress's log.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,34 +20,21 @@ struct Request<'a> {
     /// When it arrived.
     start: u64,
     end: u64,
-    method: &'a str,
-    address: &'a str,
     /// Why the proxy responded itself. An instance's own 5xx has none.
     cause: Option<&'a str>,
 }
 
 impl<'a> Request<'a> {
     fn parse(time_us: u64, line: &'a str) -> Option<Self> {
-        let mut fields = line.splitn(6, ' ').skip(1);
-        let (method, address) = (fields.next()?, fields.next()?);
-        let duration: u64 = fields.nth(1)?.strip_suffix("ms")?.parse().ok()?;
+        let mut fields = line.splitn(6, ' ');
+        let duration: u64 = fields.nth(4)?.strip_suffix("ms")?.parse().ok()?;
         let (end, cause) = (time_us / 1000, fields.next().filter(|cause| !cause.is_empty()));
-        Some(Self { start: end.saturating_sub(duration), end, method, address, cause })
+        Some(Self { start: end.saturating_sub(duration), end, cause })
     }
 
     fn all(entries: &'a [Entry]) -> Vec<Self> {
         let lines = entries.iter().flat_map(|entry| entry.lines().map(|line| (entry.time, line)));
         lines.filter_map(|(time, line)| Self::parse(time, line)).collect()
-    }
-
-    /// Returns a regular expression for the successes of the same request.
-    fn success_pattern(&self) -> String {
-        let mut pattern = String::new();
-        for letter in format!(" {} {} ", self.method, self.address).chars() {
-            // Writing to a string cannot fail.
-            let _ = write!(pattern, "\\x{{{:x}}}", u32::from(letter));
-        }
-        pattern + "[123][0-9][0-9] "
     }
 }
 
@@ -72,7 +55,7 @@ pub(super) async fn complete(master: &Master, parts: &Parts, incident: &mut Inci
     };
     let latest = Query { tail: Some(SHOWN_MAX as u64), ..query.clone() };
     let (Ok(earliest), Ok(latest)) =
-        futures::join!(read(master, parts, query.clone()), read(master, parts, latest))
+        futures::join!(read(master, parts, query), read(master, parts, latest))
     else {
         return;
     };
@@ -87,21 +70,6 @@ pub(super) async fn complete(master: &Master, parts: &Parts, incident: &mut Inci
     let lines: Vec<&str> = latest.entries.iter().flat_map(Entry::lines).collect();
     let shown = &lines[lines.len().saturating_sub(SHOWN_MAX)..];
     incident.add("requests", shown.iter().map(|line| (*line).to_owned()));
-    let successes = Query {
-        streams: vec![Stream::Access],
-        since: Some(incident.first.saturating_sub(SUCCESS_AGE_MS_MAX) * 1000),
-        until: Some(incident.first * 1000),
-        grep: first.map(Request::success_pattern),
-        tail: Some(1),
-        ..query
-    };
-    let own = std::slice::from_ref(&incident.name);
-    let (successes, errors) =
-        futures::join!(read(master, parts, successes), logs::errors(master, parts, own, incident));
-    // A host that does not respond may have a later success.
-    let complete = successes.ok().filter(|page| first.is_some() && page.failures.is_empty());
-    incident.clues.last_success = complete.and_then(|page| Some(page.entries.last()?.time / 1000));
-    incident.add("log", errors.into_iter().flatten());
 }
 
 #[cfg(test)]
@@ -116,7 +84,7 @@ mod tests {
         assert_eq!(onset(&requests).map(|first| (first.start, first.cause)), Some((9999, None)));
         requests.extend((60..65).map(|second| at(second, held)));
         let first = onset(&requests).expect("a request");
-        assert_eq!((first.start, first.address), (56_000, "shop.test/cart"));
+        assert_eq!(first.start, 56_000);
         assert_eq!(first.cause, Some("The service has no healthy instance"));
         assert_eq!(Request::parse(0, "mesolith: 7 further requests are not logged"), None);
     }

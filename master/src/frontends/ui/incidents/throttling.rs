@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use http::request::Parts;
+use platform_state::conditions::Code;
 use query::incidents::Incident;
 use task_samples::api::{Grouping, Query, Sample};
 
 use super::usage::{INTERVAL_MS, read};
 use crate::service::master::Master;
 
-/// The kinds of incidents that slowness can cause.
-const KINDS: [&str; 4] = ["health-check", "unhealthy", "requests", "failed"];
+/// The problems in which slowness can play a part.
+const CODES: [Code; 4] = [Code::HEALTH_CHECK, Code::UNHEALTHY, Code::REQUESTS, Code::FAILED];
 /// The samples from this long before an incident until that long after its start are read.
 const BEFORE_MS: u64 = 300_000;
 const AFTER_MS: u64 = 60_000;
-/// From this share of throttled periods on, it is evidence. From the second on, it can be a cause.
+/// From this share of throttled periods on, it is evidence. From the second on, it is a problem of its own.
 const NOTABLE: f64 = 0.25;
 const SEVERE: f64 = 0.5;
 
@@ -38,16 +39,16 @@ fn surge(samples: &[Sample], since: u64, start: u64) -> Option<&[Sample]> {
     })
 }
 
-/// Adds the throttling of an incident's workload as evidence. Returns the surges in its top-level group, as possible causes.
+/// Adds the throttling of an incident's workload as evidence. Returns the surges in its top-level group, for timelines.
 pub(super) async fn find(
     master: &Arc<Master>,
     parts: &Parts,
     incident: &mut Incident,
 ) -> Option<Vec<Incident>> {
-    if !KINDS.contains(&incident.kind.as_str()) || incident.object == "framework" {
+    if !incident.is_any(&CODES) || incident.object == "framework" {
         return None;
     }
-    let start = incident.first.max(incident.clues.onset);
+    let start = incident.onset();
     let (since, until) = (start.saturating_sub(BEFORE_MS), start + AFTER_MS);
     let name = history::topics::path_of(&incident.name).split('/').nth(1)?.to_owned();
     let points = 2 * (BEFORE_MS + AFTER_MS) / INTERVAL_MS;
@@ -58,7 +59,7 @@ pub(super) async fn find(
         samples.retain(|sample| sample.measured_seconds > 0);
         if let Some(surge @ [first, .., last]) = surge(&samples, since, start) {
             found.push(Incident {
-                kind: "throttled".into(),
+                kind: Code::THROTTLED.name.into(),
                 summary: format!("was {}", describe(surge)),
                 cause: Some("it needed more CPU time than its limit allows".into()),
                 last: last.time + INTERVAL_MS,
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_new_and_lasting_throttling_is_a_cause() {
+    fn only_new_and_lasting_throttling_is_a_problem() {
         let start_of = |shares: &[f64]| {
             let sample = |(step, share): (u64, &f64)| Sample {
                 time: step * INTERVAL_MS,

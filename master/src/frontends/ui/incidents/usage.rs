@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::request::Parts;
+use platform_state::conditions::Code;
 use query::incidents::{Incident, LIMIT_DEFAULT, Report, time_text};
 use task_samples::api::{
     FAILING_ERRORS_MIN, Grouping, POINTS_MAX, Query, Sample, Usage, is_failing,
@@ -61,9 +62,7 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
         return;
     };
     let mut found = Vec::new();
-    for series in
-        usage.series.iter().filter(|it| !it.workload.is_empty() && report.covers(&it.workload))
-    {
+    for series in usage.series.iter().filter(|it| !it.workload.is_empty()) {
         let during = |run: &[&Sample]| Incident {
             last: (run[run.len() - 1].time + usage.step_ms).min(until),
             ..Incident::of_workload(&series.workload, run[0].time.max(since))
@@ -86,7 +85,8 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
         let kills: Vec<_> =
             series.samples.iter().filter(|it| it.oom_kills > 0).filter(is_new).collect();
         if !kills.is_empty() {
-            let (kind, summary) = ("out-of-memory".into(), "had a process OOM-killed".into());
+            let (kind, summary) =
+                (Code::OUT_OF_MEMORY.name.into(), "had a process OOM-killed".into());
             let (cause, count) = (
                 Some("its container or its host ran out of memory".into()),
                 kills.iter().map(|it| it.oom_kills).sum(),
@@ -95,6 +95,9 @@ pub(super) async fn discover(master: &Arc<Master>, parts: &Parts, report: &mut R
             found.push(Incident { kind, summary, cause, count, host, ..during(&kills) });
         }
     }
+    let (mut found, others): (Vec<_>, _) =
+        found.into_iter().partition(|it| report.covers(&it.name));
+    report.related = others;
     if usage.truncated || found.len() > LIMIT_DEFAULT {
         report
             .warnings
@@ -114,7 +117,7 @@ fn totals(run: &[&Sample]) -> (u64, u64) {
 fn failed_requests(run: &[&Sample], period: Incident) -> Incident {
     let (errors, requests) = totals(run);
     let summary = format!("failed {errors} of {requests} requests");
-    Incident { kind: "requests".into(), summary, ..period }
+    Incident { kind: Code::REQUESTS.name.into(), summary, ..period }
 }
 
 /// Limits an incident of failing requests to its latest outage, and returns the earlier ones. The steps of a whole period hide
@@ -124,7 +127,7 @@ pub(super) async fn split_outages(
     parts: &Parts,
     incident: &mut Incident,
 ) -> Option<Vec<Incident>> {
-    if incident.kind != "requests" {
+    if !incident.is_any(&[Code::REQUESTS]) {
         return None;
     }
     let (name, since, until) = (incident.name.clone(), incident.first, incident.last);
@@ -174,8 +177,10 @@ fn outages(samples: &[Sample], step_ms: u64) -> Vec<Vec<&Sample>> {
 /// Returns whether the journal has an OOM kill of a workload during the step that begins at `time`, or next to it.
 fn has_oom_kill(report: &Report, workload: &str, time: u64, step_ms: u64) -> bool {
     let margin = 2 * step_ms + INTERVAL_MS;
-    let mut own =
-        report.incidents.iter().filter(|it| it.kind == "out-of-memory" && it.name == workload);
+    let mut own = report
+        .incidents
+        .iter()
+        .filter(|it| it.is_any(&[Code::OUT_OF_MEMORY]) && it.name == workload);
     own.any(|it| (it.first.saturating_sub(margin)..=it.last + margin).contains(&time))
 }
 

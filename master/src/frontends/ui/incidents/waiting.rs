@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::conditions::Code;
 use query::incidents::{Incident, LIMIT_DEFAULT, Report};
 use scheduler_api::{Context, wait_reason};
 use scheduler_core::services::status;
@@ -20,7 +21,7 @@ fn add_jobs(context: Context<'_>, report: &mut Report) {
     });
     let incidents = stalled.filter_map(|job| {
         Some(Incident {
-            kind: "waiting".into(),
+            kind: Code::WAITING.name.into(),
             summary: "has a waiting run now".into(),
             cause: Some(wait_reason(context, job)?.1),
             ..Incident::of_workload(&job.name, context.view.now.0)
@@ -53,7 +54,7 @@ pub(super) async fn add(
                 .reason(context.state, context.view)
                 .unwrap_or_else(|| "its instances are starting".into());
             report.incidents.push(Incident {
-                kind: "waiting".into(),
+                kind: Code::WAITING.name.into(),
                 summary: format!("has {} of {} instances now", status.serving, status.desired),
                 cause: Some(protocol::redact::uri_passwords(&cause).into_owned()),
                 ..Incident::of_workload(service.id.as_str(), context.view.now.0)

@@ -5,7 +5,7 @@ mod hosts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use platform_state::conditions::{Code, Problem};
+use platform_state::conditions::{Code, Notice, Problem};
 use platform_state::webhooks::Member;
 use scheduler_core::model::{EndCause, Instance, Path, Service, StopCause, Trigger};
 use scheduler_core::services::{DataHold, Hold, Status, status};
@@ -13,16 +13,14 @@ use scheduler_core::{State, View};
 use statemachine::agent::DrainState;
 use statemachine::{AgentId, Time};
 
-use self::hosts::{awaited_agents, tied_agents};
-use super::rules::{Rule, subject};
+use super::subject;
+use crate::conditions::links::{required_agents, standing_failure, tied_agents};
 use crate::conditions::survey::Survey;
 
 /// How long an instance may take to start or to stop for planned work.
 const TRANSITION_MS: u64 = 300_000;
 /// How long a drain or maintenance explains a service that is down, or that finds no agent.
 const WITHHELD_MS: u64 = 600_000;
-/// How long a failure explains a missing instance.
-const FAILURE_MS: u64 = 600_000;
 /// How long the loss of a host explains new failures of the requests that other instances serve.
 const REROUTING_MS: u64 = 60_000;
 /// The length of a chain of dependencies that is followed.
@@ -52,10 +50,10 @@ pub(super) enum Origin {
     Planned,
 }
 
-/// What is known about a problem with a [`Rule`].
+/// What is known about a problem that is reported.
 #[derive(Debug)]
 pub(super) struct Trace {
-    pub(super) rule: Rule,
+    pub(super) code: Code,
     pub(super) origin: Origin,
     /// Set if the problem can outlast its cause. It grows with each further failure.
     pub(super) evidence: Option<u64>,
@@ -102,12 +100,13 @@ impl Origin {
 impl Trace {
     /// Returns whether nothing has failed since it had the `known` evidence.
     pub(super) fn is_explained_by(&self, known: Option<u64>) -> bool {
-        let margin = if self.rule.code == Code::REQUESTS_FAILING { FRESH_ERRORS } else { 1 };
+        let margin = if self.code == Code::REQUESTS_FAILING { FRESH_ERRORS } else { 1 };
         known.zip(self.evidence).is_some_and(|(known, now)| (known..known + margin).contains(&now))
     }
 
     pub(super) fn member(&self, problem: &Problem) -> Member {
         let (key, own) = (problem.key(), subject(&problem.kind, &problem.object));
+        let own = if self.code.is_risk() { key.clone() } else { own };
         let root = match &self.origin {
             Origin::AbsentHost(host) => subject("host", host),
             Origin::Dependency(id) => subject("service", id.as_str()),
@@ -115,7 +114,7 @@ impl Trace {
             _ if &*problem.kind == "host" => key.clone(),
             _ => own.clone(),
         };
-        Member { key, severity: self.rule.severity, subject: own, root, group: self.group.clone() }
+        Member { key, severity: self.code.severity, subject: own, root, group: self.group.clone() }
     }
 }
 
@@ -160,15 +159,20 @@ impl<'a> Causes<'a> {
 
     /// Traces a problem, unless it is not reported.
     pub(super) fn trace(&mut self, problem: &Problem) -> Option<Trace> {
-        let rule = Rule::of(&problem.code).filter(|_| !self.is_obsolete(problem))?;
+        let code = Code::named(&problem.code).filter(|_| !self.is_obsolete(problem))?;
         let mut trace = Trace {
-            rule,
+            code,
             origin: Origin::Own,
             evidence: None,
             host_fault: None,
             dependency: None,
             group: None,
         };
+        match code.notice {
+            Notice::Outage(_) => {}
+            Notice::Risk(_) => return Some(Trace { group: Some(code.name.into()), ..trace }),
+            Notice::OfEvent | Notice::IfLasting | Notice::Requested => return None,
+        }
         match &*problem.kind {
             "service" => self.trace_service(&problem.object.parse::<Path>().ok()?, &mut trace)?,
             // The user who has started a run sees its result.
@@ -177,14 +181,14 @@ impl<'a> Causes<'a> {
             }
             "host" => {
                 trace.origin = self.of_hosts([&problem.object]);
-                if rule.code == Code::LINK_FAILING {
+                if code == Code::LINK_FAILING {
                     let peers = &problem.peers;
                     let is_explained = peers.iter().all(|it| self.of_hosts([it]) != Origin::Own);
                     if trace.origin == Origin::Own && is_explained {
                         trace.origin = self.of_hosts(peers);
                     }
                     trace.group = Some("links".into());
-                } else if OF_STORAGE.contains(&rule.code) {
+                } else if OF_STORAGE.contains(&code) {
                     trace.group = Some(subject("storage", &problem.object));
                 }
             }
@@ -229,11 +233,11 @@ impl<'a> Causes<'a> {
     fn trace_service(&mut self, id: &Path, trace: &mut Trace) -> Option<()> {
         let service = self.state.services.get(id)?;
         let (own, application) = (self.standing(service), id.parent().filter(|it| !it.is_root()));
-        trace.host_fault = self.host_fault(service, &own, trace.rule.code);
+        trace.host_fault = self.host_fault(service, &own, trace.code);
         trace.origin = if own.origin == Origin::Own { self.upstream(service) } else { own.origin };
         trace.group = application.as_ref().map(|it| it.as_str().into());
-        if trace.rule.code == Code::REQUESTS_FAILING {
-            trace.evidence = self.survey.request_errors(&trace.rule.code.key(id.as_str()));
+        if trace.code == Code::REQUESTS_FAILING {
+            trace.evidence = self.survey.request_errors(&trace.code.key(id.as_str()));
             trace.dependency = self.faulty_dependency(service);
             if !own.serves {
                 return Some(());
@@ -247,7 +251,7 @@ impl<'a> Causes<'a> {
             {
                 trace.origin = Origin::Planned;
             }
-        } else if own.has_failed || trace.rule.code == Code::SERVICE_CRASHING {
+        } else if own.has_failed || trace.code == Code::SERVICE_CRASHING {
             trace.evidence = service.last_failure.as_ref().map(|failure| failure.at.0);
         }
         Some(())
@@ -317,12 +321,15 @@ impl<'a> Causes<'a> {
         }
         let status = status(self.state, self.view, service);
         let has_failed = self.has_failed(service, |_| true);
+        let failure =
+            service.last_failure.as_ref().filter(|_| has_failed && status.demand.is_some());
+        let failed_on = failure.map(|it| it.agent);
         let standing = Standing {
             origin: self.origin(service, &status, has_failed),
             is_down: status.serving == 0 && status.desired > 0,
             serves: status.serving > 0,
             has_failed,
-            awaited: awaited_agents(service, &status, has_failed),
+            awaited: required_agents(&status).into_iter().chain(failed_on).collect(),
         };
         self.standings.insert(service.id.clone(), standing.clone());
         standing
@@ -330,15 +337,11 @@ impl<'a> Causes<'a> {
 
     /// Returns whether an instance has failed recently, and none has become ready since. Maintenance ends some tasks as lost.
     fn has_failed(&self, service: &Service, counts: impl Fn(EndCause) -> bool) -> bool {
-        service.last_failure.as_ref().is_some_and(|failure| {
+        standing_failure(service, self.view.now).is_some_and(|failure| {
             let is_shut_down = failure.cause() == EndCause::Lost
                 && self.has_withheld_host
                 && self.host_of(failure.agent).is_none_or(|host| self.released.contains(host));
-            self.view.now.since_ms(failure.at) < FAILURE_MS
-                && failure.version >= service.current.changed_at
-                && counts(failure.cause())
-                && !is_shut_down
-                && service.instances.values().all(|it| it.ready_at <= Some(failure.at))
+            counts(failure.cause()) && !is_shut_down
         })
     }
 

@@ -11,7 +11,6 @@ use statemachine::Time;
 
 use super::Suspect;
 use super::causes::Causes;
-use super::rules::ABSENT_HOST;
 use crate::conditions::recorder::Round;
 use crate::conditions::survey::Survey;
 use crate::planted;
@@ -184,16 +183,16 @@ fn cause(suspect: &Suspect<'_>, namespace: Option<&str>) -> Arc<str> {
 
 /// Describes the problems of a new outage, of which there is at least one. It names no object outside `namespace`, except a host.
 fn describe(all: &[&Suspect<'_>], namespace: Option<&str>) -> Outage {
-    let Suspect { problem, rule, .. } = all[0];
+    let Suspect { problem, code, .. } = all[0];
     let mut outage = match all.iter().find_map(|suspect| suspect.absent_host.as_ref()) {
         Some(host) => {
             let own = all
                 .iter()
-                .find(|it| it.rule.code == ABSENT_HOST.code && it.problem.object == *host);
+                .find(|it| it.code == Code::AGENT_DISCONNECTED && it.problem.object == *host);
             Outage {
-                kind: ABSENT_HOST.code.kind.into(),
+                kind: Code::AGENT_DISCONNECTED.kind.into(),
                 object: host.clone(),
-                title: ABSENT_HOST.title(host),
+                title: Code::AGENT_DISCONNECTED.title(host).unwrap_or_default(),
                 cause: own.map_or_else(|| ABSENCE.into(), |it| it.problem.truncated().cause),
                 ..Outage::default()
             }
@@ -201,7 +200,7 @@ fn describe(all: &[&Suspect<'_>], namespace: Option<&str>) -> Outage {
         None => Outage {
             kind: problem.kind.clone(),
             object: problem.object.clone(),
-            title: rule.title(&problem.object),
+            title: code.title(&problem.object).unwrap_or_default(),
             cause: cause(all[0], namespace),
             ..Outage::default()
         },

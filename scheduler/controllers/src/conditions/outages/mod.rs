@@ -5,7 +5,6 @@
 
 mod causes;
 mod grouping;
-mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +17,6 @@ use scheduler_core::model::Path;
 use statemachine::Time;
 
 use self::causes::{Causes, Origin};
-use self::rules::Rule;
 use super::recorder::Round;
 use super::survey::Survey;
 
@@ -58,7 +56,7 @@ struct Watch {
 #[derive(Debug)]
 struct Suspect<'a> {
     problem: &'a Problem,
-    rule: Rule,
+    code: Code,
     member: Member,
     /// The absent host that has caused it.
     absent_host: Option<Arc<str>>,
@@ -71,6 +69,11 @@ struct Suspect<'a> {
     is_recorded: bool,
     /// Whether it has also lasted for long enough to begin an outage.
     is_due: bool,
+}
+
+/// Identifies an object among those of all kinds.
+fn subject(kind: &str, object: &str) -> Arc<str> {
+    format!("{kind} {object}").into()
 }
 
 impl Outages {
@@ -89,7 +92,7 @@ impl Outages {
         }
         let (mut causes, mut lost) = (Causes::new(state, round.view, survey), Vec::new());
         for host in causes.absent_hosts() {
-            let key = rules::subject("host", &host);
+            let key = subject("host", &host);
             let watch = Watch { is_present: true, ..earlier.remove(&key).unwrap_or_default() };
             lost.extend(watch.has_lasted(round, HOST_LASTING_SECS * second_ms).then_some(host));
             self.watches.insert(key, watch);
@@ -117,7 +120,7 @@ impl Outages {
                 Some(host) => lost.contains(host),
                 None => watch.has_lasted(round, needed_ms),
             };
-            let errors = trace.evidence.filter(|_| trace.rule.code == Code::REQUESTS_FAILING);
+            let errors = trace.evidence.filter(|_| trace.code == Code::REQUESTS_FAILING);
             let is_confirmed = errors.is_none_or(|errors| watch.confirm(errors));
             self.watches.insert(key.clone(), watch);
             if !is_confirmed {
@@ -131,7 +134,7 @@ impl Outages {
                 start: watch.excused.map_or(start, |(at, _)| start.max(at)),
                 is_recorded: condition.is_some(),
                 is_due: condition.is_some() && has_lasted,
-                rule: trace.rule,
+                code: trace.code,
                 host_fault: trace.host_fault,
                 dependency: trace.dependency,
                 absent_host,

@@ -12,7 +12,6 @@ use scheduler_core::testing::{Harness, job_spec, path, spec};
 use statemachine::agent::{Cause, Disconnect, DrainAgent};
 use statemachine::{AgentId, TaskState};
 
-use super::rules::RULES;
 use crate::conditions::{Findings, Recorder, Verdict};
 use crate::testing::Rig;
 
@@ -423,10 +422,10 @@ fn late_backups_are_one_warning() {
 #[test]
 fn the_manual_lists_the_severity_of_every_reported_code() {
     let page = include_str!("../../../../../docs/services/webhooks.md");
-    for rule in RULES {
-        let row =
-            page.lines().find(|it| it.starts_with(&format!("| `{}` |", rule.severity.as_str())));
-        assert!(row.is_some_and(|it| it.contains(&format!("`{}`", rule.code.name))), "{rule:?}");
+    for code in Code::of_conditions().filter(|code| code.title("").is_some()) {
+        let label = if code.is_risk() { "risk" } else { code.severity.as_str() };
+        let row = page.lines().find(|it| it.starts_with(&format!("| {label} |")));
+        assert!(row.is_some_and(|it| it.contains(&format!("`{}`", code.name))), "{code:?}");
     }
 }
 

@@ -29,7 +29,8 @@ pub struct Readiness<'a> {
     pub valid_until: Time,
 }
 
-fn timestamp(time: Time) -> String {
+/// Formats a time to the second, in RFC 3339.
+pub fn timestamp(time: Time) -> String {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(time.0).unwrap_or(i64::MAX));
     time.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use platform_state::conditions::Code;
 use scheduler_core::model::{DISK_LIMIT, EndCause, Service};
-use scheduler_core::placement::Site;
-use scheduler_core::services::{DataHold, Hold, Status};
 use statemachine::AgentId;
 
 use super::{Causes, DEPTH_MAX, Standing, dependencies};
@@ -75,40 +73,4 @@ impl<'a> Causes<'a> {
         }
         None
     }
-}
-
-/// Lists the agents that have the instances of a service, or the data that it waits for.
-pub(super) fn tied_agents(service: &Service, status: &Status) -> BTreeSet<AgentId> {
-    service.instances.values().map(|it| it.agent).chain(data_agents(status)).collect()
-}
-
-/// Lists the agents that a service waits for: those with its data, and the one that it failed on if no other can take it.
-pub(super) fn awaited_agents(
-    service: &Service,
-    status: &Status,
-    has_failed: bool,
-) -> BTreeSet<AgentId> {
-    let pinned = status.demand.iter().flat_map(|demand| &demand.pinned).map(|it| it.agent);
-    let failure = service.last_failure.as_ref().filter(|_| has_failed && status.demand.is_some());
-    data_agents(status).into_iter().chain(pinned).chain(failure.map(|it| it.agent)).collect()
-}
-
-/// Lists the agents that have the data that a service waits for.
-fn data_agents(status: &Status) -> BTreeSet<AgentId> {
-    let mut agents = BTreeSet::<AgentId>::new();
-    if let Some(demand) = &status.demand {
-        agents.extend(&demand.homes);
-        if let Some(Site::Agent { agent, .. }) = &demand.site {
-            agents.insert(*agent);
-        }
-    }
-    if let Some(Hold::Data(
-        DataHold::Replica { agent, .. }
-        | DataHold::Writer { agent, .. }
-        | DataHold::Home(Some(agent)),
-    )) = status.hold
-    {
-        agents.insert(agent);
-    }
-    agents
 }
