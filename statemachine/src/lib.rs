@@ -55,6 +55,7 @@ pub use model::context::Context;
 pub use model::effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
 pub use model::settings::{LeaderSettings, RemovalLimit, Retention, Sorter};
 pub use model::state::State;
+pub use model::state::shares::Shares;
 #[cfg(any(test, feature = "testing"))]
 pub use testing::mutation;
 pub use types::capability::{

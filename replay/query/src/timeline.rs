@@ -38,33 +38,15 @@ struct Sample {
 
 impl Sample {
     fn of(index: u64, state: &State) -> Self {
-        let mut allocated = Quantities::default();
-        state.book.held.by_role().for_each(|(_, held)| allocated.add_all(&held.quantities));
-        state
-            .offers
-            .values()
-            .flat_map(|it| it.resources.iter())
-            .for_each(|it| allocated.remove(it));
-        // Revocable resources are allocated a second time.
-        let mut total = state.book.total.clone();
-        for agent in state
-            .book
-            .special
-            .iter()
-            .filter_map(|id| state.agents.get(id))
-            .filter(|agent| agent.is_reachable())
-        {
-            agent.total.iter().filter(|it| it.revocable).for_each(|it| total.remove(it));
-            agent.used.iter().filter(|it| it.revocable).for_each(|it| allocated.remove(it));
-        }
+        let shares = state.shares();
         let scalars = |sum: &Quantities| {
             [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].map(|it| sum.get(&it).to_f64().max(0.0))
         };
         Self {
             index,
             time: state.cluster.now.0,
-            total: scalars(&total),
-            allocated: scalars(&allocated),
+            total: scalars(&shares.capacity),
+            allocated: scalars(&shares.used),
             tasks: state.tasks.len(),
             elected: state.cluster.elected_at.0,
             failed_tasks: state

@@ -4,7 +4,6 @@ use history::describer;
 use history::filter::Field;
 use history::resolve::ids_named;
 use history::suggest::{Unknown, near_ids};
-use history::timeline::shares;
 use statemachine::{AgentId, FrameworkId, Role, State, TaskKey};
 
 /// A value derived from the state.
@@ -91,8 +90,8 @@ impl Watch {
             }),
             Self::Task(task) => task_state(state, task),
             Self::Role(role) => {
-                let share = shares(state).get(role).copied();
-                share.map(|share| format!("{:.1}%", share * 100.0))
+                let share = state.shares().of_role(role);
+                (share > 0.0).then(|| format!("{:.1}%", share * 100.0))
             }
         };
         value.filter(|value| !value.is_empty()).unwrap_or_else(|| "-".to_owned())

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use history::testing::Tape;
+use statemachine::agent::Oversubscribe;
 use statemachine::framework::{Revive, Teardown};
 use statemachine::offer::Decline;
 use statemachine::operation::{Operate, Request};
 use statemachine::quota::{Before, Quota, SetQuotas};
-use statemachine::testing::{World, reserved, resources};
+use statemachine::testing::{World, reserved, resources, revocable};
 use statemachine::{AgentId, Context, FrameworkId, LeaderSettings};
 
 use crate::{Journal, Moment, WhyNot, why_not};
@@ -27,6 +28,16 @@ fn set_quota(tape: &mut Tape, principal: &str, role: &str, quota: Quota) {
 
 fn limit(text: &str) -> Quota {
     Quota { limits: amounts(&resources(text)), ..Quota::default() }
+}
+
+/// Returns the message about the first agent, for a task of one CPU.
+fn first_message(tape: Tape) -> String {
+    let dir = tape.written();
+    let journal = Journal::open(dir.path()).expect("a journal");
+    let needs = amounts(&resources("cpus:1"));
+    let asked = WhyNot { framework: "0000".into(), needs, ..WhyNot::default() };
+    let explanation = why_not(&journal, &asked, Moment::Now, LeaderSettings::default());
+    explanation.expect("an explanation").roles[0].agents[0].message.clone()
 }
 
 /// Checks the message for a task of one CPU. `#` stands for the entry `back` before the last.
@@ -49,6 +60,18 @@ fn names_only_the_binding_limit_and_its_latest_update() {
     set_quota(&mut tape, "ops", "batch/etl", limit("mem:128"));
     tape.step("Accept", |world| world.launch(framework, "t", "cpus:1;mem:32"));
     check(tape, 2, "role 'batch' consumes 1 of its limit of 1 cpus, set by finance at entry #");
+}
+
+#[test]
+fn an_agent_is_not_said_to_have_its_revocable_cpus() {
+    let mut tape = Tape::new();
+    let agent = tape.step("RegisterAgent", |world| world.agent("cpus:0.5;mem:512"));
+    tape.step("Subscribe", |world| world.framework(&["batch"]));
+    let session = tape.world.state.agents[&agent].session().expect("connected");
+    let estimate = revocable(&resources("cpus:0.25"));
+    tape.step("Oversubscribe", |world| world.must(Oversubscribe { agent, session, estimate }));
+    let message = first_message(tape);
+    assert!(message.ends_with("it has 0.5 of 1 cpus needed"), "{message}");
 }
 
 #[test]

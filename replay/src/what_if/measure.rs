@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use statemachine::Time;
 use statemachine::resources::{Name, Quantities};
+use statemachine::{Role, Time};
 
 use super::{Run, Totals};
 
@@ -22,7 +22,7 @@ pub struct Measures {
 /// The dominant share of a role's tasks, from 0 to 1.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct RoleShare {
-    /// The role, excluding its descendants.
+    /// The role, including its descendants.
     pub role: String,
     /// The mean over the period.
     pub mean: f64,
@@ -81,7 +81,8 @@ pub(super) fn measure(
         }
     }
     for share in &mut measures.shares {
-        let own: Vec<_> = runs.iter().filter(|run| *run.role == *share.role).collect();
+        let role = Role::from(share.role.as_str());
+        let own: Vec<_> = runs.iter().filter(|run| run.role.is_within(&role)).collect();
         share.waits = waits(&own, from, end);
     }
     measures
@@ -132,16 +133,14 @@ struct Sums {
 
 impl Sums {
     fn change(&mut self, change: &Change<'_>) {
-        match change {
-            Change::Total(total) => self.total = (*total).clone(),
-            Change::Start(run) => {
-                self.all.add_all(&run.sum);
-                self.roles.entry(run.role.to_string()).or_default().0.add_all(&run.sum);
-            }
-            Change::End(run) => {
-                self.all.remove_all(&run.sum);
-                self.roles.entry(run.role.to_string()).or_default().0.remove_all(&run.sum);
-            }
+        let (run, apply): (&Run, fn(&mut Quantities, &Quantities)) = match *change {
+            Change::Total(total) => return self.total.clone_from(total),
+            Change::Start(run) => (run, Quantities::add_all),
+            Change::End(run) => (run, Quantities::remove_all),
+        };
+        apply(&mut self.all, &run.sum);
+        for role in run.role.ancestors().chain([run.role.clone()]) {
+            apply(&mut self.roles.entry(role.to_string()).or_default().0, &run.sum);
         }
     }
 

@@ -18,11 +18,6 @@ impl Totals {
             return;
         }
         self.seen = state.book.total.clone();
-        let mut regular = self.seen.clone();
-        let counted = state.agents.values().filter(|agent| agent.unreachable_since.is_none());
-        regular.remove_all(&Quantities::of(
-            counted.flat_map(|agent| agent.total.iter()).filter(|resource| resource.revocable),
-        ));
-        self.steps.push((at, regular));
+        self.steps.push((at, state.capacity()));
     }
 }

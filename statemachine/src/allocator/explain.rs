@@ -80,7 +80,7 @@ pub enum Verdict {
     Reserved(Vec<Role>),
     /// The required resources are in offers or held by removed frameworks.
     Taken(Taken),
-    /// Tasks use the required resources. The value is the unused quantity available to the role.
+    /// Tasks use the required resources. The value is the unused, non-revocable quantity available to the role.
     Used(Quantities),
     /// An offer filter covers the resources until this time.
     Refused(Time),
@@ -239,7 +239,7 @@ impl Explainer<'_> {
         candidate.withhold(self.exclusions.overuse.as_ref());
         if self.fit(client, &candidate, &open).is_err() {
             let left = candidate.fit(client, &open, Obstacle::TooLittle).unwrap_or_default();
-            return Verdict::Used(left.quantities().clone());
+            return Verdict::Used(non_revocable(&left));
         }
         candidate.holds = self.exclusions.holds_on(agent.id);
         let Ok(fit) = self.fit(client, &candidate, &open) else {
@@ -285,7 +285,7 @@ impl Explainer<'_> {
         if is_sufficient(&idle) {
             Verdict::Taken(taken)
         } else {
-            Verdict::Used(open(&idle).quantities().clone())
+            Verdict::Used(non_revocable(&open(&idle)))
         }
     }
 
@@ -304,6 +304,10 @@ impl Explainer<'_> {
         let needs = std::slice::from_ref(&self.question.needs);
         is_enough(needs, &Quantities::of(resources), |name| amount_of(resources, name))
     }
+}
+
+fn non_revocable(free: &FreeResources) -> Quantities {
+    Quantities::of(free.resources().iter().filter(|it| !it.revocable))
 }
 
 /// Returns the roles whose reservations on the agent are unavailable to `role`.

@@ -67,8 +67,9 @@ def check_reservation(site: Site) -> None:
     [agent] = json.loads(site.admin.run("agent", "list", "--json").stdout)
     assert agent["cpus"] == {"used": 1, "total": 1}, agent
     assert "cpus:1;cpus_revocable:1" in site.admin.run("agent", "show", site.host.name).stdout
-    [held] = [role["resources"] for role in json.loads(site.admin.run("role", "list", "--json").stdout) if role["role"] == "blog"]
-    assert held["cpus_revocable"] == 1 and "cpus" not in held, held
+    [blog] = [role for role in json.loads(site.admin.run("role", "list", "--json").stdout) if role["role"] == "blog"]
+    assert blog["resources"]["cpus_revocable"] == 1 and "cpus" not in blog["resources"], blog
+    assert blog["share"] is not None and "cpus" not in blog["used"], blog
     [host] = wait("a sample", lambda: json.loads(site.admin.run("top", "--by=host", "--json").stdout))
     assert host["reserved"]["cpus"] == 1, host
 

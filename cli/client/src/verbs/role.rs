@@ -11,13 +11,16 @@ use protocol::v1::master::{Call, Response, call};
 use protocol::v1::quota::QuotaConfig;
 use protocol::v1::value::Scalar;
 use protocol::v1::{Resource, Role as WireRole, WeightInfo};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on};
 use crate::client::Leader;
 use crate::flags::near_miss;
 use crate::say::say;
 use crate::table::{self, Row, or_dash};
+
+/// The largest page of the query API.
+const ROLES_MAX: usize = 10_000;
 
 const EXAMPLES: &str = "\
 A guarantee holds resources back for the role; a limit caps its consumption. Both include the role's
@@ -109,11 +112,45 @@ struct RoleRow {
     resources: BTreeMap<String, f64>,
     guarantees: BTreeMap<String, f64>,
     limits: BTreeMap<String, f64>,
+    /// The dominant share of `used`, in percent.
+    share: Option<f64>,
+    /// Without offers and revocable resources.
+    used: BTreeMap<String, f64>,
+    reserved: BTreeMap<String, f64>,
+    /// What counts against the quota.
+    consumed: BTreeMap<String, f64>,
+}
+
+/// The table of roles that the web UI shows.
+#[derive(Default, Deserialize)]
+struct RoleTable {
+    items: Vec<RoleFigures>,
+}
+
+/// What `GET_ROLES` lacks. Amounts have the form `cpus:4;mem:1024`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RoleFigures {
+    role: String,
+    share: Option<f64>,
+    used: Option<String>,
+    reserved: Option<String>,
+    consumed: Option<String>,
 }
 
 impl Row for RoleRow {
-    const HEADINGS: &'static [&'static str] =
-        &["ROLE", "WEIGHT", "FRAMEWORKS", "USED OR OFFERED", "GUARANTEED", "LIMIT"];
+    const HEADINGS: &'static [&'static str] = &[
+        "ROLE",
+        "WEIGHT",
+        "FRAMEWORKS",
+        "USED OR OFFERED",
+        "GUARANTEED",
+        "LIMIT",
+        "CONSUMED",
+        "RESERVED",
+        "USED",
+        "SHARE",
+    ];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -123,6 +160,10 @@ impl Row for RoleRow {
             shown(&self.resources),
             shown(&self.guarantees),
             shown(&self.limits),
+            shown(&self.consumed),
+            shown(&self.reserved),
+            shown(&self.used),
+            self.share.map_or_else(|| "-".into(), |share| format!("{share:.1}%")),
         ]
     }
 }
@@ -151,11 +192,19 @@ impl Role {
 async fn list(leader: &Leader) -> anyhow::Result<Vec<RoleRow>> {
     let roles = leader.operate(Type::GetRoles).await?.get_roles.unwrap_or_default();
     let quotas = leader.operate(Type::GetQuota).await?.get_quota.unwrap_or_default();
-    Ok(rows(roles, &quotas))
+    let figures = leader.query::<RoleTable>("roles", &[("limit", ROLES_MAX.to_string())]).await;
+    let figures = figures.unwrap_or_else(|error| {
+        say(&format!("warning: cannot read the shares: {error:#}"));
+        RoleTable::default()
+    });
+    Ok(rows(roles, &quotas, &figures.items))
 }
 
-fn rows(roles: GetRoles, quotas: &GetQuota) -> Vec<RoleRow> {
+fn rows(roles: GetRoles, quotas: &GetQuota, figures: &[RoleFigures]) -> Vec<RoleRow> {
+    let figures: BTreeMap<_, _> = figures.iter().map(|it| (it.role.as_str(), it)).collect();
+    let unknown = RoleFigures::default();
     let row = |role: WireRole| {
+        let own = figures.get(role.name.as_str()).copied().unwrap_or(&unknown);
         let quota = quotas.status.configs.iter().find(|quota| quota.role == role.name);
         let amounts = |of: fn(&QuotaConfig) -> &Quantities| {
             let amounts = quota.into_iter().flat_map(of);
@@ -167,10 +216,19 @@ fn rows(roles: GetRoles, quotas: &GetQuota) -> Vec<RoleRow> {
             resources: sum(&role.resources),
             guarantees: amounts(|quota| &quota.guarantees),
             limits: amounts(|quota| &quota.limits),
+            share: own.share,
+            used: parsed(own.used.as_deref()),
+            reserved: parsed(own.reserved.as_deref()),
+            consumed: parsed(own.consumed.as_deref()),
             role: role.name,
         }
     };
     roles.roles.into_iter().map(row).collect()
+}
+
+fn parsed(text: Option<&str>) -> BTreeMap<String, f64> {
+    let amounts = quantities(text.unwrap_or_default()).unwrap_or_default();
+    amounts.into_iter().map(|(name, amount)| (name, amount.value)).collect()
 }
 
 /// Sums scalars by name, rounded to three decimals.

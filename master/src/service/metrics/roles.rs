@@ -10,9 +10,10 @@ use statemachine::{LeaderSettings, Role, State};
 pub(super) fn add(metrics: &mut Metrics, state: &State, settings: &LeaderSettings) {
     let held = held(state);
     let filters = state.book.filters.by_role(state.cluster.now);
-    for (role, quantities) in &held {
+    let shares = state.shares().excluding(&settings.unshared);
+    for role in held.keys() {
         let weight = state.weights.get(role).map_or(1.0, |weight| *weight as f64 / 1000.0);
-        let share = share(state, settings, quantities) / weight;
+        let share = shares.of_role(role) / weight;
         gauge(metrics, ("roles", role, "shares/dominant"), share);
         let filters = filters.get(role).copied().unwrap_or(0);
         gauge(metrics, ("offer_filters/roles", role, "active"), filters as f64);
@@ -60,13 +61,6 @@ fn held(state: &State) -> BTreeMap<Role, Quantities> {
     held
 }
 
-/// Returns the dominant share, ignoring resources that are excluded from fair sharing.
-fn share(state: &State, settings: &LeaderSettings, held: &Quantities) -> f64 {
-    let mut total = state.book.total.clone();
-    settings.unshared.iter().for_each(|name| total.clear(name));
-    held.share_of(&total)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,6 +105,7 @@ mod tests {
         );
         world.allocate();
         check(&world, &[("quota/roles/a/resources/cpus/offered_or_allocated", 3.0)]);
+        check(&world, &[("roles/a/b/shares/dominant", 0.5)]);
         let offers = world.offers(framework);
         world.must(Decline { framework, offers, refuse_seconds: Some(60.0) });
         check(&world, &[("offer_filters/roles/a/b/active", 1.0)]);

@@ -4,6 +4,7 @@ import { call } from "../api";
 import { Action } from "../components/action";
 import { Chips } from "../components/basics";
 import { ALLOCATION, ClusterTable, type Column, SHARE } from "../components/table";
+import { megabytes } from "../format";
 import { route } from "../router";
 import type { Allocation } from "../types";
 
@@ -11,7 +12,10 @@ interface Role extends Allocation {
   role: string;
   weight: number;
   share: number;
+  disk: number;
+  reserved: string;
   frameworks: number;
+  consumed: string | null;
   guarantees: string | null;
   limits: string | null;
 }
@@ -96,6 +100,9 @@ const COLUMNS: Column<Role>[] = [
   ["weight", "Weight", (it) => it.weight, "numeric"],
   SHARE,
   ...ALLOCATION,
+  ["disk", "Disk", (it) => megabytes(it.disk), "numeric"],
+  ["reserved", "Reserved", (it) => it.reserved && <Chips text={it.reserved} />],
+  ["consumed", "Consumed quota", (it) => it.consumed && <Chips text={it.consumed} />],
   ["guarantees", "Guarantees", (it) => it.guarantees && <Chips text={it.guarantees} />],
   ["limits", "Limits", (it) => it.limits && <Chips text={it.limits} />],
   ["frameworks", "Frameworks", (it) => it.frameworks, "numeric"],

@@ -141,7 +141,8 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
     /// Names the resources that an agent has too little of.
     fn shortfall(&self, role: &Role, agent: AgentId) -> String {
         let Some(agent) = self.state.agents.get(&agent) else { return String::new() };
-        let open = || agent.total.iter().filter(|it| it.role().is_none_or(|it| role.is_within(it)));
+        let regular = || agent.total.iter().filter(|it| !it.revocable);
+        let open = || regular().filter(|it| it.role().is_none_or(|it| role.is_within(it)));
         let short = |(name, required): (&Name, &Scalar)| {
             let present = amount_of(open(), name);
             (present < *required).then(|| format!("{present} of {required} {name}"))

@@ -176,10 +176,11 @@ pub fn explain_with(
         verdict: "GONE".into(),
         message: format!("an operator marked the agent gone at {}", text(gone.at)),
     });
+    let shares = state.shares();
     let role = |answer: RoleAnswer| RoleExplanation {
         role: answer.role.to_string(),
         obstacle: answer.standing.words().map(Into::into),
-        share: answer.share,
+        share: answer.share.map(|_| shares.of_role(&answer.role)),
         weight: state.weights.get(&answer.role).copied().unwrap_or(1000) as f64 / 1000.0,
         agents: answer
             .agents

@@ -5,7 +5,6 @@ mod chart;
 
 use std::collections::BTreeMap;
 
-use statemachine::resources::Quantities;
 use statemachine::{Batch, Event, Role, State, TaskState, Time};
 
 use crate::batches::Next;
@@ -51,7 +50,7 @@ pub struct Gap {
 pub struct Sample {
     /// The time of the sample.
     pub at: Time,
-    /// Each role's dominant share of used resources, excluding offers.
+    /// The dominant share of each role that uses resources, including its descendants.
     pub shares: BTreeMap<Role, f64>,
     /// Task counts by state. Terminal tasks count until their update is acknowledged.
     pub tasks: BTreeMap<TaskState, usize>,
@@ -63,23 +62,10 @@ impl Sample {
         for task in state.tasks.values() {
             *tasks.entry(task.state).or_default() += 1;
         }
-        Self { at, shares: shares(state), tasks }
+        let all = state.shares();
+        let shares = all.roles.keys().map(|role| (role.clone(), all.of_role(role)));
+        Self { at, shares: shares.filter(|(_, share)| *share > 0.0).collect(), tasks }
     }
-}
-
-/// Returns the dominant share of each role that uses resources, excluding offers.
-pub fn shares(state: &State) -> BTreeMap<Role, f64> {
-    let held = state.book.held.by_role();
-    let mut used: BTreeMap<&Role, Quantities> =
-        held.map(|(role, holding)| (role, holding.quantities.clone())).collect();
-    for offer in state.offers.values() {
-        if let Some(used) = used.get_mut(&offer.role) {
-            offer.resources.iter().for_each(|resource| used.remove(resource));
-        }
-    }
-    let share =
-        |(role, used): (&Role, Quantities)| (role.clone(), used.share_of(&state.book.total));
-    used.into_iter().map(share).filter(|(_, share)| *share > 0.0).collect()
 }
 
 impl Journal {

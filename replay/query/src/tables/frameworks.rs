@@ -1,12 +1,10 @@
 //! The framework and offer tables.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 use statemachine::framework::Framework;
 use statemachine::offer::Offer;
 use statemachine::resources::{Name, Quantities, Scalar};
-use statemachine::{Connection, FrameworkId, Role, State, Time};
+use statemachine::{Connection, Role, State, Time};
 
 use super::{Cell, Column, page};
 use crate::frame::Frame;
@@ -26,9 +24,9 @@ pub(super) fn connection(connection: Connection) -> &'static str {
     }
 }
 
-/// Returns the dominant share in percent.
-pub(super) fn share(frame: &Frame, allocated: &Quantities) -> Cell<'static> {
-    Cell::Scalar(Scalar::from_f64(100.0 * allocated.share_of(&frame.state.book.total)))
+/// Converts a share to percent.
+pub(super) fn percent(share: f64) -> Scalar {
+    Scalar::from_f64(100.0 * share)
 }
 
 fn roles<'a>(roles: impl Iterator<Item = &'a Role>) -> Cell<'static> {
@@ -36,16 +34,11 @@ fn roles<'a>(roles: impl Iterator<Item = &'a Role>) -> Cell<'static> {
 }
 
 pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
-    let mut allocated = BTreeMap::<FrameworkId, Quantities>::new();
-    for ((id, _), held) in frame.state.book.held.iter() {
-        allocated.entry(id).or_default().add_all(&held.quantities);
-    }
-    for offer in frame.state.offers.values() {
-        allocated.entry(offer.framework).or_default().remove_all(&Quantities::of(&offer.resources));
-    }
-    let none = Quantities::default();
-    let mut rows =
-        all(&frame.state).map(|(it, ended)| (it, ended, allocated.get(&it.id).unwrap_or(&none)));
+    let (shares, none) = (frame.state.shares(), Quantities::default());
+    let mut rows = all(&frame.state).map(|(it, ended)| {
+        let used = shares.frameworks.get(&it.id).unwrap_or(&none);
+        (it, ended, (used, percent(shares.of_framework(it.id))))
+    });
     page(
         frame,
         request,
@@ -70,9 +63,9 @@ pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
             ("suppressed", |_, (it, ..)| roles(it.suppressed.iter())),
             ("tasks", |frame, (it, ..)| frame.state.tasks_of(it.id).count().into()),
             ("offers", |_, (it, ..)| it.offers.len().into()),
-            ("cpus", |_, (.., sum)| Cell::Scalar(sum.get(&Name::Cpus))),
-            ("mem", |_, (.., sum)| Cell::Scalar(sum.get(&Name::Mem))),
-            ("share", |frame, (.., sum)| share(frame, sum)),
+            ("cpus", |_, (.., (used, _))| Cell::Scalar(used.get(&Name::Cpus))),
+            ("mem", |_, (.., (used, _))| Cell::Scalar(used.get(&Name::Mem))),
+            ("share", |_, (.., (_, share))| Cell::Scalar(share)),
             ("registered", |_, (it, ..)| it.registered_at.into()),
             ("removed", |_, (_, ended, _)| ended.into()),
         ],

@@ -1,23 +1,28 @@
-//! The role tree. A role's figures include its descendants.
+//! The role tree. A role's resources include those of its descendants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::access::Action;
 use serde_json::Value;
-use statemachine::Role;
 use statemachine::quota::{Amounts, Quota};
 use statemachine::resources::{Name, Quantities, Scalar};
+use statemachine::{FrameworkId, Role, State};
 
-use super::frameworks::share;
+use super::frameworks::percent;
 use super::{Cell, Column, page};
 use crate::frame::Frame;
 use crate::request::{Error, Request};
 
 #[derive(Default)]
 struct Totals {
-    allocated: Quantities,
+    used: Quantities,
+    /// In percent.
+    share: Scalar,
     reserved: Quantities,
-    frameworks: usize,
+    /// The consumption of the resources that the role's quota names.
+    consumed: Amounts,
+    /// As in `GET_ROLES`: the frameworks that subscribe to exactly this role, or still run tasks in it.
+    frameworks: BTreeSet<FrameworkId>,
 }
 
 type Row<'a> = (&'a Role, &'a Totals, Option<&'a Quota>);
@@ -26,32 +31,42 @@ fn text(amounts: &Amounts) -> String {
     amounts.iter().map(|(name, amount)| format!("{name}:{amount}")).collect::<Vec<_>>().join(";")
 }
 
-pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
-    let (state, rights) = (&frame.state, &request.viewer.rights);
+fn totals(state: &State) -> BTreeMap<Role, Totals> {
     let mut roles = BTreeMap::<Role, Totals>::new();
-    let mut update = |role: &Role, change: &dyn Fn(&mut Totals)| {
-        role.ancestors().chain([role.clone()]).for_each(|it| change(roles.entry(it).or_default()));
-    };
-    for (role, held) in state.book.held.by_role().filter(|it| !it.1.quantities.is_empty()) {
-        update(role, &|it| it.allocated.add_all(&held.quantities));
+    for framework in state.frameworks.values() {
+        for role in framework.description.roles.iter() {
+            roles.entry(role.clone()).or_default().frameworks.insert(framework.id);
+        }
     }
-    // View filtering relabels the offers of hidden roles as `*`, which does not hold them.
-    for offer in state
-        .offers
-        .values()
-        .filter(|it| state.book.held.of(&(it.framework, it.role.clone())).is_some())
-    {
-        update(&offer.role, &|it| it.allocated.remove_all(&Quantities::of(&offer.resources)));
+    for ((id, role), _) in state.book.held.iter().filter(|it| !it.1.quantities.is_empty()) {
+        let is_registered = state.frameworks.contains_key(&id);
+        roles.entry(role.clone()).or_default().frameworks.extend(is_registered.then_some(id));
+    }
+    let configured = state.weights.keys().chain(state.quotas.keys());
+    let named: Vec<Role> = roles.keys().chain(configured).cloned().collect();
+    for role in named.iter().flat_map(|role| role.ancestors().chain([role.clone()])) {
+        roles.entry(role).or_default();
     }
     for (role, reserved) in &state.book.reserved {
-        update(role, &|it| it.reserved.add_all(reserved));
+        for role in role.ancestors().chain([role.clone()]) {
+            roles.entry(role).or_default().reserved.add_all(reserved);
+        }
     }
-    for role in state.frameworks.values().flat_map(|it| it.description.roles.iter()) {
-        update(role, &|it| it.frameworks += 1);
+    let (shares, consumption) = (state.shares(), state.consumption());
+    for (role, totals) in &mut roles {
+        totals.used = shares.roles.get(role).cloned().unwrap_or_default();
+        totals.share = percent(shares.of_role(role));
+        if let Some((quota, consumed)) = state.quotas.get(role).zip(consumption.get(&**role)) {
+            let names = quota.guarantees.keys().chain(quota.limits.keys());
+            totals.consumed = names.map(|name| (name.clone(), consumed.get(name))).collect();
+        }
     }
-    for role in state.weights.keys().chain(state.quotas.keys()) {
-        update(role, &|_| ());
-    }
+    roles
+}
+
+pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
+    let (state, rights) = (&frame.state, &request.viewer.rights);
+    let roles = totals(state);
     let quota =
         |role: &Role| state.quotas.get(role).filter(|_| rights.may(Action::GetQuotas, Some(role)));
     let visible = roles.iter().filter(|it| rights.may(Action::ViewRoles, Some(it.0)));
@@ -62,13 +77,35 @@ pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
         ("weight", |frame, it| {
             Cell::Scalar(Scalar(frame.state.weights.get(it.0).map_or(1000, |it| *it as i64)))
         }),
-        ("share", |frame, it| share(frame, &it.1.allocated)),
-        ("cpus", |_, it| Cell::Scalar(it.1.allocated.get(&Name::Cpus))),
-        ("mem", |_, it| Cell::Scalar(it.1.allocated.get(&Name::Mem))),
+        ("share", |_, it| Cell::Scalar(it.1.share)),
+        ("cpus", |_, it| Cell::Scalar(it.1.used.get(&Name::Cpus))),
+        ("mem", |_, it| Cell::Scalar(it.1.used.get(&Name::Mem))),
+        ("disk", |_, it| Cell::Scalar(it.1.used.get(&Name::Disk))),
+        ("used", |_, it| text(&it.1.used.amounts().collect()).into()),
         ("reserved", |_, it| text(&it.1.reserved.amounts().collect()).into()),
-        ("frameworks", |_, it| it.1.frameworks.into()),
+        ("frameworks", |_, it| it.1.frameworks.len().into()),
+        ("consumed", |_, it| it.2.map(|_| text(&it.1.consumed)).into()),
         ("guarantees", |_, it| it.2.map(|it| text(&it.guarantees)).into()),
         ("limits", |_, it| it.2.map(|it| text(&it.limits)).into()),
     ];
     page(frame, request, &mut rows.into_iter(), &[("role", |_, it| (&**it.0).into())], others)
+}
+
+#[cfg(test)]
+mod tests {
+    use statemachine::testing::World;
+
+    use super::*;
+
+    #[test]
+    fn a_parent_has_the_share_of_its_descendants_but_not_their_frameworks() {
+        let mut world = World::new();
+        world.agent("cpus:4;mem:512;disk:100");
+        let framework = world.framework(&["eng/web"]);
+        world.launch(framework, "t", "cpus:1;disk:50");
+        world.allocate();
+        let roles = totals(&world.state);
+        let figures: Vec<_> = roles.values().map(|it| (it.share, it.frameworks.len())).collect();
+        assert_eq!(figures, [(percent(0.5), 0), (percent(0.5), 1)]);
+    }
 }

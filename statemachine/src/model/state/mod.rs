@@ -8,6 +8,7 @@ mod lingering;
 mod maintenance;
 mod operations;
 pub(crate) mod quota;
+pub(crate) mod shares;
 mod tasks;
 
 use std::sync::Arc;

@@ -117,6 +117,19 @@ fn resources_used_beyond_the_estimate_are_not_offered_again() {
 }
 
 #[test]
+fn reported_shares_ignore_offers_and_revocable_resources() {
+    let (mut world, _, framework, [_, revocable_offer]) = oversubscribed("cpus:2");
+    launch(&mut world, framework, revocable_offer, "cpus:2");
+    assert!(world.state.shares().used.is_empty());
+    world.launch(framework, "regular", "cpus:1");
+    let shares = world.state.shares();
+    assert_eq!(shares.capacity.to_string(), AGENT_RESOURCES);
+    for share in [shares.of_role(&"a".into()), shares.of_framework(framework)] {
+        assert!((share - 0.25).abs() < 1e-9, "{share}");
+    }
+}
+
+#[test]
 fn revocable_resources_do_not_consume_quota() {
     let (mut world, _, framework, [_, revocable_offer]) = oversubscribed("cpus:2");
     launch(&mut world, framework, revocable_offer, "cpus:2");
