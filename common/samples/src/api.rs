@@ -67,9 +67,13 @@ pub struct Missing {
 
 /// The samples of an instance, or the sums of several. A name that does not apply is empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 #[schemars(rename = "UsageSeries")]
 pub struct Series {
+    /// Empty for services and jobs.
+    pub framework_id: String,
+    /// The name of that framework, or its id if the master no longer retains it.
+    pub framework: String,
     /// A service such as `/prod/web`, or a job. Empty for the tasks of other frameworks.
     pub workload: String,
     /// The short name of the task. Empty for requests that reached no instance, and for many brief tasks.

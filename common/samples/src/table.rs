@@ -153,12 +153,15 @@ impl Rows {
     }
 }
 
+/// A key, with a hostname if equal keys of different hosts are different series.
+type SeriesKey = (Key, String);
+
 /// Totals by series and step.
 #[derive(Debug, Default)]
 pub struct Table {
-    series: BTreeMap<Key, BTreeMap<u64, Cell>>,
+    series: BTreeMap<SeriesKey, BTreeMap<u64, Cell>>,
     /// Where each instance was measured last, and when.
-    hosts: BTreeMap<Key, (u64, String)>,
+    hosts: BTreeMap<SeriesKey, (u64, String)>,
     samples: usize,
     pub is_truncated: bool,
     pub connections: BTreeSet<(String, String)>,
@@ -179,13 +182,13 @@ impl Table {
         let cell = Cell { measured: (totals.seconds > 0).then_some(times), totals: *totals };
         let key = match selection.by {
             Grouping::Instance => key.clone(),
-            Grouping::Workload => Key { workload: key.workload.clone(), ..Key::default() },
+            Grouping::Workload => Key { instance: String::new(), ..key.clone() },
             Grouping::Host | Grouping::Total => Key::default(),
         };
-        self.add(key, selection.step_of(times.0), &cell);
+        self.add((key, String::new()), selection.step_of(times.0), &cell);
     }
 
-    fn add(&mut self, key: Key, time: u64, cell: &Cell) {
+    fn add(&mut self, key: SeriesKey, time: u64, cell: &Cell) {
         if let Some(known) = self.series.get_mut(&key).and_then(|it| it.get_mut(&time)) {
             known.add(cell);
         } else if self.samples < SAMPLES_MAX {
@@ -197,7 +200,7 @@ impl Table {
     }
 
     pub fn into_rows(self) -> Rows {
-        let series = self.series.into_iter().collect();
+        let series = self.series.into_iter().map(|((key, _), cells)| (key, cells)).collect();
         Rows { series, is_truncated: self.is_truncated, connections: Vec::new() }
     }
 
@@ -205,17 +208,18 @@ impl Table {
     pub fn merge(&mut self, by: Grouping, hostname: &str, rows: Rows) {
         self.is_truncated |= rows.is_truncated;
         self.connections.extend(rows.connections);
-        for (mut key, cells) in rows.series {
+        for (key, cells) in rows.series {
             // The executors of other frameworks can have the same id on every host.
-            if by == Grouping::Host || !key.framework.is_empty() {
-                key.framework.push_str(hostname);
-            }
+            let is_per_host =
+                by == Grouping::Host || by == Grouping::Instance && !key.framework.is_empty();
+            let key = (key, if is_per_host { hostname.to_owned() } else { String::new() });
             for (time, cell) in &cells {
                 self.add(key.clone(), *time, cell);
             }
             let ran = |totals: &Totals| totals.seconds > 0 || totals.oom_kills > 0;
-            let is_local =
-                |cell: &Cell| by == Grouping::Host || !key.instance.is_empty() && ran(&cell.totals);
+            let is_local = |cell: &Cell| {
+                by == Grouping::Host || !key.0.instance.is_empty() && ran(&cell.totals)
+            };
             if let Some((time, _)) = cells.iter().rfind(|(_, cell)| is_local(cell))
                 && self.series.contains_key(&key)
                 && self.hosts.get(&key).is_none_or(|(known, _)| known < time)
@@ -228,8 +232,10 @@ impl Table {
     pub fn into_series(mut self) -> Vec<Series> {
         let all = self.series.into_iter().map(|(key, cells)| Series {
             hostname: self.hosts.remove(&key).map_or_default(|(_, name)| name),
-            workload: key.workload,
-            instance: key.instance,
+            framework_id: key.0.framework,
+            framework: String::new(),
+            workload: key.0.workload,
+            instance: key.0.instance,
             reserved: None,
             samples: cells.iter().map(|(time, cell)| cell.sample(*time)).collect(),
         });

@@ -181,3 +181,22 @@ fn requests_at_an_ingress_host_join_their_instance() {
         (1, "worker", 4, Some(0.5))
     );
 }
+
+#[test]
+fn each_framework_has_one_series_across_hosts() {
+    let store = Store::new(Path::new("/nonexistent"), BYTES_MAX);
+    let (selection, mut table) = (selection("", DAY_MS, 1, Grouping::Workload), Table::default());
+    let keys =
+        [Key::of_executor("kafka", "broker"), Key::of_executor("spark", "0"), instance("web", 0)];
+    for host in ["first", "second"] {
+        let current = frame(START, INTERVAL_MS, keys.clone());
+        let rows = store.read(&selection, &current).expect("readable").into_rows();
+        table.merge(selection.by, host, rows);
+    }
+    let series = table.into_series();
+    let rows: Vec<_> = series
+        .iter()
+        .map(|it| (&*it.framework_id, &*it.workload, it.samples[0].oom_kills))
+        .collect();
+    assert_eq!(rows, [("", "/web", 2), ("kafka", "", 2), ("spark", "", 2)]);
+}

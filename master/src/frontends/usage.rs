@@ -1,5 +1,6 @@
 //! `/api/usage`: adds up the histories of the agents, as far as a principal may view them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -7,8 +8,11 @@ use futures::StreamExt;
 use http::Response;
 use http::request::Parts;
 use protocol::access::Action;
+use protocol::redact::uri_passwords;
+use protocol::v1::FrameworkInfo;
+use statemachine::State;
 use statemachine::agent::Agent;
-use task_samples::api::{Missing, POINTS_MAX, Query, Usage};
+use task_samples::api::{Missing, POINTS_MAX, Query, Series, Usage};
 use task_samples::table::{Rows, Scope, Selection, Table};
 use task_usage::names::selects;
 
@@ -21,6 +25,7 @@ use crate::frontends::tasks::fan_out;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
 use crate::views::reservations::Reservations;
+use crate::wire::convert::decode_own;
 
 const DEFAULT_RANGE_MS: u64 = 3_600_000;
 const DEFAULT_POINTS: u64 = 120;
@@ -73,10 +78,11 @@ pub(crate) async fn collect(
     let plan = move |master: &Master, snapshot: &Snapshot| {
         let (selection, agents) =
             (select(master, snapshot, &viewer, &asked), agents(snapshot, &asked.host));
-        (Reservations::of(&snapshot.machines.cluster.state, &agents, &selection), selection, agents)
+        let state = State::clone(&snapshot.machines.cluster.state);
+        (Reservations::of(&state, &agents, &selection), selection, agents, state)
     };
     let planned = builtin::read(master, plan).await;
-    let (reservations, selection, agents) =
+    let (reservations, selection, agents, state) =
         planned.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))?;
     if agents.is_empty() && !query.host.is_empty() {
         return Err(ApiError::Unknown(format!("No agent is named '{}'", query.host)));
@@ -102,7 +108,26 @@ pub(crate) async fn collect(
     let connections = std::mem::take(&mut table.connections).into_iter().collect();
     let mut series = table.into_series();
     reservations.add_to(&mut series);
+    name_frameworks(&state, &mut series);
     Ok(Usage { since, until, step_ms, series, missing, truncated, connections })
+}
+
+/// Names the framework of each series that has one. Only a principal that may view everything gets such series.
+fn name_frameworks(state: &State, all: &mut [Series]) {
+    let mut names = BTreeMap::new();
+    for series in all.iter_mut().filter(|series| !series.framework_id.is_empty()) {
+        let id = &series.framework_id;
+        let name = names.entry(id.clone()).or_insert_with(|| framework_name(state, id));
+        series.framework.clone_from(name);
+    }
+}
+
+/// Returns the name of a registered or completed framework, or else its id.
+fn framework_name(state: &State, id: &str) -> String {
+    let completed = state.completed_frameworks.iter().map(|it| &it.framework);
+    let found = state.frameworks.values().chain(completed).find(|it| *it.wire_id == *id);
+    let name = found.map(|it| decode_own::<FrameworkInfo>(&it.description.payload).name);
+    uri_passwords(name.as_deref().filter(|name| !name.is_empty()).unwrap_or(id)).into_owned()
 }
 
 fn agents(snapshot: &Snapshot, host: &str) -> Vec<Arc<Agent>> {

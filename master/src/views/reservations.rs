@@ -10,9 +10,9 @@ use task_samples::api::{Grouping, Reservation, Series};
 use task_samples::frame::Key;
 use task_samples::table::Selection;
 
-/// By the workload, the instance and the hostname of a series.
+/// By the framework id, the workload, the instance and the hostname of a series.
 #[derive(Debug, Default)]
-pub(crate) struct Reservations(BTreeMap<[String; 3], Reservation>);
+pub(crate) struct Reservations(BTreeMap<[String; 4], Reservation>);
 
 impl Reservations {
     /// Counts the tasks of some agents that a selection includes.
@@ -37,12 +37,15 @@ impl Reservations {
                     continue;
                 };
                 let names = match selection.by {
-                    Grouping::Instance => {
-                        [&*key.workload, &*key.instance, &*agent.description.hostname]
-                    }
-                    Grouping::Workload => [&*key.workload, "", ""],
-                    Grouping::Host => ["", "", &*agent.description.hostname],
-                    Grouping::Total => [""; 3],
+                    Grouping::Instance => [
+                        &*key.framework,
+                        &*key.workload,
+                        &*key.instance,
+                        &*agent.description.hostname,
+                    ],
+                    Grouping::Workload => [&*key.framework, &*key.workload, "", ""],
+                    Grouping::Host => ["", "", "", &*agent.description.hostname],
+                    Grouping::Total => [""; 4],
                 };
                 let sum = all.0.entry(names.map(str::to_owned)).or_default();
                 // Revocable CPUs are part of another task's reservation.
@@ -60,10 +63,9 @@ impl Reservations {
 
     pub(crate) fn add_to(&self, all: &mut [Series]) {
         for series in all {
-            series.reserved = self
-                .0
-                .get(&[&series.workload, &series.instance, &series.hostname].map(String::clone))
-                .copied();
+            let names =
+                [&series.framework_id, &series.workload, &series.instance, &series.hostname];
+            series.reserved = self.0.get(&names.map(String::clone)).copied();
         }
     }
 }

@@ -1060,6 +1060,8 @@ export type UsageSample = {
   time: number;
 };
 export type UsageSeries = {
+  framework: string;
+  frameworkId: string;
   hostname: string;
   instance: string;
   reserved: UsageReservation | null;

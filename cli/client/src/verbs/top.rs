@@ -91,6 +91,8 @@ enum Order {
 struct Line<'a> {
     instance: &'a str,
     workload: &'a str,
+    /// Empty for services and jobs.
+    framework: &'a str,
     hostname: &'a str,
     #[serde(flatten)]
     sample: &'a Sample,
@@ -117,7 +119,8 @@ impl Row for Line<'_> {
     ];
 
     fn cells(&self) -> Vec<String> {
-        let names = [self.instance, self.workload, self.hostname].map(or_dash);
+        let owner = if self.workload.is_empty() { self.framework } else { self.workload };
+        let names = [self.instance, owner, self.hostname].map(or_dash);
         let amounts = [self.reserved, self.recommended].map(|amounts| {
             amounts.map_or_else(
                 || "-".into(),
@@ -216,10 +219,13 @@ impl Top {
             table::print(samples, self.json.is_set)?;
         } else {
             let (mut lines, recommendations) = (Vec::new(), self.recommendations(&usage));
-            for Series { workload, instance, hostname, samples, reserved } in &usage.series {
+            for Series { framework, workload, instance, hostname, samples, reserved, .. } in
+                &usage.series
+            {
                 lines.extend(samples.first().map(|sample| Line {
                     instance,
                     workload,
+                    framework,
                     hostname,
                     sample,
                     reserved: *reserved,
