@@ -28,5 +28,5 @@ pub use show::{Shown, ShownEntry, ShownEvent, ShownRecord, show, show_entry};
 pub use store::Source;
 pub use tables::tasks::Sandbox;
 pub use unhealthy::UnhealthyAgent;
-pub use why::{Before, DeclinedOffer, Step, TaskHistory, WhyError, why};
+pub use why::{Before, DeclinedOffer, Lack, Step, TaskHistory, WhyError, why};
 pub use why_not::{WhyNot, amounts, why_not};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use history::names::Names;
-use statemachine::resources::{Quantities, Resources};
+use statemachine::resources::{Quantities, Resource, Resources, amount_of};
 use statemachine::{Batch, Event, FrameworkId, OfferId, State, Time};
 
-use super::{Before, DeclinedOffer};
+use super::{Before, DeclinedOffer, Lack};
 
 /// Maximum number of declined offers that are listed.
 const LISTED_MAX: usize = 3;
@@ -15,7 +15,7 @@ const LISTED_MAX: usize = 3;
 #[derive(Debug)]
 pub(super) struct Observer {
     framework: FrameworkId,
-    needs: Quantities,
+    needs: Resources,
     /// The entry and time at which each of the framework's offers was made.
     pub(super) made: BTreeMap<OfferId, (u64, Time)>,
     pub(super) before: Before,
@@ -25,7 +25,7 @@ impl Observer {
     pub(super) fn new(framework: FrameworkId, needs: &Resources, from: u64) -> Self {
         Self {
             framework,
-            needs: Quantities::of(needs),
+            needs: needs.clone(),
             made: BTreeMap::new(),
             before: Before { from, ..Before::default() },
         }
@@ -60,7 +60,8 @@ impl Observer {
     fn record_decline(&mut self, index: u64, id: OfferId, state: &State, names: &Names) {
         let offer = state.offers.get(&id).filter(|offer| offer.framework == self.framework);
         let Some(offer) = offer else { return };
-        let had_room = Quantities::of(&offer.resources).covers(&self.needs);
+        let lacks = lack(&offer.resources, &self.needs);
+        let had_room = lacks.is_none() && is_large_enough(&offer.resources, &self.needs);
         self.before.declined_lately += 1;
         self.before.declined_with_room += u64::from(had_room);
         if self.before.last.len() == LISTED_MAX {
@@ -72,6 +73,7 @@ impl Observer {
             agent_id: names.agent(offer.agent),
             resources: offer.resources.to_string(),
             had_room,
+            lacks,
         });
     }
 
@@ -81,5 +83,52 @@ impl Observer {
             self.before.offers = framework.counts.offers_sent;
             self.before.declined = framework.counts.offers_declined;
         }
+    }
+}
+
+/// Returns what the task used that no amount of the offer's other resources replaces.
+fn lack(offer: &Resources, needs: &Resources) -> Option<Lack> {
+    let has_volume = |id| offer.iter().any(|held| held.volume_id() == Some(id));
+    if !needs.iter().filter_map(Resource::volume_id).all(has_volume) {
+        return Some(Lack::Volume);
+    }
+    let has_reservation = |needed: &Resource| {
+        let alike = offer
+            .iter()
+            .filter(|held| held.volume_id().is_none() && held.reservations == needed.reservations);
+        amount_of(alike, &needed.name) >= amount_of([needed], &needed.name)
+    };
+    let mut reserved = needs.iter().filter(|it| it.role().is_some() && it.volume_id().is_none());
+    (!reserved.all(has_reservation)).then_some(Lack::Reservation)
+}
+
+/// Compares the scalars outside volumes. Revocable and non-revocable resources do not replace each other.
+fn is_large_enough(offer: &Resources, needs: &Resources) -> bool {
+    [false, true].into_iter().all(|revocable| {
+        let sum = |resources: &Resources| {
+            Quantities::of(
+                resources.iter().filter(|it| it.revocable == revocable && it.volume_id().is_none()),
+            )
+        };
+        sum(offer).covers(&sum(needs))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use statemachine::testing::{plus, reserved, resources, revocable, volume};
+
+    use super::*;
+
+    #[test]
+    fn an_offer_fits_only_with_the_volume_and_the_reservation_of_the_task() {
+        let (plain, cpu) = (resources("cpus:8;disk:900"), reserved(&resources("cpus:1"), "db"));
+        let needs = plus(&cpu, &volume("own", "db", 10));
+        assert_eq!(lack(&plain, &needs), Some(Lack::Volume));
+        assert_eq!(lack(&plus(&cpu, &volume("other", "db", 10)), &needs), Some(Lack::Volume));
+        assert_eq!(lack(&plus(&plain, &volume("own", "db", 10)), &needs), Some(Lack::Reservation));
+        assert_eq!(lack(&plus(&plain, &needs), &needs), None);
+        assert!(is_large_enough(&needs, &needs));
+        assert!(!is_large_enough(&revocable(&plain), &resources("cpus:1")));
     }
 }

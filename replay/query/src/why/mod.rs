@@ -87,6 +87,17 @@ pub struct DeclinedOffer {
     pub resources: String,
     /// Whether the task would have fit.
     pub had_room: bool,
+    /// Set if it would not have fit, whatever the size of the offer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacks: Option<Lack>,
+}
+
+/// A resource of a task that an offer does not contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Lack {
+    Volume,
+    Reservation,
 }
 
 /// An event of a task, or of its agent, executor or framework.

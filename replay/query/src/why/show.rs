@@ -4,7 +4,7 @@ use std::fmt;
 
 use history::line::{escape, word};
 
-use super::{Before, Step, TaskHistory, duration_text};
+use super::{Before, Lack, Step, TaskHistory, duration_text};
 
 impl fmt::Display for TaskHistory {
     /// Writes the task, the earlier offers, one line per step, and the outcome.
@@ -51,7 +51,12 @@ impl fmt::Display for Before {
             write!(f, "; {declined_with_room} of these fit the task:")?;
         }
         for declined_offer in &self.last {
-            let fit = if declined_offer.had_room { "fits" } else { "too small" };
+            let fit = match declined_offer.lacks {
+                Some(Lack::Volume) => "lacks the task's volume",
+                Some(Lack::Reservation) => "lacks the task's reservation",
+                None if declined_offer.had_room => "fits",
+                None => "too small",
+            };
             let (offer, agent) = (&declined_offer.offer_id, &declined_offer.agent_id);
             write!(
                 f,
