@@ -75,6 +75,17 @@ fn an_agent_is_not_said_to_have_its_revocable_cpus() {
 }
 
 #[test]
+fn names_the_unanswered_offer_that_consumes_a_limit() {
+    let (mut tape, framework) = cluster();
+    set_quota(&mut tape, "ops", "batch", limit("cpus:0.5"));
+    tape.step("Allocate", World::allocate);
+    let offer = tape.world.state.offer_text(tape.world.offers(framework)[0]);
+    let expected = format!("(0.5 of it in unanswered offers: {offer} to framework c-0000)");
+    let message = first_message(tape);
+    assert!(message.ends_with(&expected), "{message}");
+}
+
+#[test]
 fn names_the_unmet_guarantee() {
     let (mut tape, _) = cluster();
     let guarantees = amounts(&resources("cpus:4"));

@@ -5,11 +5,11 @@ use std::fmt;
 
 use statemachine::allocator::{Obstacle, Question, Verdict};
 use statemachine::offer::{Constraint, Group, Predicate, Selector, refusal_ms};
-use statemachine::quota::{Amounts, Bound};
+use statemachine::quota::{Amounts, Bound, counts};
 use statemachine::resources::{Name, Quantities, Scalar, amount_of};
 use statemachine::{AgentId, Context, Principal, Role, State, Time};
 
-/// Maximum number of quotas that one message lists.
+/// Maximum number of quotas or offers that one message lists.
 const LISTED_MAX: usize = 3;
 
 /// A setting that can withhold offers from a framework.
@@ -228,13 +228,38 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
         unmet
     }
 
+    /// Names the outstanding offers that are part of a role's consumption of a resource.
+    fn unanswered(&self, role: &Role, name: &Name) -> String {
+        let (mut sum, mut offers) = (0_i64, Vec::new());
+        for offer in self.state.offers.values().filter(|offer| offer.role.is_within(role)) {
+            let amount = amount_of(offer.resources.iter().filter(|it| counts(it)), name);
+            if amount.0 > 0 {
+                sum = sum.saturating_add(amount.0);
+                offers.push(offer);
+            }
+        }
+        if offers.is_empty() {
+            return String::new();
+        }
+        let mut parts = Vec::new();
+        for offer in offers.iter().take(LISTED_MAX) {
+            let holder = self.state.frameworks.get(&offer.framework).map_or("", |it| &*it.wire_id);
+            parts.push(format!("{} to framework {holder}", self.state.offer_text(offer.id)));
+        }
+        if offers.len() > LISTED_MAX {
+            parts.push(format!("and {} more", offers.len() - LISTED_MAX));
+        }
+        format!(" ({} of it in unanswered offers: {})", Scalar(sum), parts.join(", "))
+    }
+
     fn list(&mut self, usages: &[Usage<'_>], kind: &str) -> String {
         let mut parts = Vec::new();
         for &Usage { role, name, consumed, quota } in usages.iter().take(LISTED_MAX) {
             let origin = (self.find_origin)(&Setting::Quota(role.clone()));
             let origin = origin.map_or_default(|origin| format!(", set {origin}"));
+            let offers = self.unanswered(role, name);
             parts.push(format!(
-                "role '{role}' consumes {consumed} of its {kind} of {quota} {name}{origin}"
+                "role '{role}' consumes {consumed} of its {kind} of {quota} {name}{origin}{offers}"
             ));
         }
         if usages.len() > LISTED_MAX {
