@@ -9,7 +9,7 @@ use crate::model::{Criterion, Instance, Replica, Scale, Service, Spec, StopCause
 use crate::placement::maintenance_period;
 use crate::template::{Command, Probe};
 
-/// Why the instances of a service without volumes stay on their agents.
+/// Why the instances of a service stay on their agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The replica with this number has data in its writable layer.
@@ -18,6 +18,8 @@ pub enum Obstacle {
     Listener,
     /// The same, for a service that does not keep its containers.
     Reachable,
+    /// Its instances would stay even with disposable containers, so no remedy applies.
+    Bound,
 }
 
 impl fmt::Display for Obstacle {
@@ -34,6 +36,9 @@ impl fmt::Display for Obstacle {
                 f,
                 "it can accept connections {MEMORY}; add an HTTP health check, or spread it with `service restart`"
             ),
+            Self::Bound => {
+                f.write_str("its instances have data on their hosts, or are replaced in place")
+            }
         }
     }
 }
@@ -56,8 +61,14 @@ fn is_interchangeable(spec: &Spec) -> bool {
         })
 }
 
-/// Returns what a move might destroy. The replicas run the same program, so one with data keeps all in place.
+/// Returns why a service stays, if its containers may have data.
 pub fn obstacle(service: &Service) -> Option<Obstacle> {
+    let data = data_at_risk(service)?;
+    Some(if super::moves::is_stateless(service, &service.current) { data } else { Obstacle::Bound })
+}
+
+/// Returns what a move might destroy. The replicas run the same program, so one with data keeps all in place.
+fn data_at_risk(service: &Service) -> Option<Obstacle> {
     let spec = &*service.current.spec;
     if !service.needs_replicas() {
         let is_reachable =

@@ -1,5 +1,7 @@
 //! A move that restores the spread destroys nothing that a container has outside its volumes.
 
+use std::sync::Arc;
+
 use statemachine::TaskState;
 use task_preparation::replica::{CAPABILITY, Contents, ReplicaStatus};
 
@@ -117,6 +119,16 @@ fn a_replica_that_saves_while_it_stops_returns_to_its_container() {
         pass(&mut harness, 0);
         assert!(containers(&harness).starts_with(&[before, spares].concat()));
     }
+}
+
+#[test]
+fn a_service_that_never_moves_gets_no_remedy() {
+    let harness = stacked(kept(1), Some(Contents::Files));
+    let mut service = harness.state().services[&path(ID)].clone();
+    assert!(matches!(obstacle(&service), Some(Obstacle::Files(_))));
+    let version = Arc::make_mut(&mut Arc::make_mut(&mut service).current);
+    Arc::make_mut(&mut version.spec).is_exclusive = true;
+    assert_eq!(obstacle(&service), Some(Obstacle::Bound));
 }
 
 #[test]
