@@ -669,6 +669,8 @@ export type QueueCause = "starting"
   | "turn"
   | "concurrency"
   | "backoff"
+  | "constraint"
+  | "agents"
   | "unknown";
 export type QueueEntry = {
   cause: QueueCause;

@@ -38,6 +38,8 @@ fn entry(context: Context<'_>, entry: Entry) -> QueueEntry {
         cause: match entry.cause {
             Cause::Starting => QueueCause::Starting,
             Cause::Resources => QueueCause::Resources,
+            Cause::Constraint => QueueCause::Constraint,
+            Cause::Agents => QueueCause::Agents,
             Cause::Held => QueueCause::Held,
             Cause::Quota => QueueCause::Quota,
             Cause::Unsatisfiable => QueueCause::Unsatisfiable,

@@ -8,6 +8,7 @@ use statemachine::{AgentId, Time};
 
 use super::forecast::Forecast;
 use super::hold::{Awaited, eventual_copies, propose};
+use super::losses::Losses;
 use super::order::{ENTRIES_MAX, Item, Stage, items};
 use crate::host::View;
 use crate::jobs::demand_of;
@@ -26,6 +27,10 @@ pub enum Cause {
     /// It fits, and waits only for an offer.
     Starting,
     Resources,
+    /// Its constraints exclude the agents that are in service.
+    Constraint,
+    /// The agents are out of service, or lack a feature that it needs.
+    Agents,
     /// Capacity that it fits into is held for other work.
     Held,
     Quota,
@@ -53,6 +58,7 @@ pub struct Entry {
     /// The resources of one task.
     pub amounts: Amounts,
     pub time_limit_ms: Option<u64>,
+    /// When a run was due, or when a service last changed, or launched or lost an instance.
     pub since: Time,
     pub cause: Cause,
     pub reason: String,
@@ -82,7 +88,7 @@ pub fn list(state: &State, view: View<'_>, is_visible: &dyn Fn(&Workload) -> boo
         ends: BTreeMap::new(),
         visits: 0,
     };
-    let mut entries = Vec::new();
+    let (mut entries, losses) = (Vec::new(), Losses::new(state, view));
     for (item, position) in items.into_iter().zip(1..) {
         let (cause, reason, start) = lister.estimate(&item);
         if item.is_visible {
@@ -97,7 +103,7 @@ pub fn list(state: &State, view: View<'_>, is_visible: &dyn Fn(&Workload) -> boo
                 tasks: item.tasks,
                 amounts: item.spec.needs.total(),
                 time_limit_ms: policy.and_then(|it| it.time_limit_ms),
-                since: item.since,
+                since: item.since.max(losses.latest(&item.workload)),
                 cause,
                 reason,
                 start,
@@ -179,7 +185,7 @@ impl<'a> Lister<'a> {
             }
             () if fits => Cause::Starting,
             () if is_held => Cause::Held,
-            () => Cause::Resources,
+            () => shortcoming(explanation),
         };
         let prefix = if *is_satisfiable { "" } else { "it would not fit even on empty agents; " };
         (cause, format!("{prefix}{explanation}"), start)
@@ -257,6 +263,24 @@ impl<'a> Lister<'a> {
                 self.forecast.closed.extend(survey.agents.iter().map(|it| it.id));
             }
         }
+    }
+}
+
+/// Returns what keeps an entry off the agents. One agent that only lacks free resources makes it wait for those.
+fn shortcoming(explanation: &Explanation) -> Cause {
+    let obstacles = || explanation.rejected.iter().map(|it| &it.obstacle);
+    let is_full = |obstacle: &Obstacle| {
+        matches!(
+            obstacle,
+            Obstacle::Shortage(_) | Obstacle::Overused | Obstacle::Claimed(_) | Obstacle::DiskFull
+        )
+    };
+    if explanation.suitable > 0 || obstacles().any(is_full) {
+        Cause::Resources
+    } else if obstacles().any(|obstacle| matches!(obstacle, Obstacle::Constraint(_))) {
+        Cause::Constraint
+    } else {
+        Cause::Agents
     }
 }
 

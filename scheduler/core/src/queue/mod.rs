@@ -5,6 +5,7 @@
 mod forecast;
 mod hold;
 mod listing;
+mod losses;
 mod order;
 mod shares;
 

@@ -1,5 +1,6 @@
 //! The order of the queue, holds, backfill and the listing.
 
+use statemachine::agent::DrainAgent;
 use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::{TaskState, Time};
@@ -154,6 +155,19 @@ fn nothing_is_held_for_work_that_waiting_cannot_help() {
     harness.start_job("medium", job(1, 3, 1));
     (0..3).for_each(|_| finish(&mut harness, "sweep"));
     assert_eq!(running(&harness, ["medium"]), [1]);
+}
+
+#[test]
+fn a_replacement_waits_since_the_drain_and_for_an_agent() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("web", spec(1), Scale::Count(1));
+    harness.run(60, |_| ());
+    let (agent, began) = (harness.instances("web")[0].agent, harness.host.view().now);
+    harness.call(DrainAgent { agent, max_grace_ns: None, mark_gone: false });
+    harness.run(5, |_| ());
+    let entry = entries(&harness).remove(0);
+    assert_eq!(entry.cause, Cause::Agents);
+    assert!(entry.since >= began, "{entry:?}");
 }
 
 #[test]

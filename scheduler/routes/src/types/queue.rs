@@ -13,6 +13,8 @@ words! {
         Turn = "turn",
         Concurrency = "concurrency",
         Backoff = "backoff",
+        Constraint = "constraint",
+        Agents = "agents",
     }
 }
 
