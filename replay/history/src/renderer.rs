@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use scheduler_core::{Entry, Record};
-use statemachine::{Batch, State, Time};
+use statemachine::{Batch, State};
 
 use crate::facts::{self, Facts};
 use crate::filter::{Field, Filter};
@@ -35,7 +35,7 @@ impl LineRenderer {
     /// Renders the next entry, with the built-in scheduler's events after the cluster's.
     pub fn render_entry(&mut self, place: Place, entry: &Entry) -> Vec<Line> {
         let mut lines = self.render_batch(place, &entry.cluster);
-        lines.extend(self.render_scheduler(place, entry.cluster.at, &entry.scheduler));
+        lines.extend(self.render_scheduler(place, &entry.cluster, &entry.scheduler));
         lines
     }
 
@@ -43,17 +43,17 @@ impl LineRenderer {
     pub(crate) fn render_scheduler(
         &self,
         place: Place,
-        at: Time,
+        batch: &Batch,
         records: &[Record],
     ) -> impl Iterator<Item = Line> {
         records.iter().flat_map(move |record| {
-            let time: Arc<str> = moment::text(at).into();
+            let time: Arc<str> = moment::text(batch.at).into();
             record.events.iter().map(move |event| Line {
                 time: Some(Arc::clone(&time)),
                 cause: Some(Arc::clone(&record.cause)),
                 principal: record.principal.as_ref().map(|it| it.0.clone()),
                 origin: record.origin.clone(),
-                facts: services::facts_in(record, event, &self.0),
+                facts: services::facts_in(batch, record, event, &self.0),
                 ..line_at(place, event.name())
             })
         })
@@ -114,8 +114,27 @@ pub(crate) fn line_at(place: Place, event: &'static str) -> Line {
 
 #[cfg(test)]
 mod tests {
+    use platform_state::audit;
+    use statemachine::cluster::Weigh;
+
     use super::*;
-    use crate::testing::story;
+    use crate::testing::{Tape, story};
+
+    #[test]
+    fn the_role_filter_finds_the_reason_for_a_change_of_the_role() {
+        let mut tape = Tape::new();
+        tape.step("Weigh", |world| world.must(Weigh { weights: vec![("eng".into(), 2000)] }));
+        let batch = tape.batches().pop().expect("a batch");
+        let given = audit::Event::ReasonGiven { reason: "launch week".into() };
+        let events = vec![scheduler_core::Event::Platform(platform_state::Event::Audit(given))];
+        let record = Record { cause: "Weigh".into(), principal: None, origin: None, events };
+        let place = Place { index: 1, term: 1, committed: true };
+        let renderer = LineRenderer::after(&State::default());
+        let lines: Vec<_> = renderer.render_scheduler(place, &batch, &[record]).collect();
+        let finds =
+            |role: &str| Filter::default().with(Field::Role, [role.to_owned()]).takes(&lines[0]);
+        assert!(finds("eng") && !finds("ops"), "{lines:?}");
+    }
 
     #[test]
     fn rendering_does_not_depend_on_the_start_index() {

@@ -7,18 +7,21 @@ use std::collections::BTreeSet;
 use scheduler_core::model::releases::Kind;
 use scheduler_core::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
 use scheduler_core::{Event, Record};
+use statemachine::Batch;
 use task_slots::task_of_index;
 
 use crate::describer::state;
 use crate::fact_builder::Builder;
 use crate::facts::Facts;
+use crate::filter::Field;
 use crate::moment;
 use crate::names::Names;
 use crate::notes::{Object, Recorded, object_of};
 use crate::workloads::{resources, trigger};
 
-/// Returns the facts of an event of a record. A reason lists the `objects` of the change that it explains.
-pub(crate) fn facts_in(record: &Record, event: &Event, names: &Names) -> Facts {
+/// Returns the facts of an event of a record. A reason lists the objects of the change that it explains, so that a
+/// filter that finds the change also finds the reason. `batch` has the cluster's events of the same entry.
+pub(crate) fn facts_in(batch: &Batch, record: &Record, event: &Event, names: &Names) -> Facts {
     let own = facts(event, names);
     if event.name() != "ReasonGiven" {
         return own;
@@ -26,7 +29,32 @@ pub(crate) fn facts_in(record: &Record, event: &Event, names: &Names) -> Facts {
     let objects = record.events.iter().filter_map(|it| {
         if let Object::Workload(name) = object_of(it) { Some(name) } else { None }
     });
-    Builder(own).list("objects", objects.collect::<BTreeSet<_>>().into_iter()).0
+    let mut all = Builder(own).list("objects", objects.collect::<BTreeSet<_>>().into_iter());
+    let requested = requested_facts(batch, record, names);
+    for (field, name) in [
+        (Field::Role, "roles"),
+        (Field::Agent, "agent_ids"),
+        (Field::Framework, "framework_ids"),
+        (Field::Task, "task_ids"),
+    ] {
+        let named: BTreeSet<&str> = requested.iter().flat_map(|it| field.named(it)).collect();
+        all = all.list(name, named.into_iter());
+    }
+    all.0
+}
+
+/// Returns the facts of the cluster's events that the client of a record requested, without their consequences for
+/// offers and tasks.
+fn requested_facts(batch: &Batch, record: &Record, names: &Names) -> Vec<Facts> {
+    let own = batch.records.iter().filter(|it| {
+        *it.cause == *record.cause
+            && (&it.principal, &it.origin) == (&record.principal, &record.origin)
+    });
+    let events = own.flat_map(|it| &it.events).filter(|event| {
+        let name = event.name();
+        name == "TaskKillRequested" || !name.contains("Offer") && !name.starts_with("Task")
+    });
+    events.map(|event| crate::facts::of(event, names)).collect()
 }
 
 /// Returns the name and the facts of an event of either state machine.

@@ -325,7 +325,7 @@ impl Log<'_> {
         }
         if *kind == Kind::Normal {
             self.lines.extend(renderer.render_matching(*place, batch, filter));
-            let lines = renderer.render_scheduler(*place, batch.at, scheduled);
+            let lines = renderer.render_scheduler(*place, batch, scheduled);
             self.lines.extend(lines.filter(|line| filter.takes(line)));
         } else {
             self.lines.extend(Some(raft_line(*place, *kind)).filter(|line| filter.takes(line)));
