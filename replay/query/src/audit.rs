@@ -11,6 +11,7 @@ use history::{Facts, Field, IndexKey, Line, Moment, moment_text, resolve};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::authors::add_role_authors;
 use crate::frame::{Frame, lock};
 use crate::members::tenancy;
 use crate::request::{Error, Request, encode, invalid};
@@ -122,7 +123,7 @@ impl Listings {
         let listing = cached.get_or_insert_with(|| Listing {
             indexes,
             contents,
-            items: list(before, after, contents),
+            items: list(store, before, after, contents),
             created: Instant::now(),
         });
         if let Some(tenancy) = &tenancy {
@@ -167,7 +168,12 @@ impl Listings {
     }
 }
 
-fn list(before: Option<&Frame>, after: &Frame, contents: Contents) -> Vec<ItemChange> {
+fn list(
+    store: &Store,
+    before: Option<&Frame>,
+    after: &Frame,
+    contents: Contents,
+) -> Vec<ItemChange> {
     let (has_workloads, definitions) =
         (contents != Contents::Cluster, contents == Contents::Definitions);
     if let Some(before) = before {
@@ -175,7 +181,12 @@ fn list(before: Option<&Frame>, after: &Frame, contents: Contents) -> Vec<ItemCh
             .then(|| workloads::changes(&before.states(), &after.states(), definitions));
         let cluster =
             history::changes(&before.state, &after.state).into_iter().map(ItemChange::from);
-        return cluster.chain(scheduler.into_iter().flatten()).collect();
+        let mut changes: Vec<_> = cluster.chain(scheduler.into_iter().flatten()).collect();
+        let later = before.index.max(after.index);
+        if let Ok((journal, _)) = store.journal(Moment::Index(later)) {
+            add_role_authors(&journal, later, &mut changes);
+        }
+        return changes;
     }
     let added =
         |kind, facts| ItemChange { kind, name: Facts::default(), before: None, after: Some(facts) };

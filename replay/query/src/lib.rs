@@ -4,6 +4,7 @@
 //! [`Engine`] turns a [`Request`] into JSON. It blocks and knows nothing of HTTP.
 
 mod audit;
+mod authors;
 mod engine;
 mod frame;
 pub mod incidents;
@@ -20,6 +21,7 @@ mod unhealthy;
 mod why;
 mod why_not;
 
+pub use authors::add_role_authors;
 pub use engine::Engine;
 pub use offer_reasons::AllocatorInputs;
 pub use request::{Error, Redactor, Request, Viewer};

@@ -59,7 +59,7 @@ pub(crate) fn answer(
         Moment::Time(time) => recorded.max(time),
         Moment::Now => recorded.max(context.now),
     };
-    let mut origins = Origins::new(&journal, question.framework, frame.index, context.now);
+    let mut origins = Origins::new(&journal, Some(question.framework), frame.index, context.now);
     let mut times = BTreeMap::new();
     let exclusions = frame.scheduler.exclusions();
     let mut explanation = explain_with(&frame.state, &exclusions, &context, &question, |setting| {

@@ -50,7 +50,9 @@ impl Diff {
         let (before, after) = (States::at(journal, self.before)?, States::at(journal, self.after)?);
         let changes =
             replay::changes(&before.cluster, &after.cluster).into_iter().map(ItemChange::from);
-        let changes = changes.chain(workloads::changes(&before, &after, true)).collect();
+        let mut changes: Vec<_> =
+            changes.chain(workloads::changes(&before, &after, true)).collect();
+        query::add_role_authors(journal, before.index.max(after.index), &mut changes);
         let cluster = after.cluster.cluster.id.clone();
         let [before, after] = [before, after].map(|past| Place::of(&past, journal));
         self.output(Difference { before, after, changes }, &cluster)

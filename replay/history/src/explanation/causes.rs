@@ -17,6 +17,8 @@ const LISTED_MAX: usize = 3;
 pub enum Setting {
     /// The quota of a role.
     Quota(Role),
+    /// The weight of a role.
+    Weight(Role),
     /// The framework's offer filter for a role and an agent, with its expiry time.
     Filter(Role, AgentId, Time),
     /// The framework's offer constraints.

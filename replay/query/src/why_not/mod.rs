@@ -34,7 +34,7 @@ pub fn why_not(
         now = now.max(time);
     }
     let context = Context { now, seed: 0, principal: None, settings: Arc::new(settings) };
-    let mut origins = origins::Origins::new(journal, question.framework, past.index, now);
+    let mut origins = origins::Origins::new(journal, Some(question.framework), past.index, now);
     let exclusions = past.scheduler.exclusions();
     Ok(explain_with(&past.cluster, &exclusions, &context, &question, |setting| {
         origins.find(setting)

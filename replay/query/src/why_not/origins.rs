@@ -1,4 +1,4 @@
-//! Searches the journal backward for the entries that set a quota or an offer filter.
+//! Searches the journal backward for the entries that set a quota, a weight or an offer filter.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,14 +16,20 @@ const SEARCH_MAX: u64 = 1_000_000;
 /// A lazy search that reads each entry at most once, however many settings are looked up.
 pub(crate) struct Origins<'a> {
     journal: &'a Journal,
-    framework: FrameworkId,
+    /// The framework whose filters and constraints are found.
+    framework: Option<FrameworkId>,
     now: Time,
     unread: Range<u64>,
     found: BTreeMap<Setting, Origin>,
 }
 
 impl<'a> Origins<'a> {
-    pub(crate) fn new(journal: &'a Journal, framework: FrameworkId, index: u64, now: Time) -> Self {
+    pub(crate) fn new(
+        journal: &'a Journal,
+        framework: Option<FrameworkId>,
+        index: u64,
+        now: Time,
+    ) -> Self {
         // A setting found before a gap may have been replaced inside the gap.
         let after_gap = journal.missing(0..=index).last().map_or(0, |(_, last)| last + 1);
         let unread = after_gap.max(index.saturating_sub(SEARCH_MAX))..index + 1;
@@ -64,11 +70,16 @@ impl<'a> Origins<'a> {
             Event::QuotasUpdated(it) => {
                 it.quotas.iter().map(|(role, _)| Setting::Quota(role.clone())).collect()
             }
-            Event::OffersFiltered(it) if it.framework == self.framework && it.until >= self.now => {
+            Event::WeightsUpdated(it) => {
+                it.weights.iter().map(|(role, _)| Setting::Weight(role.clone())).collect()
+            }
+            Event::OffersFiltered(it)
+                if Some(it.framework) == self.framework && it.until >= self.now =>
+            {
                 vec![Setting::Filter(it.role.clone(), it.agent, it.until)]
             }
             _ => match Class::of(event) {
-                Class::Subscription { framework, .. } if framework == self.framework => {
+                Class::Subscription { framework, .. } if Some(framework) == self.framework => {
                     vec![Setting::Constraints]
                 }
                 _ => Vec::new(),
