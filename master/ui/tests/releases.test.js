@@ -62,6 +62,21 @@ test("one click leads from the first page to a failed deployment's author, chang
   await assert.rejects(cluster.api(`workloads/deployments/${id}`, { history: true }, { user: "guest" }), /404/);
 });
 
+test("a failed deployment says that its service is still down, and offers a rollback", async () => {
+  const update = { deadline: 5, minimumHealthy: 0, maximumSurge: 0 };
+  await define("/outage/web", idle(), { update });
+  await settled("/outage/web");
+  await define("/outage/web", "exit 7", { update });
+  await open("/");
+  await follow("/outage/web");
+  await see("The deployment failed, and was not rolled back");
+  await see("/outage/web is still down");
+  await change("Roll back");
+  await see("was still down at its end");
+  await settled("/outage/web");
+  await send("DELETE", "groups/outage?force=true");
+});
+
 test("a service without a serving instance is down, whether or not it is deploying", async () => {
   const check = { probe: { command: { shell: "false" } }, interval: 1, timeout: 5, gracePeriod: 0, maxFailures: 0 };
   const dead = { "/dead/crashing": template("exit 1"), "/dead/huge": template("true", { resources: { cpus: 400, mem: 32 } }) };

@@ -1,14 +1,15 @@
 // The buttons that change a service, and those that steer a running deployment.
 import type { VNode } from "preact";
-import { useCluster } from "../api";
+import { useApi, useCluster } from "../api";
 import { megabytes } from "../format";
-import type { Deployment, Service, Version, Volumes as VolumesResponse } from "../responses";
+import type { Deployment, Releases, Service, Version, Volumes as VolumesResponse } from "../responses";
 import { here, link } from "../router";
-import { deploymentName, plural } from "../workloads";
+import { deploymentName, groupOf, groupPath, plural } from "../workloads";
 import { ActionLink } from "./action";
 import { Load } from "./basics";
 import { Field } from "./builtin";
 import { Change, type Request } from "./change";
+import { RollBack } from "./releases";
 
 function change({ id, version }: Service, method: string, verb: string, body?: object): Request {
   return { method, path: `services${id}${verb}`, params: { ifVersion: `${id}@${version}` }, body };
@@ -32,6 +33,25 @@ export function DeploymentActions({ deployment, hasCanaries }: { deployment: Dep
         </Change>
       )}
     </>
+  );
+}
+
+/** Undoes a failed deployment that is still in place: its release, or else the definition of the service that failed. */
+export function RollBackFailure({ deployment: { id, version, failedService, actions } }: { deployment: Deployment }): VNode | null {
+  const failed = failedService ?? actions[0].service;
+  const group = groupOf(failed);
+  const service = useApi<Service>(`workloads/services${failed}`, {}, true).data;
+  const { data, error } = useApi<Releases>(group && `workloads/releases/${groupPath(group)}`, {}, true);
+  if (group && !data && !error) return null;
+  const releases = data?.releases ?? [];
+  if (releases[0]?.deploymentId === id) return releases.length > 1 ? <RollBack group={group} releases={releases} /> : null;
+  const stable = service?.versions.filter((it) => it.stable && it.version < version).map((it) => it.version);
+  const target = stable?.toSorted().at(-1);
+  if (service?.version !== version || !target) return null;
+  return (
+    <Change label="Roll back" subject={failed} build={() => change(service, "POST", "/rollback", { version: target })}>
+      <p>This deploys the last definition that was deployed completely.</p>
+    </Change>
   );
 }
 

@@ -7,8 +7,8 @@ import { Badge, Card, Empty, Header, Load, Properties, Time } from "../component
 import { useNow, useWorkloads } from "../components/builtin";
 import { Tail } from "../components/logs";
 import { Differences } from "../components/plan";
-import { Course, type History, type Step, Steps } from "../components/rollout";
-import { DeploymentActions } from "../components/steering";
+import { Course, type History, type Sample, type Step, Steps } from "../components/rollout";
+import { DeploymentActions, RollBackFailure } from "../components/steering";
 import { duration, sentence } from "../format";
 import type { Deployment, DeploymentProgress, Service } from "../responses";
 import { link, route } from "../router";
@@ -32,17 +32,29 @@ function useDeployment(id: string, history?: string): Result<DeploymentProgress 
   return result;
 }
 
+/** Describes the time in which a service had no serving instance. The samples end with the deployment, and an outage may not. */
+function Outage({ samples, end, version, now }: { samples: Sample[]; end?: number; version: string; now: number }): VNode {
+  const last = samples[samples.length - 1];
+  const isOpen = !last.old && !last.new;
+  const current = useApi<Service>(isOpen && end !== undefined ? servicePath(last.service) : "", {}, true).data;
+  const isDown = isOpen && (end === undefined || (current?.version === version && current.desired > 0 && !current.serving));
+  const until = isDown ? now : (end ?? now);
+  const time = duration(samples.reduce((sum, it, i) => sum + (it.old + it.new ? 0 : (samples[i + 1]?.time ?? until) - it.time), 0));
+  if (isDown) return <div>{`${last.service} is still down, and has had no serving instance for ${time}`}</div>;
+  if (isOpen) return <div>{`${last.service} had no serving instance for ${time} of the deployment, and was still down at its end`}</div>;
+  return <div>{`${last.service} had no serving instance for ${time}`}</div>;
+}
+
 /** Says what clients noticed: the fewest instances that served, and for how long a service that had served had none. */
-function impact({ samples, hasEnded, steps }: History, { actions }: Deployment, now: number): string | undefined {
-  const end = hasEnded ? (steps.at(-1)?.time ?? now) : now;
+function impact({ samples, hasEnded, steps }: History, { actions, version }: Deployment, now: number): VNode | string | undefined {
+  const end = hasEnded ? (steps.at(-1)?.time ?? now) : undefined;
   const stopped = actions.filter((it) => it.action === "stop").map((it) => it.service);
   const services = [...new Set(samples.map((it) => it.service))].map((id) => samples.filter((it) => it.service === id));
   const served = services.filter(([first]) => first.old + first.new > 0 && !stopped.includes(first.service));
-  const outages = served.flatMap((own) => {
-    const ms = own.reduce((sum, it, i) => sum + (it.old + it.new ? 0 : (own[i + 1]?.time ?? end) - it.time), 0);
-    return own.some((it) => !it.old && !it.new) ? `${own[0].service} had no serving instance for ${duration(ms)}` : [];
-  });
-  if (outages.length) return outages.join("; ");
+  const outages = served
+    .filter((own) => own.some((it) => !it.old && !it.new))
+    .map((own) => <Outage key={own[0].service} samples={own} end={end} version={version} now={now} />);
+  if (outages.length) return <>{outages}</>;
   if (served.length !== 1) return served.length ? "Every service that was serving kept at least one instance" : undefined;
   return `At least ${plural(Math.min(...served[0].map((it) => it.old + it.new)), "instance")} served throughout`;
 }
@@ -181,6 +193,9 @@ function View({ deployment, course }: { deployment: DeploymentProgress; course: 
       <Header parent="deployments" name={deploymentName(deployment)} state={state}>
         {state === "running" && actions.every((it) => may("define", it.service)) && (
           <DeploymentActions deployment={deployment} hasCanaries={deployment.pending.some((it) => it.state === "canary")} />
+        )}
+        {state === "failed" && !deployment.successor && actions.length > 0 && actions.every((it) => may("define", it.service)) && (
+          <RollBackFailure deployment={deployment} />
         )}
       </Header>
       <Verdict deployment={deployment} history={history} />
