@@ -20,7 +20,7 @@ pub fn add_role_authors(journal: &Journal, index: u64, changes: &mut [ItemChange
         if authors.is_empty() {
             continue;
         }
-        let author = Fact::Text(Vec::from_iter(authors).join(", "));
+        let author = Fact::Text(authors.into_iter().collect::<Vec<_>>().join(", "));
         for facts in change.before.iter_mut().chain(&mut change.after) {
             facts.0.push(("author".into(), author.clone()));
         }

@@ -80,7 +80,8 @@ fn names_the_unanswered_offer_that_consumes_a_limit() {
     set_quota(&mut tape, "ops", "batch", limit("cpus:0.5"));
     tape.step("Allocate", World::allocate);
     let offer = tape.world.state.offer_text(tape.world.offers(framework)[0]);
-    let expected = format!("(0.5 of it in unanswered offers: {offer} to framework c-0000)");
+    let holder = &tape.world.state.frameworks[&framework].wire_id;
+    let expected = format!("(0.5 of it in unanswered offers: {offer} to framework {holder})");
     let message = first_message(tape);
     assert!(message.ends_with(&expected), "{message}");
 }
