@@ -86,6 +86,8 @@ export interface Incident {
   evidence: { source: string; lines: string[] }[];
   is_action?: boolean;
   consequences?: Incident[];
+  concurrent?: Incident[];
+  timeline?: Incident[];
 }
 
 export interface IncidentReport {

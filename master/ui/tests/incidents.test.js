@@ -47,7 +47,7 @@ test("a mark on the timeline leads to the cause and its evidence", async () => {
   await open("/");
   // Marks of the same second cover each other.
   await user.page.locator('.track .incident[title^="/shop/api exited with status 3"]').dispatchEvent("click");
-  for (const text of ["probably because /shop/api was updated by ops", "release 42", "safe -> fast", "<i>unknown mode</i>"])
+  for (const text of ["was updated by ops", "release 42", "safe -> fast", "<i>unknown mode</i>"])
     await user.see(text);
   assert.equal(await user.page.locator("main").getByText("/shop/flaky").count(), 0);
 });
@@ -58,7 +58,7 @@ test("an unknown cause is called unknown", async () => {
   await user.see(/^Unknown$/, ".incidents");
 });
 
-test("a stopped dependency is first, with its consequences folded below it", async () => {
+test("a stopped dependency is on the timeline of the failure", async () => {
   const flag = `${await mkdtemp(`${tmpdir()}/incidents-`)}/lost`;
   const isHealthy = async (id) => (await cluster.api(`workloads/services/${id}`)).state === "healthy";
   await define("blog/db", "exec sleep 1000");
@@ -72,8 +72,7 @@ test("a stopped dependency is first, with its consequences folded below it", asy
   await open("/services/blog/web?tab=incidents");
   const first = user.page.locator(".incidents > li").first();
   await first.getByText("was scaled to 0 by").waitFor();
-  await first.locator("summary").click();
-  await first.getByText("exited with status 4").waitFor();
+  await first.getByText("exited with status 4").first().waitFor();
 });
 
 test("a deleted service keeps its page", async () => {

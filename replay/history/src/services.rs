@@ -37,8 +37,8 @@ pub(crate) fn facts_in(batch: &Batch, record: &Record, event: &Event, names: &Na
         (Field::Framework, "framework_ids"),
         (Field::Task, "task_ids"),
     ] {
-        let named: BTreeSet<&str> = requested.iter().flat_map(|it| field.named(it)).collect();
-        all = all.list(name, named.into_iter());
+        let values: BTreeSet<&str> = requested.iter().flat_map(|it| field.named(it)).collect();
+        all = all.list(name, values.into_iter());
     }
     all.0
 }

@@ -90,7 +90,7 @@ impl Engine {
     }
 
     /// Lists the incidents that the client may view, in the `period` before `at` or from `since` on. [`Self::explain`] adds
-    /// their root causes.
+    /// their timelines.
     pub fn list_incidents(
         &self,
         request: &Request,
@@ -101,7 +101,7 @@ impl Engine {
         })
     }
 
-    /// Adds the root causes to a report of the same request.
+    /// Adds the causes and timelines to a report of the same request.
     pub fn explain(&self, request: &Request, listed: &(Report, Replayed)) -> Result<Report, Error> {
         // The open journal suffices. Another would copy and index its tail again.
         self.ask(

@@ -100,29 +100,15 @@ fn ask(steps: Vec<Step>, name: &str, member: Option<&Rights>) -> Result<Report, 
 }
 
 #[test]
-fn only_an_update_just_before_new_failures_is_suspected() {
-    let suspect = |earlier: Option<Step>, last| {
-        let steps = [Some(deploy(1, "web", 0)), earlier, Some(deploy(20, "web", 1)), Some(last)];
-        let report = ask(steps.into_iter().flatten().collect(), "web", None).expect("a report");
-        let incident = report.incidents.last().expect("an incident");
-        assert_eq!(
-            report.to_string().contains("probably because"),
-            incident.cause.is_some(),
-            "{report}"
-        );
-        incident.principal.clone()
+fn an_update_before_a_failure_is_on_its_timeline_and_is_no_cause() {
+    let authors = |last| {
+        let report = ask(vec![deploy(1, "web", 0), deploy(20, "web", 1), last], "web", None);
+        let item = report.expect("a report").causes.remove(0);
+        assert_eq!((&item.cause, &item.principal), (&None, &None));
+        item.timeline.into_iter().filter_map(|change| change.principal).collect::<Vec<_>>()
     };
-    assert_eq!(suspect(None, crash(21, "web", 20)).as_deref(), Some("ann"));
-    assert_eq!(suspect(None, crash(40, "web", 20)), None, "it ran for a while");
-    assert_eq!(suspect(None, crash(21, "web", 1)), None, "an old instance");
-    assert_eq!(suspect(Some(crash(19, "web", 1)), crash(21, "web", 20)), None, "it crashed before");
-}
-
-#[test]
-fn an_update_with_a_pruned_deployment_is_not_suspected_of_a_later_failure() {
-    let steps = vec![update(1, "web", 0), update(20, "web", 1), crash(21, "web", 20)];
-    let report = ask(steps, "web", None).expect("a report");
-    assert_eq!(report.incidents.last().expect("an incident").principal, None, "{report}");
+    assert_eq!(authors(crash(21, "web", 20)), ["ann"]);
+    assert_eq!(authors(crash(40, "web", 20)), [""; 0], "it ran for a while");
 }
 
 #[test]
@@ -170,7 +156,7 @@ fn a_crash_loop_is_one_incident_and_hides_no_change() {
     assert_eq!((report.incidents.len(), report.actions.len()), (1, 1));
     let text = report.to_string();
     assert!(
-        text.contains("cause    unknown")
+        text.contains("; cause unknown")
             && text.contains("too many failures")
             && !text.contains('\x1b'),
         "{text}"

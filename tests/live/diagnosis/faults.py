@@ -22,7 +22,7 @@ CERTIFICATE_SECONDS = 15
 
 @dataclass
 class Cause:
-    """What the first cause of a report must have. Empty fields accept anything."""
+    """What the first lines of a report must show. Empty fields accept anything."""
 
     name: str = ""
     kinds: tuple[str, ...] = ()
@@ -33,10 +33,12 @@ class Cause:
     # What to ask about, if the site is not affected.
     question: str = ""
 
-    def is_named_by(self, found: dict) -> bool:
-        lines = [found["cause"] or "", *(line for evidence in found["evidence"] for line in evidence["lines"])]
-        is_right = self.name in ("", found["name"]) and found["kind"] in (self.kinds or [found["kind"]])
-        return is_right and found["principal"] == self.principal and any(self.text in line for line in lines)
+    def is_among(self, lines: list[str], first: dict) -> bool:
+        """Returns whether the first lines of a report show it. `first` is the item that they belong to."""
+        facts = [first, *first.get("concurrent", []), *first.get("timeline", [])]
+        has_kind = not self.kinds or any(each["kind"] in self.kinds and each["name"] == self.name for each in facts)
+        has_author = any(self.name in line and (not self.principal or f"by {self.principal}" in line) for line in lines)
+        return has_kind and has_author and any(self.text in line for line in lines)
 
 
 def dependency(application: Application, rng: Random) -> str:
@@ -106,7 +108,7 @@ def bad_release(application: Application, rng: Random, variable: str, value: str
     # A release whose check fails waits for its deadline.
     with contextlib.suppress(subprocess.TimeoutExpired):
         application.release(CULPRIT, "--no-deps", target, check=False, timeout=45)
-    yield Cause(principal=CULPRIT, text=f"{application.id(target)} was updated", question=question)
+    yield Cause(application.id(target), principal=CULPRIT, text="was updated", question=question)
     variables[variable] = good
     application.release(OWNER, "--interrupt", "--no-deps", target, check=False)
 
@@ -192,4 +194,6 @@ def full_disk(application: Application, _: Random, __: Users) -> Iterator[Cause]
 # These affect every application, so nothing else runs meanwhile.
 OF_HOSTS = [power_failure, partition, blocked_tunnel, full_disk]
 FAULTS = [stop, scale_to_zero, interrupt, corrupt_data, out_of_memory, slow_query, exhausted_connections, locked_table]
+# These leave nothing behind, so another fault can follow them.
+REPEATABLE = [*FAULTS]
 FAULTS += [crashing_release, missing_table, expired_certificate, exceeded_quota, failed_parent, *OF_HOSTS]

@@ -28,7 +28,7 @@ EXPECTED = [
     ("zebra/leak", "out-of-memory", {"cause": ["leak"], "memory": ["of 96 MB"]}),
     ("zebra/sick", "unhealthy", {"cause": ["database is down"]}),
     ("zebra/typo", "deployment-failed", {"cause": ["404", "by ann"]}),
-    ("zebra/api", "exited", {"cause": ["secret zebra/password by ann"], "reason": ["rotation"], "log": ["login failed"]}),
+    ("zebra/api", "exited", {"log": ["login failed"]}),
     ("zebra.batch", "preempted", {"cause": ["Preempted by"]}),
     ("zebra/moved", "evacuated", {"cause": ["host4 was drained by admin"], "reason": ["new kernel"]}),
     ("zebra/old", "scaled", {"principal": ["ann"], "summary": ["to 0"], "reason": ["too expensive"]}),
@@ -44,7 +44,7 @@ EXPECTED = [
 ]
 FOR_ADMINISTRATORS = [
     ("zebra.batch", "preempted", {"cause": ["/blog/urgent was created by admin"]}),
-    ("host5", "unreachable", {"cause": ["stopped responding"], "agent": ["has not returned"]}),
+    ("host5", "unreachable", {"cause": ["lost contact"], "agent": ["has not returned"]}),
     ("host6", "disk-full", {"cause": ["/zebra/hog"]}),
     ("", "access", {"principal": ["admin"], "summary": ["backup"]}),
     ("", "access", {"principal": ["admin"], "summary": ["quorum change"], "detail": ["remove node 9"], "reason": ["a mistake"]}),
@@ -192,7 +192,9 @@ def check_causes(night: Night) -> None:
             found = find(night.why(principal, name), kind, fields)
             assert found, f"{principal} misses {kind} {fields} in\n{night.cli(principal, 'why', name)}"
             assert find(whole[principal], kind, fields | {"name": [found["name"]]}), (principal, name, kind)
-    assert "cause    unknown" in night.cli("ann", "why", "report")
+    api = night.cli("ann", "why", "zebra/api").partition("Changes and access")[0]
+    assert "secret zebra/password by ann: rotation" in api, api
+    assert "; cause unknown" in night.cli("ann", "why", "report")
     assert "replaced\\u{1b}[2J" in night.cli("ann", "why", "zebra/old", "--since=now")
     for principal, own in (("ann", "zebra"), ("bob", "blog")):
         assert all(it["name"].lstrip("/").startswith(own) for it in whole[principal]), whole[principal]

@@ -18,7 +18,7 @@ Examples:
   mesolith why node-3 --since 02:00 --until 04:00
   mesolith why --json | jq '.causes[0]'";
 
-/// Trace what went wrong to its root causes, and list who changed or accessed what
+/// Show what went wrong, its recorded causes, and what changed before it
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Why {

@@ -1,4 +1,4 @@
-// What `mesolith why` prints: root causes with their evidence and consequences, and then changes and access.
+// What `mesolith why` prints: problems with their recorded causes, timelines and evidence, and then changes and access.
 import { Fragment, type VNode } from "preact";
 import { refresh, type Result, useApi } from "../api";
 import { dateTime, sentence } from "../format";
@@ -18,10 +18,13 @@ export function useIncidents(params: Params, isEnabled = true): Result<IncidentR
 /** The latest occurrence, or the start of something that lasts. */
 const timeOf = (it: Incident): number => (it.count > 1 ? it.last : it.first);
 
-function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
+/** A longer list of consequences starts collapsed. */
+const OPEN_MAX = 5;
+
+function Item({ it, isAction, isBrief }: { it: Incident; isAction: boolean; isBrief: boolean }): VNode {
   const client = it.principal ?? it.origin;
   const rows = Object.entries({
-    Cause: !isAction && (it.cause ? <b>{it.cause}</b> : <span class="badge warn">Unknown</span>),
+    Cause: !isAction && (it.cause ? <b>{it.cause}</b> : !isBrief && <span class="badge warn">Unknown</span>),
     Reason: it.reason,
     Task: it.task_id && [shortName(it.task_id), it.host].filter(Boolean).join(" on "),
     ...Object.fromEntries(it.evidence.map(({ source, lines }) => [sentence(source), <pre key={source}>{lines.join("\n")}</pre>])),
@@ -53,8 +56,15 @@ function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
             ))}
           </dl>
         )}
+        {it.timeline && (
+          <details open>
+            <summary>Before and around it</summary>
+            <List items={it.timeline} isBrief />
+          </details>
+        )}
+        {it.concurrent && <List items={it.concurrent} isBrief />}
         {it.consequences && (
-          <details>
+          <details open={it.consequences.length <= OPEN_MAX}>
             <summary>Led to {plural(it.consequences.length, "problem")}</summary>
             <List items={it.consequences} />
           </details>
@@ -64,15 +74,15 @@ function Item({ it, isAction }: { it: Incident; isAction: boolean }): VNode {
   );
 }
 
-function List({ items, isAction = false }: { items: Incident[]; isAction?: boolean }): VNode {
+function List({ items, isAction = false, isBrief = false }: { items: Incident[]; isAction?: boolean; isBrief?: boolean }): VNode {
   if (!items.length) return <Empty>None in this period.</Empty>;
-  return <ol class="incidents">{items.map((it, i) => <Item key={i} it={it} isAction={isAction || !!it.is_action} />)}</ol>;
+  return <ol class="incidents">{items.map((it, i) => <Item key={i} it={it} isAction={isAction || !!it.is_action} isBrief={isBrief} />)}</ol>;
 }
 
 /** Lists the conditions that no cause has, latest first. */
 function otherConditions({ causes, conditions }: IncidentReport): Incident[] {
   const key = (it: Incident): string => `${it.kind} ${it.name} ${it.first}`;
-  const shown = new Set(causes.flatMap((it) => [it, ...(it.consequences ?? [])]).map(key));
+  const shown = new Set(causes.flatMap((it) => [it, ...(it.consequences ?? []), ...(it.concurrent ?? [])]).map(key));
   return conditions.filter((it) => !shown.has(key(it))).reverse();
 }
 

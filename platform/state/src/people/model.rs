@@ -136,7 +136,7 @@ pub(crate) fn normalized(principal: &str) -> Cow<'_, str> {
 
 impl Token {
     /// Iterates over the principals that may have received its secret from the masters.
-    pub(super) fn holders(&self) -> impl Iterator<Item = &Principal> {
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &Principal> {
         self.issuers.iter().chain([&self.creator])
     }
 

@@ -130,7 +130,7 @@ impl Draft {
                 self.because(Code::DISCONNECTED, "lost its connection", SILENT);
             }
             Event::AgentUnreachable(_) => {
-                self.because(Code::UNREACHABLE, "became unreachable", SILENT)
+                self.because(Code::UNREACHABLE, "became unreachable", SILENT);
             }
             Event::AgentUnregistered(it) if it.replaced => {
                 self.set("removed", "registered as a new agent");

@@ -315,13 +315,12 @@ impl Reader<'_, '_> {
             (
                 _,
                 Recorded::Scheduler(
-                    Event::ReleaseRequested { .. } | Event::ReleaseSourceStored { .. },
+                    Event::ReleaseRequested { .. }
+                    | Event::ReleaseSourceStored { .. }
+                    | Event::Platform(platform_state::Event::People(_)),
                     _,
                 ),
-            )
-            | (_, Recorded::Scheduler(Event::Platform(platform_state::Event::People(_)), _)) => {
-                false
-            }
+            ) => false,
             (Object::Workload(name), _) => {
                 around.paths.contains(&path_of(name)) && self.search.may_view(name, at)
             }

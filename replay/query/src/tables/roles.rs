@@ -52,11 +52,11 @@ fn totals(state: &State) -> BTreeMap<Role, Totals> {
             roles.entry(role).or_default().reserved.add_all(reserved);
         }
     }
-    let (shares, consumption) = (state.shares(), state.consumption());
+    let (shares, by_role) = (state.shares(), state.consumption());
     for (role, totals) in &mut roles {
         totals.used = shares.roles.get(role).cloned().unwrap_or_default();
         totals.share = percent(shares.of_role(role));
-        if let Some((quota, consumed)) = state.quotas.get(role).zip(consumption.get(&**role)) {
+        if let Some((quota, consumed)) = state.quotas.get(role).zip(by_role.get(&**role)) {
             let names = quota.guarantees.keys().chain(quota.limits.keys());
             totals.consumed = names.map(|name| (name.clone(), consumed.get(name))).collect();
         }
