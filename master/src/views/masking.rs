@@ -2,8 +2,8 @@
 
 use prost::Message;
 use protocol::redact::MASK;
-use protocol::v1::{ContainerInfo, Labels, TaskInfo};
-use statemachine::task::Task;
+use protocol::v1::{ContainerInfo, ExecutorInfo, Labels, TaskInfo};
+use statemachine::task::{Executor, Task};
 
 use crate::wire::convert::decode_own;
 
@@ -26,6 +26,14 @@ pub(super) fn masked(task: &Task) -> Task {
         }
     }
     Task { payload: info.encode_to_vec().into(), ..task.clone() }
+}
+
+/// Returns the executor of a pod as the viewers of its namespace may read it.
+pub(super) fn masked_executor(executor: &Executor) -> Executor {
+    let mut info: ExecutorInfo = decode_own(&executor.payload);
+    info.container.iter_mut().for_each(mask_container);
+    mask_labels(info.labels.as_mut());
+    Executor { payload: info.encode_to_vec().into(), ..executor.clone() }
 }
 
 fn mask_container(container: &mut ContainerInfo) {

@@ -70,6 +70,8 @@ impl Permissions {
                 let held =
                     executor.holds.then(|| (executor.role.clone(), executor.resources.clone()));
                 hidden.entry(key.agent).or_default().extend(held);
+            } else if known(key.framework).is_some_and(|it| self.masks_executor(it, executor)) {
+                visible.executors.insert(key.clone(), Arc::new(masking::masked_executor(executor)));
             }
         }
         for key in state
@@ -188,10 +190,20 @@ impl Permissions {
     }
 
     fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
+        self.is_own(framework, &executor.key.executor)
+            || self.acls_show_executor(framework, executor)
+    }
+
+    /// Returns whether the principal may view an executor only as a viewer of its namespace.
+    fn masks_executor(&self, framework: &Framework, executor: &Executor) -> bool {
+        !prefix_of_task(&executor.key.executor).is_some_and(|name| self.is_operator_of(name))
+            && !self.acls_show_executor(framework, executor)
+    }
+
+    fn acls_show_executor(&self, framework: &Framework, executor: &Executor) -> bool {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
-        self.is_own(framework, &executor.key.executor)
-            || self.can_view_as(Action::ViewExecutors, framework, user)
+        self.can_view_as(Action::ViewExecutors, framework, user)
     }
 
     /// Authorizes viewing an object that runs as `user`, or by default as its framework's user.

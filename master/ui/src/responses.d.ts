@@ -531,7 +531,13 @@ export type Methods = { authenticates: boolean; hasForm: boolean; hasPasswords: 
 export type Milestone = "started" | "deployed";
 export type Missed = "skip" | "latest" | "all";
 export type MissingUsage = { cause: string; hostname: string; };
-export type Mount = { mode?: number | null; owner?: FileOwner | null; path: string; readOnly?: boolean; source: MountSource; };
+export type Mount = {
+  mode?: number | null;
+  owner?: FileOwner | null;
+  path: string;
+  readOnly?: boolean;
+  source: MountSource;
+};
 export type MountSource = { host: string; }
   | { volume: string; }
   | { scratch: string; }
@@ -1134,6 +1140,7 @@ export type Webhook = {
   outages: number;
   pending: number;
   pendingSince: string | null;
+  pendingTests: number | null;
   workloads: Array<string>;
 };
 export type Webhooks = { hosts: Array<string> | null; webhooks: Array<Webhook>; };

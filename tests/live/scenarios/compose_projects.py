@@ -108,8 +108,7 @@ def check_closing(hosts: Hosts, environment: dict[str, str]) -> Checkout:
     """Returns a project with the service `open`, which is as open as those that release 0.5.0 has deployed."""
 
     def definition(name: str) -> dict:
-        shown = json.loads(hosts.request("GET", f"/api/workloads/services/team/old/{name}")[1])
-        return {key: shown[key] for key in ("id", "template", "placement", "update", "backoff", "unreachable", "lifecycle") if key in shown}
+        return json.loads(hosts.request("GET", f"/api/workloads/services/team/old/{name}")[1])["spec"]
 
     def network(name: str) -> dict:
         return definition(name)["template"]["network"]["cluster"]

@@ -32,9 +32,10 @@ def versions(user: User) -> list[str]:
 def check_bad_input(user: User) -> None:
     error = user.apply({"id": "web", "cmd": "true", "cpus": -1, "instances": "many"}, status=1).stderr
     assert "/cpus" in error and "/instances" in error, error
-    text = "\ufeff---\r\nid: huge\r\ncmd: 'true'\r\ncpus: 4000\r\ncolour: red\r\n"
+    text = "\ufeff---\r\nid: huge\r\ncmd: 'true'\r\ncpus: 4000\r\n"
+    assert "/colour" in user.run("service", "apply", "-", input=text + "colour: red\r\n", status=1).stderr
     dry = user.run("service", "apply", "-", "--dry-run", input=text)
-    assert "short of cpus" in dry.stdout and "/colour" in dry.stderr, dry
+    assert "short of cpus" in dry.stdout, dry
     assert json.loads(user.run("service", "list", "--json").stdout) == []
 
 

@@ -35,7 +35,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         for path, body, user in [("/v2/apps", app, "user"), *chronos]:
             assert status(None, "POST", path, body) == status(None, "GET", path) == 401, path
             assert status("ops", "POST", path, body, Origin="http://example.test") == 403, path
-            for denied in [{user: "root"}, {"mesolith": {"priority": 1}}, {"role": "secret", "mesolith": {"role": "secret"}}]:
+            role = {"role": "secret"} if body is app else {"mesolith": {"role": "secret"}}
+            for denied in [{user: "root"}, {"mesolith": {"priority": 1}}, role]:
                 assert status("dev", "POST", path, body | denied) == 403, (path, denied)
             assert status("dev", "POST", path, body) in (201, 204), path
         assert status("dev", "DELETE", "/v2/apps/root") == status("dev", "PUT", "/v2/mesolith/preemption/roles/batch") == 403

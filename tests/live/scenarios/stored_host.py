@@ -139,6 +139,11 @@ def check(hosts: Hosts, expected: dict) -> None:
     if "contents" in expected:
         # These jobs have become the project's records.
         expected["summary"]["/api/workloads/namespaces"]["namespaces"][0]["jobs"] -= len(contents.RECORD_JOBS)
+    # The network switches to encryption by itself.
+    network = expected["summary"]["/api/network"]
+    for holder in network, *network["hosts"]:
+        for setting in "encryption", "isEncryptionOn", "mtu":
+            holder.pop(setting, None)
     lost = list(differences(summary(hosts), expected["summary"]))
     assert not lost and first.certificate[1].read_text() == key, lost
     if "history" in expected:

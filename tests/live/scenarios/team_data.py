@@ -98,8 +98,10 @@ def check_monitoring(hosts: Hosts) -> None:
     for path in ("/metrics", "/metrics/prometheus", "/metrics/snapshot"):
         status, text = hosts.request("GET", path, token=token)
         assert status == 200 and "shop" in text, (path, status)
-    for path in ("/state", "/slaves", "/flags", "/backup", "/api/workloads/services", "/ui/api/state", "/api/auth/tokens"):
+    for path in ("/state", "/slaves", "/flags", "/backup", "/api/workloads/services", "/ui/api/state"):
         assert hosts.request("GET", path, token=token)[0] == 403, path
+    listed = json.loads(hosts.request("GET", "/api/auth/tokens", token=token)[1])["tokens"]
+    assert [each["principal"] for each in listed] == ["metrics:prometheus"], listed
     for path, body in [("/api/auth/tokens", {}), ("/api/v1", {"type": "GET_AGENTS"})]:
         assert hosts.request("POST", path, body, token=token)[0] == 403, path
 

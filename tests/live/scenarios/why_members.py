@@ -81,7 +81,7 @@ def check_manual_actions(site: Site) -> None:
     actions = site.vic.run("why", "extract").stdout.partition("Changes and access")[2]
     assert all(text in actions for text in ("was started by ann", "month end", "secrets  zebra/variable")), actions
     (cause,) = wait("the parent's failure", lambda: json.loads(site.vic.run("why", "report", "--json").stdout)["causes"])
-    assert cause["name"] == "zebra.extract" and "blocked" in [each["kind"] for each in cause["consequences"]], cause
+    assert "zebra.extract, whose run 2 failed" in cause["cause"] and cause["timeline"][0]["summary"] == "exited with status 9", cause
 
 
 def check_names(site: Site) -> None:

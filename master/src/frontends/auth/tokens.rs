@@ -48,6 +48,9 @@ pub(super) async fn issue(
     kind: Kind,
     request: NewToken,
 ) -> Result<Bearer, ApiError> {
+    if people::is_metrics_reader(&sender.principal) {
+        return Err(ApiError::Forbidden("a token for metrics cannot create other tokens".into()));
+    }
     let principal = request.principal.map_or_else(|| sender.principal.clone(), Principal::from);
     if principal != sender.principal {
         sender.check_covers(call.master, &principal)?;

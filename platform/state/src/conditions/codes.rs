@@ -132,7 +132,8 @@ codes! {
     FAILOVER_BLOCKED = "failover-blocked", "service", Viewers, State, Warning, Risk("Service {} cannot fail over");
 
     CERTIFICATE_EXPIRED = "certificate-expired", "certificate", Viewers, State, Critical, Outage("The certificate of {} has expired");
-    CERTIFICATE_FAILING = "certificate-failing", "certificate", Viewers, State, Warning, Outage("The order of a certificate for {} has failed");
+    CERTIFICATE_FAILING = "certificate-failing", "certificate", Viewers, State, Warning,
+        Outage("The order of a certificate for {} has failed");
     CERTIFICATE_EXPIRING = "certificate-expiring", "certificate", Viewers, State, Warning, Risk("The certificate of {} expires soon");
     ROLLBACK_INCOMPLETE = "rollback-incomplete", "group", Members, State, Critical, Outage("The rollback of {} is incomplete");
     BACKUPS_OFF = "backups-off", "group", Members, State, Warning, Risk("Data of {} has no backups");

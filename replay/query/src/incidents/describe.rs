@@ -118,7 +118,7 @@ impl Draft {
     }
 
     fn read_cluster(&mut self, event: &Event) {
-        const SILENT: &str = "the leader lost contact with its agent; whether the host, the network, the agent or a master failed is unknown";
+        const SILENT: &str = "the leader lost contact with its agent; the host, the network, the agent or a master has failed";
         match event {
             Event::LeaderElected(it) => {
                 self.set(

@@ -178,7 +178,11 @@ fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -
         incident.add("change", changed_fields(search, &change.name, (&before, &event), has_values));
     }
     if incident.is_any(&[Code::DEPLOYMENT_FAILED]) {
-        incident.clues.onset = Some(change.first);
+        // A later change would have superseded the deployment.
+        let is_start = |it: &Scheduled, _: Time| matches!(it, Scheduled::ServiceDefined { .. });
+        let start = last_change(search, &incident.name, index, is_start)?.map_or(change, |it| it.0);
+        incident.clues.onset = Some(start.first);
+        attribute(incident, "", &start);
     }
     Ok(())
 }

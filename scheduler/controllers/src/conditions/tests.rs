@@ -97,7 +97,7 @@ fn a_problem_that_flaps_quickly_is_one_condition() {
 }
 
 #[test]
-fn a_brief_problem_that_keeps_returning_opens_a_condition_that_stays() {
+fn a_brief_problem_that_keeps_returning_is_recorded_at_every_third_appearance() {
     for (absent, is_recorded) in [(33, true), (200, true), (600, false)] {
         let mut rig = rig();
         for count in 1..=30 {
@@ -105,8 +105,7 @@ fn a_brief_problem_that_keeps_returning_opens_a_condition_that_stays() {
             assert_eq!(events(&rig) > 0, is_recorded && count >= 3, "{absent} {count}");
             hold(&mut rig, &Findings::default(), absent);
         }
-        assert_eq!(recorded(&rig).open.len(), usize::from(is_recorded));
-        assert!(events(&rig) <= 7, "{absent}");
+        assert_eq!(recorded(&rig).ended.len(), if is_recorded { 10 } else { 0 }, "{absent}");
     }
 }
 

@@ -80,7 +80,7 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
                 None,
                 context
                     .services(&root, Kind::Pod)
-                    .map(|it| pods::definition(&it.id, &it.current, embed.visibility)),
+                    .map(|it| pods::definition(context, &it.id, &it.current, embed.visibility)),
             ));
         }
         Route::PodStatuses => {
@@ -89,12 +89,16 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
                 context.services(&root, Kind::Pod).map(|it| pods::status(context, it)),
             ));
         }
-        Route::Pod(id) => {
-            pods::definition(&id, &context.service(&id, Kind::Pod)?.current, embed.visibility)
-        }
+        Route::Pod(id) => pods::definition(
+            context,
+            &id,
+            &context.service(&id, Kind::Pod)?.current,
+            embed.visibility,
+        ),
         Route::PodStatus(id) => pods::status(context, context.service(&id, Kind::Pod)?),
         Route::PodVersions(id, None) => versions(context.service(&id, Kind::Pod)?),
         Route::PodVersions(id, Some(text)) => pods::definition(
+            context,
             &id,
             context.version(context.service(&id, Kind::Pod)?, &text)?,
             embed.visibility,

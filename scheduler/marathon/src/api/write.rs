@@ -47,7 +47,7 @@ pub fn changed_service(context: Context<'_>, request: &Request, id: &Path) -> Va
     context.state.service(id).map_or(serde_json::json!({"id": id.as_str()}), |it| {
         match it.current.spec.kind {
             Kind::App => apps::app(context, it, embed),
-            Kind::Pod => pods::definition(id, &it.current, embed.visibility),
+            Kind::Pod => pods::definition(context, id, &it.current, embed.visibility),
         }
     })
 }

@@ -20,7 +20,7 @@ pub(crate) fn group(context: Context<'_>, id: &Path, embed: Embed) -> Value {
     json!({
         "id": id.as_str(),
         "apps": members(Kind::App).map(|it| app(context, it, embed)).collect::<Value>(),
-        "pods": members(Kind::Pod).map(|it| pods::definition(&it.id, &it.current, embed.visibility)).collect::<Value>(),
+        "pods": members(Kind::Pod).map(|it| pods::definition(context, &it.id, &it.current, embed.visibility)).collect::<Value>(),
         "groups": groups.map(|(path, _)| group(context, path, embed)).collect::<Value>(),
         "dependencies": own.dependencies.iter().map(Path::as_str).collect::<Value>(),
         "version": timestamp(own.version),

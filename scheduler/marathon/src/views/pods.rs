@@ -12,8 +12,13 @@ use scheduler_admission::json::{Fields, timestamp};
 use scheduler_admission::{Context, state_name};
 use scheduler_render::{bind, instance_name};
 
-pub(crate) fn definition(id: &Path, version: &Version, visibility: Visibility) -> Value {
-    let mut pod = with_instances(id, &version.spec, version.scale);
+pub(crate) fn definition(
+    context: Context<'_>,
+    id: &Path,
+    version: &Version,
+    visibility: Visibility,
+) -> Value {
+    let mut pod = with_instances(id, &context.shown(id, &version.spec), version.scale);
     pod.set("version", timestamp(version.at));
     visibility.filter_pod(&mut pod);
     pod
@@ -25,7 +30,7 @@ pub(crate) fn status(context: Context<'_>, service: &Service) -> Value {
     let version = timestamp(service.current.at);
     json!({
         "id": service.id.as_str(),
-        "spec": definition(&service.id, &service.current, Visibility::Usual),
+        "spec": definition(context, &service.id, &service.current, Visibility::Usual),
         "status": if is_stable { "STABLE" } else { "DEGRADED" },
         "statusSince": version,
         "instances": service.instances.values().map(|it| instance(context, service, it)).collect::<Value>(),

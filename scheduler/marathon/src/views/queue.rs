@@ -70,7 +70,9 @@ pub(crate) fn entry(
         Kind::App => {
             entry.set("app", apps::definition(context, service, current, embed.visibility));
         }
-        Kind::Pod => entry.set("pod", pods::definition(&service.id, current, embed.visibility)),
+        Kind::Pod => {
+            entry.set("pod", pods::definition(context, &service.id, current, embed.visibility))
+        }
     }
     entry.set("role", (!is_basic).then_some(&*current.spec.needs.role));
     if embed.unused_offers {

@@ -170,7 +170,7 @@ fn an_old_outage_or_a_warning_hides_no_later_outage() {
     site.wait(100);
     site.crash("shop/web");
     site.wait(11);
-    let first = "Service /shop/worker is down. Affected: /shop/web.";
+    let first = "Service /shop/worker is down. Also failing: /shop/web.";
     assert_eq!(site.sent("ops"), [first, "Service /shop/web is down."]);
 }
 
@@ -193,7 +193,7 @@ fn a_full_disk_is_one_outage() {
     site.reports.add(Code::DISK_LOW.of("node-0", "almost full"));
     site.crash("shop/web");
     site.wait(40);
-    assert_eq!(site.sent("ops"), ["Host node-0 cannot run tasks. Affected: /shop/web."]);
+    assert_eq!(site.sent("ops"), ["Host node-0 cannot run tasks. Also failing: /shop/web."]);
 }
 
 #[test]
