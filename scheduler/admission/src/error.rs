@@ -11,6 +11,21 @@ use crate::json::is_empty;
 const DETAILS_MAX: usize = 100;
 /// The unknown fields that only describe a definition.
 const COMMENTS: [&str; 3] = ["comment", "description", "maintainer"];
+/// Fields that restrict nothing where they belong, and that public definitions often have in another place.
+const UNRESTRICTING: [&str; 12] = [
+    "env",
+    "id",
+    "interval",
+    "labels",
+    "name",
+    "port",
+    "portIndex",
+    "portName",
+    "requirePorts",
+    "servicePort",
+    "timeout",
+    "type",
+];
 
 /// Why a request changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,12 +152,16 @@ impl Report {
         }
     }
 
-    /// Notes an unknown field of the object at `path`. It is harmless if it is empty, or if its name marks a comment.
+    /// Notes an unknown field of the object at `path`. It is harmless if it is empty, is a comment, or is known to restrict nothing.
     pub fn unknown(&mut self, path: &str, name: &str, value: &Value) {
         let path = format!("{path}/{name}");
         let is_comment =
             COMMENTS.contains(&name) || ["x-", "_", "$"].iter().any(|it| name.starts_with(it));
-        if !is_comment && !is_empty(value) && self.doubtful.len() < DETAILS_MAX {
+        if !is_comment
+            && !UNRESTRICTING.contains(&name)
+            && !is_empty(value)
+            && self.doubtful.len() < DETAILS_MAX
+        {
             self.doubtful.push(path.clone());
         }
         if self.ignored.len() < DETAILS_MAX {

@@ -176,7 +176,7 @@ pub(crate) fn check_guards(
             continue;
         };
         let name = format!("{}{}", route.host, route.prefix());
-        if port.host.is_some() && !context.is_local() {
+        if port.host.is_some() && (context.has_network() || !context.is_local()) {
             let cause = format!("its host port {EFFECT} {name}; use the cluster network");
             error(&format!("template/routes({index})"), &cause);
         }

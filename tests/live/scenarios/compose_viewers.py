@@ -25,7 +25,7 @@ REVEALING = """/api/workloads/services/team/shop/web /api/workloads/jobs/team.sh
     /ui/api/workloads/services/team/shop/web /ui/api/workloads/services/team/shop/web?history=true /ui/api/incidents
     /v2/apps /v2/groups /v1/scheduler/jobs /state /tasks /frameworks /v2/pods /v2/pods/::status /v2/apps/team/app
     /api/workloads/services/team/typed /api/workloads/services/team/pod /api/workloads/jobs/team.chronos /api/workloads/runs/team.typed/1"""
-OTHERS = """/api/workloads/services /api/workloads/jobs /api/workloads/deployments /api/workloads/releases/team/shop
+OTHERS = """/api/workloads/jobs/team.typed/runs /api/workloads/services /api/workloads/jobs /api/workloads/deployments /api/workloads/releases/team/shop
     /api/workloads/compose/team/shop /api/workloads/projects/team/shop /api/conditions /v2/tasks /v2/queue /ui/api/tasks /ui/api/timeline
     /ui/api/state?workloads=true /ui/api/diff?from=1&workloads=true /ui/api/log?limit=10000&workloads=true"""
 COMMANDS = ["service show team/shop/web", "service history team/shop/web", "job show team.shop.report", "why team/shop",
@@ -66,7 +66,7 @@ def define_other_formats(operator: Checkout) -> None:
     hosts, token = operator.hosts, operator.environment["MESOLITH_TOKEN"]
     values, script, size = {"KEY": PRIVATE}, f"sleep 1000 # {PRIVATE}", {"cpus": 0.1, "mem": 32}
     operator.run("service", "run", "team/typed", "--image", "plain", "-e", f"KEY={PRIVATE}", "--", script)
-    operator.run("job", "run", "team.typed", "--image", "plain", "-e", f"KEY={PRIVATE}", "--", f"true {PRIVATE}")
+    operator.run("job", "run", "team.typed", "--image", "plain", "-e", f"KEY={PRIVATE}", "-p", f"P={PRIVATE}", "--", f"true {PRIVATE}")
     docker = {"type": "DOCKER", "docker": {"image": "plain"}}
     app = size | {"id": "/team/app", "cmd": script, "env": values, "labels": values, "container": docker}
     container = {"name": "c", "resources": size, "image": {"kind": "DOCKER", "id": "plain"}, "labels": values}
@@ -97,6 +97,8 @@ def run(mesolith: str, _: Random) -> None:
         assert not (masked := [path for path in REVEALING.split() if PRIVATE not in shown[path]]), masked
         leaks = {path: text.split(PRIVATE)[0][-80:] for path, text in read_all(viewer).items() if PRIVATE in text}
         assert not leaks, leaks
+        masked = json.loads(hosts.request("GET", "/api/workloads/services/team/typed", token=token)[1])["spec"]
+        assert hosts.request("PUT", "/api/workloads/services", {"services": [masked]})[0] == 422
         latest = json.loads(viewer.run("service", "show", "team/shop/web", "--json"))["versions"][0]
         assert {"path": "environment.KEY", "from": "***", "to": "***"} in latest["changes"], latest
         assert json.loads(hosts.request("GET", f"/v2/apps?label=login=={PRIVATE}2", token=token)[1]) == {"apps": []}

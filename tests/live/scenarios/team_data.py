@@ -78,7 +78,14 @@ def check_removal(hosts: Hosts) -> None:
     hosts.cli("admin", "add", "eve")
     first = create_token(hosts, "admin", create_token(hosts, "eve"))
     tokens = [first, create_token(hosts, "admin", first), create_token(hosts, "admin")]
-    assert hosts.cli("admin", "remove", "eve", check=False).stderr.count("revoked the token") == 2
+    as_eve = {key: it for key, it in hosts.administrator().items() if not key.endswith(("CERT_FILE", "KEY_FILE"))}
+    as_eve["MESOLITH_TOKEN"] = create_token(hosts, "eve")
+    hosts.cli("node", "token", "create", "--role=master", "--ttl=30days", env=as_eve)
+    hosts.cli("webhook", "allow", GATEWAY)
+    hosts.cli("webhook", "set", "eves", f"http://{GATEWAY}:9/", env=as_eve)
+    assert hosts.cli("admin", "remove", "eve", check=False).stderr.count("revoked the token") >= 2
+    assert "master" not in hosts.cli("node", "token", "list")
+    assert "has been removed" in hosts.cli("webhook", "test", "eves", check=False).stderr
     assert [hosts.request("GET", "/flags", token=token)[0] for token in tokens] == [401, 401, 200]
 
 

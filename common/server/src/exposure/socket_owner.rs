@@ -63,6 +63,8 @@ fn request(client: SocketAddr, server: SocketAddr) -> [u8; REQUEST_BYTES] {
             IpAddr::V6(ip) => put(ip_at, &ip.octets()),
         }
     }
+    // The loopback interface. The lookup then finds a socket that is bound to it, or to none.
+    put(60, &1_u32.to_ne_bytes());
     // `INET_DIAG_NOCOOKIE`
     put(64, &[0xff; 8]);
     request

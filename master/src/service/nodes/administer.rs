@@ -13,6 +13,8 @@ use platform_state::nodes::{self, Command, Node, State};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use statemachine::cluster::FeatureLevel;
+
 use super::{authority, decide, masters, state, unavailable};
 use crate::service::builtin::Snapshot;
 use crate::service::host_reports;
@@ -145,7 +147,9 @@ pub(crate) async fn create_token(
         token = token.with_id(identity);
     }
     let (id, hash) = (token.id.as_str().into(), pki::fingerprint(token.secret.as_bytes()).into());
-    let command = Command::CreateJoinToken { id, hash, role: role.into(), ttl_ms };
+    let level = master.committed.load().state.cluster.feature_level;
+    let creator = change.caller.principal.clone().filter(|_| level >= FeatureLevel::SAFE_DEFAULTS);
+    let command = Command::CreateJoinToken { id, hash, role: role.into(), ttl_ms, creator };
     let decided = decide(master, change.term, change.caller, command).await;
     if decided.is_err() && state(master).tokens().any(|(id, _)| **id == *token.id) {
         return Err(OperatorError::already_created("node token", &token.id));

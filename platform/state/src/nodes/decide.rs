@@ -24,7 +24,7 @@ named! {
         /// Stops trusting the replaced CAs, if [`State::can_retire`].
         RetireAuthorities {},
         /// Creates a join token from the hash of its secret.
-        CreateJoinToken { id: Arc<str>, hash: Arc<str>, role: Role, ttl_ms: u64 },
+        CreateJoinToken { id: Arc<str>, hash: Arc<str>, role: Role, ttl_ms: u64, creator: Option<statemachine::Principal> },
         /// Revokes a join token.
         RevokeJoinToken { id: Arc<str> },
         /// Adds a node that presents a join token. A repetition with the same key succeeds.
@@ -57,10 +57,16 @@ pub(crate) fn decide(
         Command::RetireAuthorities {} => {
             state.can_retire(now).then_some(Event::AuthoritiesRetired {})
         }
-        Command::CreateJoinToken { id, hash, role, ttl_ms } => {
+        Command::CreateJoinToken { id, hash, role, ttl_ms, creator } => {
             check_new_token(state, now, id, *ttl_ms)?;
             let expires = Time(now.0.saturating_add(*ttl_ms));
-            let token = JoinToken { hash: hash.clone(), role: *role, expires, is_revoked: false };
+            let token = JoinToken {
+                hash: hash.clone(),
+                role: *role,
+                expires,
+                is_revoked: false,
+                creator: creator.clone(),
+            };
             Some(Event::JoinTokenCreated { id: id.clone(), token })
         }
         Command::RevokeJoinToken { id } => {

@@ -92,6 +92,9 @@ pub struct JoinToken {
     pub expires: Time,
     /// Whether an administrator or a CA rotation has revoked it.
     pub is_revoked: bool,
+    /// The administrator whose removal revokes it. The journal has it from feature level 8 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub creator: Option<statemachine::Principal>,
 }
 
 impl JoinToken {

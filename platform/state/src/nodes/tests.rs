@@ -36,7 +36,7 @@ fn run(state: &mut crate::State, now: u64, command: &Command) -> Result<Vec<Even
 }
 
 fn token(id: &str, role: Role, ttl_ms: u64) -> Command {
-    Command::CreateJoinToken { id: id.into(), hash: "hash".into(), role, ttl_ms }
+    Command::CreateJoinToken { id: id.into(), hash: "hash".into(), role, ttl_ms, creator: None }
 }
 
 fn join(token: &str, name: &str, node: Node) -> Command {

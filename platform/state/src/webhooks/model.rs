@@ -62,6 +62,12 @@ pub struct Subscription {
     /// The URL of the web UI in links, instead of the leader's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Arc<str>>,
+    /// The principal that has chosen the URL. The journal has it from feature level 8 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<statemachine::Principal>,
+    /// Whether that principal may no longer read the notifications. They wait until the webhook is set again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_suspended: bool,
 }
 
 /// The kind of a webhook's receiver.

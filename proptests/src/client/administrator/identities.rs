@@ -50,7 +50,10 @@ pub(super) fn node(state: &nodes::State, now: Time, rng: &mut Rng) -> Option<Ord
         2 | 3 => {
             let (id, hash, role) = (unique("join-", rng), unique("hash-", rng), node.role);
             let fact = Fact::JoinToken(id.clone());
-            (nodes::Command::CreateJoinToken { id, hash, role, ttl_ms: DAY_MS }, Some(fact))
+            (
+                nodes::Command::CreateJoinToken { id, hash, role, ttl_ms: DAY_MS, creator: None },
+                Some(fact),
+            )
         }
         4 => {
             let id = rng.pick(&tokens)?.0.clone();

@@ -15,7 +15,7 @@ use crate::views::runs;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::query(routes::RUNS, |context, request, name| {
-            Ok(runs::list(context.job(name)?, number(request, "after")?.unwrap_or(0)))
+            Ok(runs::list(context, context.job(name)?, number(request, "after")?.unwrap_or(0)))
         }),
         Route::query(routes::ATTEMPTS, |context, request, id| {
             let (job, run) = find(context, id)?;

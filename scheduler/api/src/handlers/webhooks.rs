@@ -55,7 +55,12 @@ fn set(
         }
         _ => (body.url, None),
     };
+    let level = reader.context.view.cluster.cluster.feature_level;
+    let author =
+        reader.context.permissions.principal().filter(|_| level >= FeatureLevel::SAFE_DEFAULTS);
     let mut subscription = Subscription {
+        author: author.map(Into::into),
+        is_suspended: false,
         url: url.into(),
         sealed_url,
         kinds: body.kinds.iter().map(kind).collect::<Result<_, _>>()?,
@@ -63,7 +68,6 @@ fn set(
         format,
         link: body.link.map(Into::into),
     };
-    let level = reader.context.view.cluster.cluster.feature_level;
     if subscription.kinds.contains(&Kind::DataLost) && level < FeatureLevel::SAFE_DEFAULTS {
         return Err(Error::invalid("/kinds", "data-lost needs all masters to be upgraded first"));
     }
@@ -87,7 +91,7 @@ fn list(context: Context<'_>) -> Webhooks {
 }
 
 fn show(name: &str, webhook: &webhooks::Webhook) -> Webhook {
-    let Subscription { url, sealed_url: _, kinds, workloads, format, link } = &webhook.subscription;
+    let Subscription { url, kinds, workloads, format, link, .. } = &webhook.subscription;
     Webhook {
         name: name.to_owned(),
         origin: origin_of(url),

@@ -68,12 +68,13 @@ pub(crate) fn brief(run: &Run) -> types::Run {
 }
 
 /// Adds the round, with at most this many parameters of this many characters.
-fn with_round(run: &Run, (count, chars): (usize, usize)) -> types::Run {
+fn with_round(run: &Run, (count, chars): (usize, usize), is_masked: bool) -> types::Run {
     let Some(round) = run.round() else { return brief(run) };
     let parameters = round.parameters.iter().take(count);
     types::Run {
         round: round.roots.iter().map(|(root, it)| (root.to_string(), *it)).collect(),
         parameters: parameters
+            .map(|(name, it)| (name, if is_masked { Spec::MASK } else { &**it }))
             .map(|(name, it)| (name.to_string(), it.chars().take(chars).collect()))
             .collect(),
         ..brief(run)
@@ -101,7 +102,7 @@ pub(crate) fn with_attempts(
         arguments: arguments.map(|text| if is_masked { Spec::MASK } else { text }.into()),
         failed_indexes: (run.failed > 0).then(|| run.failed_indexes().abbreviate(SHOWN_MAX)),
         tasks: Some(attempts.into_iter().map(|it| attempt(context, (job, run), it)).collect()),
-        ..with_round(run, (usize::MAX, usize::MAX))
+        ..with_round(run, (usize::MAX, usize::MAX), is_masked)
     }
 }
 
@@ -115,7 +116,8 @@ fn latest_failure<'a>(run: &Run, attempts: &[&'a Attempt]) -> Option<&'a Attempt
     failures.max_by_key(|(rank, _)| *rank).map(|(_, attempt)| attempt)
 }
 
-pub(crate) fn list(job: &Job, after: u64) -> Runs {
+pub(crate) fn list(context: Context<'_>, job: &Job, after: u64) -> Runs {
+    let is_masked = context.masks_job(&job.name, &job.spec);
     let first = after.saturating_add(1);
     let archived = job.archive.range(first..).map(|(number, _)| *number).take(PAGE + 1);
     let active = job.active.range(first..).map(|(number, _)| *number).take(PAGE + 1);
@@ -123,7 +125,9 @@ pub(crate) fn list(job: &Job, after: u64) -> Runs {
     let numbers: BTreeSet<u64> = archived.chain(active).chain(recent).collect();
     let runs = numbers.iter().take(PAGE).filter_map(|it| job.run(*it));
     Runs {
-        runs: runs.map(|it| with_round(&it, (LISTED_PARAMETERS_MAX, LISTED_CHARS_MAX))).collect(),
+        runs: runs
+            .map(|it| with_round(&it, (LISTED_PARAMETERS_MAX, LISTED_CHARS_MAX), is_masked))
+            .collect(),
         next: numbers.iter().nth(PAGE - 1).copied().filter(|_| numbers.len() > PAGE),
     }
 }

@@ -32,6 +32,8 @@ const PERIOD_MS: u64 = 60_000;
 const REPEATED_MAX: usize = 1000;
 /// The interval of rounds while a restore is incomplete, because its end is not an event.
 const RESTORE_INTERVAL_MS: u64 = 1000;
+const SUSPENDED: &str =
+    "the person who set it has been removed; set it again with a URL that you trust";
 
 type Round<'a> = crate::Round<'a, Delivery, Result<(), Undelivered>>;
 
@@ -219,7 +221,12 @@ impl Queue {
     fn deliver(&mut self, round: &mut Round<'_>, stored: &Webhook) -> Option<Notice> {
         let delivery = self.running.as_ref()?;
         let (webhook, number) = (delivery.webhook.clone(), delivery.number());
-        let outcome = match round.order(&*webhook, TIMEOUT_MS, || delivery.clone()) {
+        let status = if delivery.subscription.is_suspended {
+            Status::Done(Err(SUSPENDED.to_owned().into()))
+        } else {
+            round.order(&*webhook, TIMEOUT_MS, || delivery.clone())
+        };
+        let outcome = match status {
             Status::Running if planted("DeliveryConfirmedEarly") => Ok(()),
             Status::Running => return None,
             Status::Done(outcome) => outcome,

@@ -41,7 +41,12 @@ impl JobSpec {
     /// Returns what a viewer may read.
     #[must_use]
     pub fn masked(&self) -> Self {
-        Self { task: Arc::new(self.task.masked()), definition: Bytes::new(), ..self.clone() }
+        let mut masked =
+            Self { task: Arc::new(self.task.masked()), definition: Bytes::new(), ..self.clone() };
+        for default in masked.policy.parameters.values_mut().flatten() {
+            *default = Spec::MASK.into();
+        }
+        masked
     }
 }
 
