@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use platform_state::conditions::Code;
+use platform_state::webhooks::Severity;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
@@ -78,6 +79,9 @@ pub struct Incident {
     /// Whether an item of `causes` or `timeline` is an action.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_action: bool,
+    /// Whether an action of a `timeline` came after the problem's start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_later: bool,
     /// The problems whose recorded cause it is, in the order of the first occurrence.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub consequences: Vec<Incident>,
@@ -216,6 +220,13 @@ impl Incident {
         let details: Vec<&str> =
             self.cause.iter().chain(reason).chain(evidence).map(String::as_str).collect();
         let headline = self.headline(self.is_action);
+        if let Some(other) = self.concurrent.first().filter(|_| details.is_empty()) {
+            return cut(format!(
+                "{headline}; {}: {}",
+                other.summary,
+                other.cause.as_deref().unwrap_or_default()
+            ));
+        }
         if details.is_empty() {
             headline
         } else {
@@ -226,12 +237,20 @@ impl Incident {
     /// Lists the rows below the headline: the recorded cause, the nearest facts and the first errors, and then the details.
     fn rows(&self, is_action: bool) -> Vec<(&str, String)> {
         let label = |fact: &Self| match &*fact.object {
+            _ if fact.is_later => "during",
             _ if fact.is_action => "before",
             "host" | "master" => "host",
             _ if fact.name == self.name => "also",
             _ => "needs",
         };
-        let mut facts = self.timeline.iter().map(|fact| (label(fact), fact.fact()));
+        // A limit that an object has reached says more than the outage that repeats its failure.
+        let is_limit = |other: &&Self| {
+            self.cause.is_none()
+                && other.code().is_some_and(|code| code.severity == Severity::Warning)
+        };
+        let (limits, others): (Vec<_>, Vec<_>) = self.concurrent.iter().partition(is_limit);
+        let mut facts =
+            limits.into_iter().chain(&self.timeline).map(|fact| (label(fact), fact.fact()));
         let evidence = |is_errors: bool| {
             let all = self.evidence.iter().filter(move |it| (it.source == ERRORS) == is_errors);
             all.flat_map(|it| it.lines.iter().map(|line| (it.source.as_str(), line.clone())))
@@ -244,7 +263,7 @@ impl Incident {
         let on_host = |task| self.host.iter().fold(task, |task, host| format!("{task} on {host}"));
         rows.extend(task.map(|task| ("task", on_host(task))));
         rows.extend(evidence(false).chain(facts));
-        rows.extend(self.concurrent.iter().map(|other| ("also", other.fact())));
+        rows.extend(others.into_iter().map(|other| ("also", other.fact())));
         rows
     }
 

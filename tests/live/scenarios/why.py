@@ -43,7 +43,7 @@ EXPECTED = [
     ("zebra.report", "exited", {"summary": ["status 9"], "log": ["no rows"]}),
 ]
 FOR_ADMINISTRATORS = [
-    ("zebra.batch", "preempted", {"cause": ["/blog/urgent was created by admin"]}),
+    ("zebra.batch", "preempted", {"cause": ["/blog/urgent"]}),
     ("host5", "unreachable", {"cause": ["lost contact"], "agent": ["has not returned"]}),
     ("host6", "disk-full", {"cause": ["/zebra/hog"]}),
     ("", "access", {"principal": ["admin"], "summary": ["backup"]}),

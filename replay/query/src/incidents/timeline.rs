@@ -30,15 +30,18 @@ const WINDOW_MS: u64 = 15 * 60_000;
 const SKEW_MS: u64 = 2000;
 /// The number of a report's first items that get a timeline.
 const TIMELINES_MAX: usize = 20;
-/// The number of changes in a timeline, of the problems that precede them, and of all problems.
+/// The number of changes before and during a problem, of the problems that precede them, and of all problems.
 const CHANGES_MAX: usize = 10;
+const LATER_CHANGES_MAX: usize = 5;
 const LEADING_PROBLEMS: usize = 2;
 const PROBLEMS_MAX: usize = 6;
 /// The number of the latest entries that are read of each topic, and in one report.
 const TOPIC_ENTRIES_MAX: usize = 50;
 const ENTRIES_MAX: usize = 2000;
 /// The facts that limit an event of the cluster to some objects.
-const SUBJECT_FACTS: [&str; 10] = [
+const SUBJECT_FACTS: [&str; 12] = [
+    "quotas",
+    "weights",
     "role",
     "roles",
     "hostname",
@@ -88,7 +91,9 @@ pub(super) fn add(
     for (mut around, item) in items {
         let mut problems = reader.problems(item, &mut around)?;
         let later = problems.split_off(LEADING_PROBLEMS.min(problems.len()));
-        item.timeline = [problems, reader.changes(item.onset(), &around)?, later].concat();
+        let (before, during) =
+            (reader.changes(item.onset(), &around)?, reader.changes_during(item, &around)?);
+        item.timeline = [problems, before, during, later].concat();
         link_kill(reader.search, item);
     }
     Ok(())
@@ -232,7 +237,12 @@ impl Reader<'_, '_> {
         });
         problems.dedup_by(|next, first| next.name == first.name);
         problems.truncate(PROBLEMS_MAX);
-        Ok(problems.into_iter().map(|it| Incident { concurrent: Vec::new(), ..it }).collect())
+        for problem in &mut problems {
+            // The condition of an object can have the cause that its task's failure lacks.
+            problem.concurrent.retain(|other| problem.cause.is_none() && other.cause.is_some());
+            problem.concurrent.truncate(1);
+        }
+        Ok(problems)
     }
 
     /// Reads and merges the failures of some objects around a moment.
@@ -257,17 +267,21 @@ impl Reader<'_, '_> {
             }
         }
         let mut found = Vec::new();
-        for Draft { incident, agent, .. } in merger.finish().0 {
-            let host = agent.map(|id| self.search.hostname(id)).transpose()?;
-            found.push(Incident { host, ..incident });
+        for draft in merger.finish().0 {
+            if draft.incident.is_any(&[Code::LOST, Code::EVACUATED]) {
+                found.push(trace(self.search, draft, false)?);
+            } else {
+                let host = draft.agent.map(|id| self.search.hostname(id)).transpose()?;
+                found.push(Incident { host, ..draft.incident });
+            }
         }
         Ok(found)
     }
 
-    /// Lists the latest changes before a moment, newest first. A stop counts for as long as its service stays stopped.
-    fn changes(&mut self, onset: u64, around: &Surroundings) -> Found<Vec<Incident>> {
-        let (mut found, range) = (Vec::<Incident>::new(), self.range(onset, SKEW_MS)?);
-        for index in self.entries(self.change_topics(around), &range)? {
+    /// Reads the changes of some entries, until it has enough.
+    fn read_changes(&mut self, entries: Vec<u64>, around: &Surroundings) -> Found<Vec<Incident>> {
+        let mut found = Vec::new();
+        for index in entries {
             if found.len() >= CHANGES_MAX || !self.may_read() {
                 break;
             }
@@ -288,6 +302,25 @@ impl Reader<'_, '_> {
                 }
             }
         }
+        Ok(found)
+    }
+
+    /// Lists the first changes while a problem lasted, oldest first. One can be the cause of its later part.
+    fn changes_during(&mut self, item: &Incident, around: &Surroundings) -> Found<Vec<Incident>> {
+        let (onset, end) = (item.onset(), members(item).map(|it| it.last).max().unwrap_or(0));
+        let first = self.range(onset, SKEW_MS)?.end() + 1;
+        let last = *self.range(onset, end.saturating_sub(onset).min(WINDOW_MS))?.end();
+        let mut entries = self.entries(self.change_topics(around), &(first..=last))?;
+        entries.reverse();
+        let found = self.read_changes(entries, around)?.into_iter().take(LATER_CHANGES_MAX);
+        Ok(found.map(|change| Incident { is_later: true, ..change }).collect())
+    }
+
+    /// Lists the latest changes before a moment, newest first. A stop counts for as long as its service stays stopped.
+    fn changes(&mut self, onset: u64, around: &Surroundings) -> Found<Vec<Incident>> {
+        let range = self.range(onset, SKEW_MS)?;
+        let entries = self.entries(self.change_topics(around), &range)?;
+        let mut found = self.read_changes(entries, around)?;
         found.extend(self.scheduled_runs(onset, around));
         found.sort_by_key(|change| Reverse(change.first));
         found.dedup_by(|one, other| {
@@ -328,7 +361,8 @@ impl Reader<'_, '_> {
             (Object::Cluster, event) => {
                 let (_, facts) = history::services::describe(event, &self.search.names);
                 let is_named = |text: &String| {
-                    let path = format!("/{}", text.trim_start_matches('/'));
+                    let name = text.split(' ').next().unwrap_or_default();
+                    let path = format!("/{}", name.trim_start_matches('/'));
                     around.hosts.contains(text)
                         || around.paths.contains(&path) && self.search.may_view(&path, at)
                 };

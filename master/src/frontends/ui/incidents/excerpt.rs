@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The words that mark an error, in any case.
-pub(super) const ERROR_WORDS: [&str; 12] = [
+pub(super) const ERROR_WORDS: [&str; 21] = [
     "error",
     "exception",
     "panic",
@@ -16,6 +16,15 @@ pub(super) const ERROR_WORDS: [&str; 12] = [
     "timed out",
     "too many",
     "cannot",
+    "could not",
+    "unable",
+    "critical",
+    "unauthorized",
+    "forbidden",
+    "expired",
+    "invalid",
+    "unavailable",
+    "no space",
 ];
 /// The number of last lines, and of errors before those.
 const LAST_LINES_MAX: usize = 5;

@@ -56,10 +56,11 @@ pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut In
     incident.add("log", excerpt::ending(&lines).into_iter().chain(unavailable));
 }
 
-/// Adds the first errors that a workload and its dependencies have logged as a problem began, earliest first.
-pub(super) async fn add_errors(master: &Master, parts: &Parts, item: &mut Incident) {
+/// Adds the first errors that a workload and its dependencies have logged as a problem began, earliest first. Returns whether no
+/// host has failed to respond.
+pub(super) async fn add_errors(master: &Master, parts: &Parts, item: &mut Incident) -> bool {
     if !matches!(&*item.object, "service" | "job") || item.code().is_none_or(Code::is_risk) {
-        return;
+        return true;
     }
     let onset = item.onset();
     let before = |milliseconds: u64| Some(onset.saturating_sub(milliseconds) * 1000);
@@ -73,9 +74,11 @@ pub(super) async fn add_errors(master: &Master, parts: &Parts, item: &mut Incide
     let [since, until] = USUAL_MS.map(before);
     let earlier = Query { since, until, tail: Some(USUAL_LINES_MAX), ..query.clone() };
     let pages = futures::join!(read(master, parts, query), read(master, parts, earlier));
+    let is_complete = !pages.0.as_ref().is_ok_and(|page| !page.failures.is_empty());
     let [found, usual] = <[_; 2]>::from(pages).map(|page| page.map_or_default(|it| it.entries));
     let lines = excerpt::errors(&lines_of(&found), &lines_of(&usual));
     item.add(ERRORS, lines.into_iter().map(|(workload, line)| format!("{workload}: {line}")));
+    is_complete
 }
 
 fn lines_of(entries: &[Entry]) -> Vec<(&str, &str)> {

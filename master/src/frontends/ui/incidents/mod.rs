@@ -9,6 +9,8 @@ mod waiting;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -95,8 +97,16 @@ pub(super) async fn handle(
     let mut report = master.queries.run(request, explain).await.ok_or_else(reads::busy)??;
     if has_evidence {
         let items = report.causes.iter_mut().take(SEARCHED_ITEMS_MAX);
-        let reads = items.map(|item| logs::add_errors(master, parts, item).boxed());
-        let is_complete = read_all(reads.collect(), arrival + CAUSES_DEADLINE).await;
+        let has_failed = &AtomicBool::new(false);
+        let reads = items.map(|item| {
+            let read = logs::add_errors(master, parts, item);
+            read.map(|is_complete| {
+                has_failed.fetch_or(!is_complete, Relaxed);
+            })
+            .boxed()
+        });
+        let is_complete =
+            read_all(reads.collect(), arrival + CAUSES_DEADLINE).await && !has_failed.load(Relaxed);
         report.warnings.extend((!is_complete).then(|| LATE.to_owned()));
         report.warnings.dedup();
     }
