@@ -4,6 +4,7 @@ import hashlib
 import io
 import json
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -46,6 +47,8 @@ TUTORIAL_IMAGES = {
     "python:3.13": (["/usr/bin/python3", f"/usr/lib/{PYTHON.name}", POSTGRES / "bin/pg_isready"], {}),
     "postgres:17": (IMAGES["postgres"][0], IMAGES["postgres"][1] | {"Cmd": ["sh", "-c", START_TUTORIAL_POSTGRES]}),
 }
+# An image has no cache of the loader, so it needs the distribution's libraries instead of those of another compiler.
+LDD = ["env", f"LD_LIBRARY_PATH=/lib/{platform.machine()}-linux-gnu", "ldd"]
 
 
 def files_of(roots: list) -> set[Path]:
@@ -53,7 +56,7 @@ def files_of(roots: list) -> set[Path]:
     files = {it for root in map(Path, roots) for it in (root, *root.rglob("*")) if it.is_file()}
     files = {it for it in files if not {"test", "man"} & set(it.parts) and not it.parent.name.startswith("config-")}
     programs = [it for it in files if it.suffix == ".so" or it.parent.name in ("bin", "sbin")]
-    listed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout
+    listed = subprocess.run([*LDD, *programs], capture_output=True, text=True, check=False).stdout
     return files | set(map(Path, re.findall(r"(/\S+) \(0x", listed)))
 
 
