@@ -25,7 +25,8 @@ REVEALING = """/api/workloads/services/team/shop/web /api/workloads/jobs/team.sh
     /ui/api/workloads/services/team/shop/web /ui/api/workloads/services/team/shop/web?history=true /ui/api/incidents
     /v2/apps /v2/groups /v1/scheduler/jobs /state /tasks /frameworks /v2/pods /v2/pods/::status /v2/apps/team/app
     /api/workloads/services/team/typed /api/workloads/services/team/pod /api/workloads/jobs/team.chronos /api/workloads/runs/team.typed/1"""
-OTHERS = """/api/workloads/jobs/team.typed/runs /api/workloads/services /api/workloads/jobs /api/workloads/deployments /api/workloads/releases/team/shop
+OTHERS = """/api/workloads/jobs/team.typed/runs
+    /api/workloads/services /api/workloads/jobs /api/workloads/deployments /api/workloads/releases/team/shop
     /api/workloads/compose/team/shop /api/workloads/projects/team/shop /api/conditions /v2/tasks /v2/queue /ui/api/tasks /ui/api/timeline
     /ui/api/state?workloads=true /ui/api/diff?from=1&workloads=true /ui/api/log?limit=10000&workloads=true"""
 COMMANDS = ["service show team/shop/web", "service history team/shop/web", "job show team.shop.report", "why team/shop",

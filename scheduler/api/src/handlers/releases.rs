@@ -49,7 +49,7 @@ fn start(
     reader: &mut Reader<'_>,
     request: &Request,
     id: &str,
-    body: DefineRelease,
+    mut body: DefineRelease,
 ) -> Result<Intent, Error> {
     let (context, project) = (reader.context, project(id)?);
     context.authorize_releases(&project)?;
@@ -65,6 +65,7 @@ fn start(
             .check_allowance(project.as_str(), context.view.now)
             .map_err(Error::Conflict)?;
     }
+    keep_closed(context.state, &project, &mut body);
     reader.origin = scheduler_admission::StatedOrigin::Compose;
     let change = groups::read(
         reader,
@@ -112,6 +113,26 @@ fn start(
         source,
         force: request.flag("force", false)?,
     }))
+}
+
+/// Keeps the closed workloads of a project closed, whichever client has translated its files.
+fn keep_closed(state: &scheduler_core::State, project: &Path, body: &mut DefineRelease) {
+    let services = body.services.iter_mut().map(|own| {
+        let id =
+            if own.id.starts_with('/') { own.id.parse().ok() } else { project.join(&own.id).ok() };
+        (id.and_then(|id| Some(&state.service(&id)?.current.spec)), &mut own.template)
+    });
+    let jobs = body
+        .jobs
+        .iter_mut()
+        .map(|own| (state.job(&own.name).map(|job| &job.spec.task), &mut own.template));
+    for (deployed, template) in services.chain(jobs) {
+        let is_closed =
+            deployed.and_then(|spec| spec.template.network.cluster()).is_some_and(|it| it.private);
+        if let scheduler_core::template::Network::Cluster(settings) = &mut template.network {
+            settings.private |= is_closed && settings.joins.is_none();
+        }
+    }
 }
 
 fn roll_back(
