@@ -72,11 +72,12 @@ class Guest:
         command = ["setpriv", "--pdeathsig=KILL", "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-smp", "1", "-m", "1024"]
         command += ["-nodefaults", "-display", "none", "-no-reboot", "-serial", f"file:{self.directory}/console"]
         command += ["-qmp", f"unix:{self.directory}/monitor,server=on,wait=off"]
-        command += ["-kernel", f"{self.image}/vmlinuz", "-append", kernel, "-device", "nvme,id=nvme,serial=1"]
+        command += ["-kernel", f"{self.image}/vmlinuz", "-append", kernel]
         disks = [f"{self.directory}/root.qcow2,format=qcow2", f"{self.payload},format=raw,snapshot=on"]
         for number, disk in enumerate([*disks, f"{self.directory}/data.raw,format=raw"], 1):
             command += ["-drive", f"if=none,id=disk{number},cache=unsafe,file={disk}"]
-            command += ["-device", f"nvme-ns,drive=disk{number},nsid={number}"]
+            # The kernel boots from NVMe without modules, but names several such disks in any order.
+            command += ["-device", f"{'nvme,serial=1' if number == 1 else 'virtio-blk-pci'},drive=disk{number}"]
         command += ["-netdev", f"user,id=host,restrict=on,ipv6=off,{forwards}", "-device", "virtio-net-pci,netdev=host,romfile="]
         self.qemu = subprocess.Popen([*command, *self.options], stdin=subprocess.DEVNULL)
 
