@@ -41,8 +41,8 @@ test("a service is created, scaled, edited, rolled back and removed", async () =
   const { spec } = await (await cluster.fetch("/api/workloads/services/prod/web")).json();
   assert.deepEqual([spec.template.containers[0].environment, spec.update.deadline], [{ MODE: "a=b" }, 600]);
   await follow("Edit");
-  await review({ definition: "id: /prod/web\ncmd: 'true'\ncpus: 400\nmemory: 512" });
-  await see(/unknown field \/?.*memory/);
+  await review({ definition: "id: /prod/web\ncmd: 'true'\ncpus: 400\ncomment: x" });
+  await see(/unknown field \/?.*comment/);
   await see(/short of cpus/);
   await see("<b>old</b>", ".differences del");
   await checkLayout("plan");

@@ -67,8 +67,8 @@ test("a failed deployment says that its service is still down, and offers a roll
   await define("/outage/web", idle(), { update });
   await settled("/outage/web");
   await define("/outage/web", "exit 7", { update });
-  await open("/");
-  await follow("/outage/web");
+  const failed = await until(async () => (await read("services/outage/web")).deployments.find((it) => it.state === "failed"));
+  await open(`/deployments/${failed.id}`);
   await see("The deployment failed, and was not rolled back");
   await see("/outage/web is still down");
   await change("Roll back");

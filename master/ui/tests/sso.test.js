@@ -81,6 +81,7 @@ after(async () => {
 });
 
 test("the web UI signs in with the provider, keeps its session from scripts and other sites, and signs out", async () => {
+  await admin("namespace", "create", "shop", "--operator=group:ops");
   const page = await newPage();
   await page.goto(`http://${followers[0]}/#/agents`);
   await page.getByRole("button", { name: "single sign-on" }).click();
@@ -135,7 +136,6 @@ test("the CLI signs in with a redirect to the loopback interface, unless no grou
   assert(refused.code === 1 && refused.text.includes("is in no group that may sign in"), refused.text);
   const { code, text } = await login("ann");
   assert.equal(code, 0, text);
-  await admin("namespace", "create", "shop", "--operator=group:ops");
   const { principal, groups, namespaces } = await until(() => whoami().then((it) => it.namespaces.shop && it));
   assert.deepEqual([principal, groups, namespaces], ["sso:ann@example.org", GROUPS.ann, { shop: "operator" }]);
 });
