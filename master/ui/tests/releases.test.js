@@ -1,6 +1,6 @@
 // Checks that the pages find the cause of a broken release, show outages, and let no change overwrite another.
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 import { Cluster, until } from "./cluster.js";
 import { DESKTOP, launch, PHONE, visit } from "./page.js";
@@ -64,13 +64,17 @@ test("one click leads from the first page to a failed deployment's author, chang
 
 test("a failed deployment says that its service is still down, and offers a rollback", async () => {
   const update = { deadline: 5, minimumHealthy: 0, maximumSurge: 0 };
-  await define("/outage/web", idle(), { update });
+  // The old version cannot start again either.
+  const broken = `${cluster.dir}/broken`;
+  await define("/outage/web", `[ ! -e ${broken} ] || exit 1; ${idle()}`, { update });
   await settled("/outage/web");
+  writeFileSync(broken, "");
   await define("/outage/web", "exit 7", { update });
   const failed = await until(async () => (await read("services/outage/web")).deployments.find((it) => it.state === "failed"));
   await open(`/deployments/${failed.id}`);
   await see("The deployment failed, and was not rolled back");
   await see("/outage/web is still down");
+  rmSync(broken);
   await change("Roll back");
   await see("was still down at its end");
   await settled("/outage/web");
