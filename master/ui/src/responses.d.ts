@@ -1127,7 +1127,7 @@ export type VolumeTransfer = {
   phase: string;
   volumes: Array<string>;
 };
-export type Volumes = { acceptsMetadata: boolean; hasLevel7: boolean; volumes: Array<Volume2>; };
+export type Volumes = { acceptsMetadata: boolean; hasLevel7: boolean; hasLevel8: boolean; volumes: Array<Volume2>; };
 export type Webhook = {
   delivered: number;
   dropped: number;

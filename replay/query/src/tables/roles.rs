@@ -57,8 +57,8 @@ fn totals(state: &State) -> BTreeMap<Role, Totals> {
         totals.used = shares.roles.get(role).cloned().unwrap_or_default();
         totals.share = percent(shares.of_role(role));
         if let Some((quota, consumed)) = state.quotas.get(role).zip(by_role.get(&**role)) {
-            let names = quota.guarantees.keys().chain(quota.limits.keys());
-            totals.consumed = names.map(|name| (name.clone(), consumed.get(name))).collect();
+            let limited = quota.guarantees.keys().chain(quota.limits.keys());
+            totals.consumed = limited.map(|name| (name.clone(), consumed.get(name))).collect();
         }
     }
     roles

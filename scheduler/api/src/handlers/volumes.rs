@@ -31,6 +31,8 @@ fn list(context: Context<'_>, _: &str) -> Result<Volumes, Error> {
         volumes: views::visible(context).map(|it| views::volume(context, &it)).collect(),
         accepts_metadata: true,
         has_level_7: true,
+        has_level_8: context.view.cluster.cluster.feature_level
+            >= statemachine::cluster::FeatureLevel::SAFE_DEFAULTS,
     })
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn entry(
             entry.set("app", apps::definition(context, service, current, embed.visibility));
         }
         Kind::Pod => {
-            entry.set("pod", pods::definition(context, &service.id, current, embed.visibility))
+            entry.set("pod", pods::definition(context, &service.id, current, embed.visibility));
         }
     }
     entry.set("role", (!is_basic).then_some(&*current.spec.needs.role));

@@ -40,6 +40,8 @@ body! {
         pub accepts_metadata: bool,
         /// Always `true`: networks can be private, and a group volume can have a `kind` and `prunes`.
         pub has_level_7: bool,
+        /// Whether every master keeps a closed project closed.
+        pub has_level_8: bool,
     }
 
     /// A persistent volume of the built-in scheduler.

@@ -20,6 +20,11 @@ pub(super) async fn close(
     {
         return Ok(false);
     }
+    let is_open =
+        |it: &compose::Workload| it.template().network.cluster().is_some_and(|it| !it.private);
+    if !stack.workloads.iter().any(is_open) || !leader.call(routes::VOLUMES).await?.has_level_8 {
+        return Ok(false);
+    }
     let closed: BTreeMap<_, _> = stack
         .workloads
         .iter_mut()
