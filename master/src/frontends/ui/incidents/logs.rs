@@ -1,5 +1,7 @@
 //! Adds the last lines of failed tasks, and the errors that services have logged during an incident.
 
+use std::cmp::Reverse;
+
 use http::request::Parts;
 use platform_state::conditions::Code;
 use query::incidents::{ERRORS, Incident};
@@ -56,7 +58,7 @@ pub(super) async fn add_output(master: &Master, parts: &Parts, incident: &mut In
     incident.add("log", excerpt::ending(&lines).into_iter().chain(unavailable));
 }
 
-/// Adds the first errors that a workload and its dependencies have logged as a problem began, earliest first. Returns whether no
+/// Adds the first errors that a workload and its dependencies have logged as a problem began, deepest first. Returns whether no
 /// host has failed to respond.
 pub(super) async fn add_errors(master: &Master, parts: &Parts, item: &mut Incident) -> bool {
     if !matches!(&*item.object, "service" | "job") || item.code().is_none_or(Code::is_risk) {
@@ -76,7 +78,10 @@ pub(super) async fn add_errors(master: &Master, parts: &Parts, item: &mut Incide
     let pages = futures::join!(read(master, parts, query), read(master, parts, earlier));
     let is_complete = !pages.0.as_ref().is_ok_and(|page| !page.failures.is_empty());
     let [found, usual] = <[_; 2]>::from(pages).map(|page| page.map_or_default(|it| it.entries));
-    let lines = excerpt::errors(&lines_of(&found), &lines_of(&usual));
+    // A client often times out, and logs that, before the service that it has called.
+    let (mut lines, needed) = (lines_of(&found), &item.clues.dependencies);
+    lines.sort_by_key(|(workload, _)| Reverse(needed.iter().position(|name| name == workload)));
+    let lines = excerpt::errors(&lines, &lines_of(&usual));
     item.add(ERRORS, lines.into_iter().map(|(workload, line)| format!("{workload}: {line}")));
     is_complete
 }
