@@ -112,15 +112,18 @@ pub(crate) async fn raw_instance(name: &str) -> (Endpoint, TcpListener) {
     (Endpoint { instance: name.into(), address, is_canary: false }, listener)
 }
 
-/// Starts an instance that responds with its name, the client's port and the request, and to gRPC with a trailer.
+/// Starts an instance that responds with its name, an id of the connection and the request, and to gRPC with a trailer.
+/// The client's port would be no id, because the kernel uses one port for several destinations, and again after a close.
 pub(crate) async fn instance(name: &'static str) -> Endpoint {
     let (endpoint, listener) = raw_instance(name).await;
     tokio::spawn(async move {
-        while let Ok((socket, peer)) = listener.accept().await {
+        let mut accepted = 0;
+        while let Ok((socket, _)) = listener.accept().await {
+            accepted += 1;
             let service = service_fn(move |request: Request<Incoming>| async move {
                 let (parts, body) = request.into_parts();
-                let mut text =
-                    format!("instance={name}\npeer={peer}\n{} {:?}\n", parts.uri, parts.version);
+                let mut text = format!("instance={name}\npeer={name}/{accepted}\n");
+                let _ = writeln!(text, "{} {:?}", parts.uri, parts.version);
                 for (name, value) in &parts.headers {
                     let _ = writeln!(text, "{name}: {}", value.to_str().unwrap_or_default());
                 }

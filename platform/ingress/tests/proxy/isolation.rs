@@ -15,7 +15,7 @@ use crate::fixture::{
     route, soon, until, value,
 };
 
-/// Returns the port from which the instance has received a request.
+/// Returns the connection on which an instance has received a request.
 async fn peer(stream: &mut TcpStream, headers: &str) -> String {
     let request = format!("GET / HTTP/1.1\r\nhost: shop.test\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).await.expect("sent");
