@@ -105,6 +105,7 @@ export type Condition = {
   kind: string;
   object: string;
   owner: string | null;
+  reasonCode: string | null;
   start: string | null;
   state: ConditionState;
 };
@@ -194,7 +195,7 @@ export type DrainedWorkload = {
   count: number;
   name: string;
   reason: string | null;
-  reasonCode: ReasonCode | null;
+  reasonCode: string | null;
   servingElsewhere: number;
   treatment: Treatment;
 };
@@ -397,7 +398,7 @@ export type Job = {
   priority: number;
   queued: number;
   reason: string | null;
-  reasonCode: ReasonCode | null;
+  reasonCode: string | null;
   runs: Array<Run>;
   satisfiedParents: Array<string>;
   schedule: string | null;
@@ -707,21 +708,6 @@ export type ReadinessCheck = {
   timeout: Seconds;
   tls?: boolean;
 };
-export type ReasonCode = "placement"
-  | "backoff"
-  | "dependency"
-  | "volume"
-  | "preparation"
-  | "health-check"
-  | "promotion"
-  | "update-limit"
-  | "update-failed"
-  | "restart-policy"
-  | "agent-disconnected"
-  | "paused"
-  | "earlier-run"
-  | "stray-task"
-  | "unknown";
 export type Release = {
   author: string | null;
   current: boolean;
@@ -832,7 +818,7 @@ export type RunDetail = {
   number: number;
   parameters?: Record<string, string>;
   reason: string | null;
-  reasonCode: ReasonCode | null;
+  reasonCode: string | null;
   repeats?: number | null;
   round?: Record<string, number>;
   running: number;
@@ -890,7 +876,7 @@ export type Service = {
   priority: number;
   queued: boolean;
   reason: string | null;
-  reasonCode: ReasonCode | null;
+  reasonCode: string | null;
   role: string;
   running: number;
   serving: number;
@@ -955,7 +941,7 @@ export type ServiceSummary = {
   priority: number;
   queued: boolean;
   reason: string | null;
-  reasonCode: ReasonCode | null;
+  reasonCode: string | null;
   role: string;
   running: number;
   serving: number;

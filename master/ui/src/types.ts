@@ -85,6 +85,7 @@ export interface Incident {
   task_id: string | null;
   evidence: { source: string; lines: string[] }[];
   is_action?: boolean;
+  is_description?: boolean;
   consequences?: Incident[];
   concurrent?: Incident[];
   timeline?: Incident[];

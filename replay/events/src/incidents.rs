@@ -64,6 +64,9 @@ pub struct Incident {
     pub summary: String,
     /// `None` if it is unknown, and for an action.
     pub cause: Option<String>,
+    /// Whether `cause` only describes the problem, because no cause of it is recorded.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_description: bool,
     /// The client of an action or of the recorded cause, its address and its reason.
     pub principal: Option<String>,
     pub origin: Option<String>,
@@ -255,8 +258,9 @@ impl Incident {
             let all = self.evidence.iter().filter(move |it| (it.source == ERRORS) == is_errors);
             all.flat_map(|it| it.lines.iter().map(|line| (it.source.as_str(), line.clone())))
         };
+        let first = if self.is_description { "details" } else { "cause" };
         let mut rows =
-            Vec::from_iter(self.cause.clone().filter(|_| !is_action).map(|it| ("cause", it)));
+            Vec::from_iter(self.cause.clone().filter(|_| !is_action).map(|it| (first, it)));
         rows.extend(self.reason.clone().map(|it| ("reason", it)));
         rows.extend(facts.by_ref().take(LEADING_FACTS).chain(evidence(true)));
         let task = self.task_id.as_deref().map(task_usage::names::short_name);

@@ -102,13 +102,18 @@ impl Engine {
     }
 
     /// Adds the causes and timelines to a report of the same request.
-    pub fn explain(&self, request: &Request, listed: &(Report, Replayed)) -> Result<Report, Error> {
+    pub fn explain(
+        &self,
+        request: &Request,
+        live: &Live<'_>,
+        listed: &(Report, Replayed),
+    ) -> Result<Report, Error> {
         // The open journal suffices. Another would copy and index its tail again.
         self.ask(
             request,
             (Time(listed.0.until), listed.0.entries.1),
             |journal, newest, question| {
-                incidents::explain(journal, newest, question, listed.clone())
+                incidents::explain(journal, newest, question, live, listed.clone())
             },
         )
     }

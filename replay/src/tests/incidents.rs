@@ -9,8 +9,9 @@ use protocol::access::Rights;
 use query::incidents::{Question, Report, incidents};
 use scheduler_core::model::{Failure, KnownCause, Scale, Spec, StopCause, Stopping, Uuid};
 use scheduler_core::services::Command;
-use scheduler_core::testing::{path, spec};
+use scheduler_core::testing::{job_spec, path, spec};
 use scheduler_core::{EntryWriter, Event, Record};
+use statemachine::agent::{DrainAgent, Reactivate};
 use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Batch, TaskState, Time};
 
@@ -230,11 +231,33 @@ fn a_kill_by_the_scheduler_names_its_deployment() {
 #[test]
 fn a_move_is_no_incident_although_the_ingress_releases_its_instance_later() {
     let (service, instance) = (path("web"), Uuid::new(7, Time(1)));
-    let stopping = Stopping { cause: StopCause::Evacuated, kill_at: Time(0) };
+    let stopping = Stopping::new(StopCause::Evacuated, Time(0));
     let withdrawn = Event::InstanceWithdrawn { service: service.clone(), instance, stopping };
     let ended = Event::MoveEnded { service, instance, failure: None };
     let moved = entry(2, &[withdrawn.clone(), ended]);
     let released = entry_of(Command::Release(Vec::new()).name(), 3, &[withdrawn]);
     let report = ask(vec![update(1, "web", 0), moved, released], "web", None).expect("a report");
     assert!(report.incidents.is_empty(), "{report}");
+}
+
+#[test]
+fn an_evacuation_names_the_drain_that_its_event_carries() {
+    let (mut recording, agent) = (Recording::new(), AgentId(0));
+    let drain = || DrainAgent { agent, max_grace_ns: Some(1_000_000_000), mark_gone: false };
+    recording.step(|harness| harness.call(drain()));
+    recording.step(|harness| harness.call(Reactivate { agent }));
+    recording.step(|harness| harness.deploy("web", spec(1), Scale::Count(1)));
+    recording.step(|harness| harness.start_job("report", job_spec()));
+    recording.step(|harness| harness.run(5, |_| ()));
+    let drained_at = recording.step(|harness| harness.call(drain()));
+    recording.step(|harness| harness.run(30, |_| ()));
+    let (_dir, journal) = recording.finish();
+    let newest = States::at(&journal, Moment::Now).expect("a state");
+    let until = newest.time.after_ms(MINUTE_MS);
+    let report = incidents(&journal, &newest, &Question::about("", until)).expect("a report");
+    let item = report.causes.iter().find(|it| it.kind == "drained").expect("the drain");
+    let mut evacuated: Vec<_> = item.consequences.iter().map(|it| (&*it.name, &*it.kind)).collect();
+    evacuated.sort_unstable();
+    let expected = vec![("/web", "evacuated"), ("report", "evacuated")];
+    assert_eq!((item.first, evacuated), (drained_at.0, expected), "{report}");
 }

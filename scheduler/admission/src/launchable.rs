@@ -20,7 +20,7 @@ pub fn check(template: &Template, is_service: bool, errors: &mut dyn FnMut(&str,
         let error = &mut |field: &str, cause: &str| {
             errors(&format!("template/containers({index})/{field}"), cause);
         };
-        if is_masked(container) {
+        if container.is_masked() {
             error(
                 "command",
                 "is `***`, or has such a variable; read the definition as an operator, not as a viewer",
@@ -45,18 +45,6 @@ pub fn check(template: &Template, is_service: bool, errors: &mut dyn FnMut(&str,
             error("linux/ipc", "shmSize requires a private IPC namespace");
         }
     }
-}
-
-/// Returns whether a container is the form that a viewer gets, which would overwrite the real values.
-fn is_masked(container: &Container) -> bool {
-    use scheduler_core::model::Spec;
-    use scheduler_core::template::{Command, Variable};
-    let first = match &container.command {
-        Command::Shell(text) | Command::Exec { program: text, .. } => Some(text),
-        Command::Entrypoint(arguments) => arguments.first(),
-    };
-    let is_mask = |value: &Variable| matches!(value, Variable::Text(text) if text == Spec::MASK);
-    first.is_some_and(|text| text == Spec::MASK) || container.environment.values().any(is_mask)
 }
 
 fn check_image(

@@ -26,4 +26,3 @@ pub use scheduler_admission::{Attachment, NetworkMode};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
 pub use scheduler_admission::{TaskAccess, authorize_any_change, images, permissions};
 pub use scheduler_core::template;
-pub use views::runs::wait_reason;

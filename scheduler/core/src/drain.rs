@@ -6,7 +6,8 @@ use statemachine::{AgentId, TaskKey};
 
 use crate::host::View;
 use crate::model::{Owner, Scale, Service, State, Workload};
-use crate::services::{Wait, is_serving, status};
+use crate::services::{is_serving, status};
+use crate::waits::Wait;
 
 /// The maximum number of services whose reason is computed. Each evaluates every agent.
 const REASONS_MAX: usize = 100;
@@ -21,7 +22,7 @@ pub struct Departure {
     /// The number of the service's instances that serve on other agents.
     pub serving_elsewhere: usize,
     /// Why the replacements are not running, once the drain has started.
-    pub reason: Option<(Wait, String)>,
+    pub reason: Option<Wait>,
 }
 
 /// What a drain does to a workload.

@@ -16,6 +16,7 @@
 //! - [`placement`]: constraints and resource matching.
 //! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
+//! - [`waits`]: the reasons for which work waits.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
 //! - [`releases`]: the stages in which a project gets its next definitions.
 //! - [`queue`]: the capacity that is held for waiting work, and its expected start.
@@ -47,6 +48,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod volumes;
+pub mod waits;
 
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};

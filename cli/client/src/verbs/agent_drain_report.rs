@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use routes::types::{DrainedWorkload, ReasonCode, Treatment};
+use platform_state::conditions::Code;
+use routes::types::{DrainedWorkload, Treatment};
 
 use super::agent_show::tasks_on;
 use crate::client::Leader;
@@ -74,11 +75,11 @@ fn describe(workload: &DrainedWorkload) -> String {
         Treatment::Replace => {
             // The remaining delay would print a line per poll.
             let reason = reason.as_deref().map(|text| {
-                let is_backoff = *reason_code == Some(ReasonCode::Backoff);
+                let is_backoff = reason_code.as_deref() == Some(Code::BACKOFF.name);
                 if is_backoff { "backing off after a failure" } else { text }
             });
             let reason = reason.map_or_default(|it| format!(": {it}"));
-            let remedy = if *reason_code == Some(ReasonCode::Placement) {
+            let remedy = if reason_code.as_deref() == Some(Code::PLACEMENT.name) {
                 "; add capacity, or end the wait with `agent drain --max-grace-period`"
             } else {
                 ""

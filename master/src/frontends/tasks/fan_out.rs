@@ -1,6 +1,7 @@
 //! Sends one request to many agents, for the data that only they store.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use futures::{FutureExt, StreamExt};
 use http::request::Parts;
 use http::{Request, StatusCode};
 use serde::de::DeserializeOwned;
+use statemachine::AgentId;
 use statemachine::agent::Agent;
 use tokio::time::{Instant, timeout_at};
 
@@ -26,6 +28,25 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(20);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// The cause for an agent that lacks the path.
 pub(crate) const UNSUPPORTED: &str = "the agent's version does not support this";
+
+const LATE: &str = "the agent did not respond in time";
+
+/// The agents that have not responded in time to a read for one client's request.
+#[derive(Clone, Default)]
+struct Unresponsive(Arc<Mutex<BTreeSet<AgentId>>>);
+
+impl Unresponsive {
+    fn agents(&self) -> MutexGuard<'_, BTreeSet<AgentId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns a copy of a request whose reads wait for an unresponsive agent only once.
+pub(crate) fn with_memory(client: &Parts) -> Parts {
+    let mut client = client.clone();
+    client.extensions.insert(Unresponsive::default());
+    client
+}
 
 /// Gets a JSON document from the path of each agent, and yields it or the cause of its absence, in order of arrival.
 pub(crate) fn get<'a, T: DeserializeOwned + Send + 'static>(
@@ -46,10 +67,17 @@ pub(crate) fn send<'a, T: DeserializeOwned + Send + 'static>(
     let end = Instant::now() + TOTAL_TIMEOUT;
     let ask = move |(agent, path): (Arc<Agent>, String)| {
         let asked = async move {
+            let unresponsive = client.extensions.get::<Unresponsive>();
+            if unresponsive.is_some_and(|known| known.agents().contains(&agent.id)) {
+                return (agent, Err(LATE.into()));
+            }
             let deadline = end.min(Instant::now() + AGENT_TIMEOUT);
             let body = body.map(|encode| encode(&agent));
             let result = timeout_at(deadline, get_one(master, client, &agent, &path, body)).await;
-            (agent, result.unwrap_or_else(|_| Err("the agent did not respond in time".into())))
+            if let Some(known) = unresponsive.filter(|_| result.is_err()) {
+                known.agents().insert(agent.id);
+            }
+            (agent, result.unwrap_or_else(|_| Err(LATE.into())))
         };
         asked.boxed()
     };

@@ -81,6 +81,7 @@ fn render(
         owner: problem.owner.as_deref().map(str::to_owned),
         host: problem.host.as_deref().map(str::to_owned),
         cause: problem.cause.to_string(),
+        reason_code: problem.wait().map(str::to_owned),
         state,
         start: record.map(|record| timestamp(record.start)),
         end: record.and_then(|record| record.end).map(timestamp),

@@ -24,7 +24,8 @@ const OPEN_MAX = 5;
 function Item({ it, isAction, isBrief }: { it: Incident; isAction: boolean; isBrief: boolean }): VNode {
   const client = it.principal ?? it.origin;
   const rows = Object.entries({
-    Cause: !isAction && (it.cause ? <b>{it.cause}</b> : !isBrief && <span class="badge warn">Unknown</span>),
+    [it.is_description ? "Details" : "Cause"]:
+      !isAction && (it.cause ? <b>{it.cause}</b> : !isBrief && <span class="badge warn">Unknown</span>),
     Reason: it.reason,
     Task: it.task_id && [shortName(it.task_id), it.host].filter(Boolean).join(" on "),
     ...Object.fromEntries(it.evidence.map(({ source, lines }) => [sentence(source), <pre key={source}>{lines.join("\n")}</pre>])),

@@ -1,4 +1,4 @@
-//! The one list of the kinds of problems. Conditions, notifications and `mesolith why` are views of it.
+//! The one list of the kinds of problems. The reasons of waits, conditions, notifications and `mesolith why` are views of it.
 //!
 //! The journal stores a code as text, so a new one needs no feature level.
 
@@ -54,6 +54,8 @@ pub enum Source {
     Collected,
     /// The history of the journal or of the agents. It is no condition.
     History,
+    /// The present plan of a service or job, which waits for it. It is no condition, but can be the reason of one.
+    Plan,
 }
 
 macro_rules! codes {
@@ -142,6 +144,18 @@ codes! {
     IMAGE_UNAVAILABLE = "image-unavailable", "image", Members, Collected, Warning, Outage("Image {} is unavailable");
     WEBHOOK_FAILING = "webhook-failing", "webhook", Members, State, Warning, Outage("Webhook {} cannot deliver");
     FAILURE = "failure", "", Members, History, Warning, IfLasting;
+
+    PLACEMENT = "placement", "", Viewers, Plan, Warning, IfLasting;
+    BACKOFF = "backoff", "service", Viewers, Plan, Warning, IfLasting;
+    DEPENDENCY = "dependency", "service", Viewers, Plan, Warning, IfLasting;
+    VOLUME = "volume", "service", Viewers, Plan, Warning, IfLasting;
+    PREPARATION = "preparation", "service", Viewers, Plan, Warning, IfLasting;
+    RESTART_POLICY = "restart-policy", "service", Viewers, Plan, Warning, IfLasting;
+    UPDATE_LIMIT = "update-limit", "service", Viewers, Plan, Warning, Requested;
+    PROMOTION = "promotion", "service", Viewers, Plan, Warning, Requested;
+    PAUSED = "paused", "job", Viewers, Plan, Warning, Requested;
+    EARLIER_RUN = "earlier-run", "job", Viewers, Plan, Warning, Requested;
+    STRAY_TASK = "stray-task", "job", Viewers, Plan, Warning, OfEvent;
 }
 
 impl Code {
@@ -152,7 +166,10 @@ impl Code {
 
     /// Iterates over the codes of conditions, which `docs/operate/conditions.md` describes.
     pub fn of_conditions() -> impl Iterator<Item = Self> {
-        Self::ALL.iter().copied().filter(|code| code.source != Source::History)
+        Self::ALL
+            .iter()
+            .copied()
+            .filter(|code| !matches!(code.source, Source::History | Source::Plan))
     }
 
     /// Returns the title of an object's outage, if it can have one.

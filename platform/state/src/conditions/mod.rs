@@ -9,4 +9,4 @@ pub use self::codes::{Audience, Code, Notice, Source};
 pub(crate) use self::decide::decide;
 pub use self::decide::{Command, OPEN_MAX};
 pub use self::event::Event;
-pub use self::model::{Condition, ENDED_MAX, Link, Problem, State};
+pub use self::model::{Condition, ENDED_MAX, Link, Problem, Shortage, State};

@@ -36,6 +36,7 @@ pub struct Problem {
     /// The host that the object is, is on, or is routed at.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<Arc<str>>,
+    /// Describes it for people. No decision reads this text.
     pub cause: Arc<str>,
     /// The first hosts that it cannot reach, if it is about network links.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -43,6 +44,18 @@ pub struct Problem {
     /// Its recorded cause. The journal has it from feature level 8 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<Link>,
+    /// Set if a service lacks instances. The journal has it from feature level 8 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<Shortage>,
+}
+
+/// The details of a service's missing instances.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortage {
+    pub serving: usize,
+    pub desired: usize,
+    /// The name of the [`Code`] of what the scheduler waits for.
+    pub wait: Option<Arc<str>>,
 }
 
 /// The host that the scheduler waits for. Neither a common host nor closeness in time makes a link.
@@ -93,6 +106,7 @@ impl Code {
             cause: cause.into(),
             peers: Vec::new(),
             link: None,
+            shortage: None,
         }
     }
 }
@@ -105,6 +119,11 @@ impl Problem {
     /// Identifies it by its code and its object.
     pub fn key(&self) -> Arc<str> {
         key(&self.code, &self.object)
+    }
+
+    /// Returns the name of the code of what its service waits for.
+    pub fn wait(&self) -> Option<&str> {
+        self.shortage.as_ref()?.wait.as_deref()
     }
 
     /// Assigns it to a service or group. The root group owns nothing.

@@ -93,8 +93,8 @@ impl Outage {
         }
         if self.problems.len() < LISTED_MAX {
             let cause: String = problem.cause.chars().take(LISTED_CAUSE_CHARS_MAX).collect();
-            let peers = Vec::new();
-            self.problems.push(Problem { cause: cause.into(), peers, ..problem.clone() });
+            let (cause, peers) = (cause.into(), Vec::new());
+            self.problems.push(Problem { cause, peers, shortage: None, ..problem.clone() });
         } else {
             self.omitted += 1;
         }

@@ -86,6 +86,7 @@ pub(super) fn describe(search: &Search<'_>, condition: &Condition, until: u64) -
         } else {
             problem.cause.to_string()
         }),
+        is_description: problem.link.is_none() && problem.wait().is_none(),
         last: end.unwrap_or(until),
         host: problem.host.as_deref().map(str::to_owned),
         ..Incident::of_workload(&problem.object, start.0)

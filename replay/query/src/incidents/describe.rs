@@ -7,7 +7,8 @@ use platform_state::conditions::Code;
 use platform_state::{Event as Platform, backups, failover, people, secrets};
 use protocol::redact::uri_passwords;
 use scheduler_core::model::{
-    ActionKind, EndCause, Eviction, Failure, Outcome, Path, Scale, StopCause, Uuid, messages,
+    ActionKind, EndCause, Evacuation, Eviction, Failure, Outcome, Path, Scale, StopCause, Uuid,
+    messages,
 };
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState, Time};
@@ -33,11 +34,13 @@ pub(super) struct Draft {
     pub(super) pause_ms: u64,
     /// An instance whose event recurs, and counts once.
     pub(super) instance: Option<Uuid>,
+    pub(super) evacuation: Option<Evacuation>,
 }
 
 impl Draft {
     pub(super) fn new(incident: Incident, category: Category, index: u64) -> Self {
-        Self { incident, category, index, agent: None, version: None, pause_ms: 0, instance: None }
+        let (agent, version, pause_ms, instance, evacuation) = Default::default();
+        Self { incident, category, index, agent, version, pause_ms, instance, evacuation }
     }
 
     pub(super) fn of(search: &mut Search<'_>, entry: &Entry, note: &Note<'_>) -> Found<Self> {
@@ -181,7 +184,8 @@ impl Draft {
             }
             Scheduled::InstanceContactChanged { service, instance, .. }
             | Scheduled::InstanceWithdrawn { service, instance, .. } => {
-                if matches!(event, Scheduled::InstanceWithdrawn { .. }) {
+                if let Scheduled::InstanceWithdrawn { stopping, .. } = event {
+                    self.evacuation = stopping.evacuation;
                     self.set(Code::EVACUATED.name, "had to stop an instance");
                 } else {
                     self.set(Code::LOST.name, "lost contact with an instance");
@@ -190,7 +194,8 @@ impl Draft {
                 self.instance = Some(*instance);
                 self.agent = search.agent_of(Launched::Instance(service, *instance), self.index)?;
             }
-            Scheduled::AttemptEvacuated { task, .. } => {
+            Scheduled::AttemptEvacuated { task, cause, .. } => {
+                self.evacuation = *cause;
                 self.set(Code::EVACUATED.name, "had to stop a task");
                 self.incident.task_id = Some(task.to_string());
                 self.agent = search.agent_of(Launched::Attempt(task), self.index)?;

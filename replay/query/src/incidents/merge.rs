@@ -51,6 +51,7 @@ fn key(draft: &Draft) -> String {
             evidence,
             agent,
             index,
+            draft.evacuation,
             &draft.incident.clues.claimant
         )
     )

@@ -114,10 +114,11 @@ pub(crate) fn explain(
     journal: &Journal,
     newest: &States,
     question: &Question,
+    live: &Live<'_>,
     (mut report, replayed): (Report, Replayed),
 ) -> Result<Report, WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
-    search.replayed = replayed;
+    (search.live, search.replayed) = (Some(live), replayed);
     complete(search, &mut report, !question.hides_definitions)?;
     Ok(report)
 }

@@ -1,12 +1,13 @@
 //! Follows the links that the journal has: from a task to its version, and from a lost or evacuated task to its host's event.
 
 use event_log::incidents::{Incident, time_text};
-use history::notes::{Category, Object, Recorded};
+use history::notes::{Category, Note, Object, Recorded};
 use history::topics::{Topic, path_of};
 use history::workloads::{redefinition, redefinition_for_viewer};
 use history::{Fact, IndexKey};
 use platform_state::conditions::Code;
 use scheduler_core::Event as Scheduled;
+use scheduler_core::model::Evacuation;
 use statemachine::{AgentId, Event, Time};
 
 use super::commands;
@@ -101,6 +102,7 @@ fn sentence(of: &Incident) -> String {
 pub(super) fn attribute(incident: &mut Incident, prefix: &str, earlier: &Incident) {
     let own = incident.cause.take().map_or_default(|it| format!("{it}; "));
     incident.cause = Some(format!("{own}{prefix}{}", sentence(earlier)));
+    incident.is_description = false;
     (incident.principal, incident.origin, incident.reason) =
         (earlier.principal.clone(), earlier.origin.clone(), earlier.reason.clone());
 }
@@ -135,7 +137,8 @@ pub(super) fn trace(
             | Code::HEALTH_CHECK
             | Code::DEPLOYMENT_FAILED,
         ) => to_definition(search, &mut draft, has_values)?,
-        Some(Code::LOST | Code::EVACUATED) => to_host(search, &mut draft)?,
+        Some(Code::LOST) => to_absence(search, &mut draft)?,
+        Some(Code::EVACUATED) => to_evacuation(search, &mut draft)?,
         Some(Code::DISCONNECTED | Code::UNREACHABLE) => add_return(search, &mut draft)?,
         None if draft.incident.kind == "updated" => add_update(search, &mut draft, has_values)?,
         _ => {}
@@ -187,69 +190,81 @@ fn to_definition(search: &mut Search<'_>, draft: &mut Draft, has_values: bool) -
     Ok(())
 }
 
-/// Finds the drain, the maintenance or the failure of the task's host.
-fn to_host(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
-    let Some(agent) = draft.agent else { return Ok(()) };
-    let is_lost = draft.incident.is_any(&[Code::LOST]);
-    let mut earlier = Vec::new();
-    for index in search.before(Topic::Host(agent), draft.index, EARLIER_MAX)? {
+/// Finds the latest event of a host, up to an entry, that `selects` takes.
+fn host_event(
+    search: &mut Search<'_>,
+    (agent, index): (AgentId, u64),
+    selects: impl Fn(&Event, Time) -> bool,
+) -> Found<Option<Incident>> {
+    for index in search.before(Topic::Host(agent), index, EARLIER_MAX)? {
         let entry = search.entry(index)?;
-        for note in entry.notes().iter().rev().filter(|it| it.object == Object::Host(agent)) {
-            earlier.push(Draft::of(search, &entry, note)?.into_event());
+        let is_selected = |note: &&Note<'_>| {
+            note.object == Object::Host(agent)
+                && matches!(note.event, Recorded::Cluster(event) if selects(event, entry.batch.at))
+        };
+        if let Some(note) = entry.notes().iter().rfind(is_selected) {
+            return Ok(Some(Draft::of(search, &entry, note)?.into_event()));
         }
     }
-    let host = draft.incident.host.clone().unwrap_or_default();
-    let kinds: &[&str] = if is_lost {
-        &[Code::DISCONNECTED.name, Code::UNREACHABLE.name, "removed"]
-    } else {
-        &["drained", "reactivated"]
+    Ok(None)
+}
+
+/// Finds the failure or the removal of a lost task's host.
+fn to_absence(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
+    use Event::{AgentDisconnected, AgentGone, AgentUnreachable, AgentUnregistered};
+    let (Some(agent), incident) = (draft.agent, &mut draft.incident) else { return Ok(()) };
+    let is_absence = |event: &Event, _: Time| {
+        matches!(
+            event,
+            AgentDisconnected(_) | AgentUnreachable(_) | AgentUnregistered(_) | AgentGone(_)
+        )
     };
-    let latest = earlier.into_iter().find(|it| kinds.contains(&it.kind.as_str()));
-    // A leader that fails with its host records no disconnection, so the latest one may be over.
-    let returned =
-        latest.as_ref().map(|it| returned_at(search, agent, it.index)).transpose()?.flatten();
-    let is_current = |it: &Incident| {
-        if is_lost {
-            returned.is_none_or(|at| draft.incident.first.saturating_sub(at.0) <= REPORT_MS)
-        } else {
-            it.kind == "drained"
+    if let Some(event) = host_event(search, (agent, draft.index), is_absence)? {
+        // A leader that fails with its host records no disconnection, so the latest one may be over.
+        let returned = returned_at(search, agent, event.index)?;
+        if returned.is_none_or(|at| incident.first.saturating_sub(at.0) <= REPORT_MS) {
+            attribute_to_host(incident, event);
+            return Ok(());
         }
+    }
+    let host = incident.host.as_deref().unwrap_or_default();
+    incident.cause.get_or_insert_with(|| format!("the leader had no contact with host {host}"));
+    Ok(())
+}
+
+/// Finds the drain or the schedule that an evacuation names.
+fn to_evacuation(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
+    let event = match draft.evacuation.zip(draft.agent) {
+        Some((Evacuation::Drain(since), agent)) => {
+            host_event(search, (agent, draft.index), |event, at| {
+                at == since && matches!(event, Event::AgentDraining(_))
+            })?
+        }
+        Some((Evacuation::Maintenance, _)) => {
+            schedule(search, draft.index)?.map(|event| Incident {
+                object: "host".into(),
+                name: draft.incident.host.clone().unwrap_or_default(),
+                summary: "was scheduled for maintenance".into(),
+                ..event
+            })
+        }
+        None => None,
     };
-    match latest.filter(is_current) {
-        Some(event) => attribute_to_host(&mut draft.incident, event),
-        None if is_lost => {
-            draft
-                .incident
-                .cause
-                .get_or_insert_with(|| format!("the leader had no contact with host {host}"));
-        }
-        None => {
-            let Some(index) = search.before(IndexKey::Schedule, draft.index, 1)?.pop() else {
-                return Ok(());
-            };
-            let entry = search.entry(index)?;
-            let lists_host = |it: &Event| {
-                let Event::MaintenanceScheduled(it) = it else { return false };
-                it.windows
-                    .iter()
-                    .flat_map(|it| &it.machines)
-                    .any(|it| it.hostname.eq_ignore_ascii_case(&host))
-            };
-            if let Some(note) = entry
-                .notes()
-                .iter()
-                .rfind(|it| matches!(it.event, Recorded::Cluster(it) if lists_host(it)))
-            {
-                let (event, summary) = (
-                    Draft::of(search, &entry, note)?.into_event(),
-                    "was scheduled for maintenance".into(),
-                );
-                let event = Incident { object: "host".into(), name: host, summary, ..event };
-                attribute_to_host(&mut draft.incident, event);
-            }
-        }
+    if let Some(event) = event {
+        attribute_to_host(&mut draft.incident, event);
     }
     Ok(())
+}
+
+/// Finds the change that has set the maintenance schedule of an entry.
+fn schedule(search: &mut Search<'_>, index: u64) -> Found<Option<Incident>> {
+    let Some(index) = search.before(IndexKey::Schedule, index, 1)?.pop() else { return Ok(None) };
+    let entry = search.entry(index)?;
+    let notes = entry.notes();
+    let note = notes
+        .iter()
+        .rfind(|it| matches!(it.event, Recorded::Cluster(Event::MaintenanceScheduled(_))));
+    note.map(|note| Ok(Draft::of(search, &entry, note)?.into_event())).transpose()
 }
 
 /// Returns when an agent first reregistered from an entry on.

@@ -2,7 +2,7 @@
 //! and the reasons for its choice of a host.
 
 use history::notes::reason_of;
-use scheduler_core::model::{JobTask, RunOutcome, Scale, StopCause};
+use scheduler_core::model::{Evacuation, JobTask, RunOutcome, Scale, StopCause, Stopping};
 use scheduler_core::{Event, Record};
 
 /// Why the built-in scheduler stops one task.
@@ -92,7 +92,7 @@ impl Motive {
             Event::InstanceWithdrawn { instance, stopping, .. }
                 if task.contains(&instance.to_string()) =>
             {
-                return self.withdrawal(stopping.cause, record);
+                return self.withdrawal(*stopping, record);
             }
             Event::RunStopped { job, run, outcome }
                 if JobTask::parse(task).is_some_and(|it| (it.job, it.run) == (&**job, *run)) =>
@@ -105,7 +105,8 @@ impl Motive {
         None
     }
 
-    fn withdrawal(&self, cause: StopCause, record: &Record) -> Option<String> {
+    fn withdrawal(&self, stopping: Stopping, record: &Record) -> Option<String> {
+        let Stopping { cause, evacuation, .. } = stopping;
         if let Some(step) = self.step.filter(|_| cause == StopCause::Surplus) {
             return Some(format!("its service scaled itself {step}"));
         }
@@ -125,9 +126,11 @@ impl Motive {
             (StopCause::Evacuated, _) if self.is_moving => {
                 "it was replaced on another host to restore the spread".into()
             }
-            (StopCause::Evacuated, _) => {
-                "its agent was drained or scheduled for maintenance".into()
-            }
+            (StopCause::Evacuated, _) => match evacuation {
+                Some(Evacuation::Drain(_)) => "its agent was drained".into(),
+                Some(Evacuation::Maintenance) => "its agent was scheduled for maintenance".into(),
+                None => "its agent was drained or scheduled for maintenance".into(),
+            },
             (StopCause::Requested | StopCause::Wiped, _) => {
                 format!("its instance was stopped{}", client(record))
             }

@@ -6,7 +6,7 @@ use scheduler_core::drain::{Departure, Treatment, departures};
 use scheduler_core::model::Workload;
 
 use super::Route;
-use crate::views::services::reason_code;
+use crate::views::services::code_and_text;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![Route::get(routes::DRAIN, show)]
@@ -39,6 +39,6 @@ fn workload(departure: Departure) -> DrainedWorkload {
         Treatment::Finish => types::Treatment::Finish,
         Treatment::StopLast => types::Treatment::StopLast,
     };
-    let (reason_code, reason) = reason.map(|(wait, text)| (reason_code(wait), text)).unzip();
+    let (reason_code, reason) = code_and_text(reason);
     DrainedWorkload { name, count, treatment, serving_elsewhere, reason, reason_code }
 }

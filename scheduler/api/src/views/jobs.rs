@@ -4,12 +4,13 @@ use routes::types::{self, JobSummary, SkipCause};
 use scheduler_admission::Context;
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
-use scheduler_core::jobs::Calendar;
+use scheduler_core::jobs::{Calendar, job_wait};
 use scheduler_core::model::{Job, JobName, JobSpec, Run, Skip, Trigger};
 use scheduler_core::template::Template;
 use statemachine::Time;
 
 use super::runs::{brief, with_attempts};
+use super::services::code_and_text;
 
 /// The number of future run times that responses show.
 const NEXT_RUNS: usize = 3;
@@ -62,7 +63,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job, is_brief: bool) -> types::
         cause: if it.is_overlap { SkipCause::Overlap } else { SkipCause::Missed },
     };
     let children = context.state.children_of(&job.name).filter_map(|it| context.state.job(it));
-    let (reason_code, reason) = super::runs::wait_reason(context, job).unzip();
+    let (reason_code, reason) = code_and_text(job_wait(context.state, context.view, job));
     let shown = context.shown_job(&job.name, &job.spec);
     types::Job {
         summary: summarize(job, |it| with_attempts(context, job, it, is_brief)),

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use platform_state::namespaces::prefix_of_job;
-use routes::types::{self, Attempts, ReasonCode, RunDetail, RunState, Runs};
+use routes::types::{self, Attempts, RunDetail, RunState, Runs};
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
-use scheduler_core::jobs::{blocking_stray, demand, head};
+use scheduler_core::jobs::run_wait;
 use scheduler_core::model::{
     Attempt, Job, Run, RunCause, RunOutcome, Spec, Usage, UsageTotals, Verdict,
 };
-use scheduler_core::preemption::explain_wait;
 use statemachine::{AgentId, TaskState};
+
+use super::services::code_and_text;
 
 /// The number of a run's active attempts, and of its ranges of failed indexes, that its details show.
 const SHOWN_MAX: usize = 100;
@@ -135,7 +136,7 @@ pub(crate) fn list(context: Context<'_>, job: &Job, after: u64) -> Runs {
 pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run, is_brief: bool) -> RunDetail {
     let spec = job.spec_of(run);
     let is_member = prefix_of_job(&job.name).is_some_and(|it| context.permissions.is_member_of(it));
-    let (reason_code, reason) = reason(context, job, run).unzip();
+    let (reason_code, reason) = code_and_text(run_wait(context.state, context.view, job, run));
     let later = run.detailed().filter(|own| {
         !is_brief && !own.has_succeeded() && own.slot.as_ref().is_some_and(|slot| slot.position > 0)
     });
@@ -152,45 +153,6 @@ pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run, is_brief: bool)
         reason_code,
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
     }
-}
-
-/// Returns why the next task of a job is not launched.
-pub fn wait_reason(context: Context<'_>, job: &Job) -> Option<(ReasonCode, String)> {
-    let Context { state, view, .. } = context;
-    if let Some(task) = blocking_stray(state, view.cluster, job) {
-        let text = format!(
-            "task {task} from before the restore still runs; wait for it, or run `mesolith job stop {}`",
-            job.name
-        );
-        return Some((ReasonCode::StrayTask, text));
-    }
-    demand(state, view, job)
-        .map(|it| (ReasonCode::Placement, explain_wait(state, view, &it).to_string()))
-        .or_else(|| job.started().find_map(|run| pause(job, run)))
-}
-
-fn pause(job: &Job, run: &Run) -> Option<(ReasonCode, String)> {
-    (run.parallelism == Some(0) && run.outcome.is_none()).then(|| {
-        let remedy =
-            format!("`mesolith job unpause {} --run {}` continues it", job.name, run.number);
-        (ReasonCode::Paused, format!("it is paused; {remedy}"))
-    })
-}
-
-fn reason(context: Context<'_>, job: &Job, run: &Run) -> Option<(ReasonCode, String)> {
-    if head(job, context.view.now).is_some_and(|it| it.number == run.number) {
-        return wait_reason(context, job);
-    }
-    if let Some(paused) = pause(job, run) {
-        return Some(paused);
-    }
-    let first = job.active.keys().next().filter(|_| run.outcome.is_none() && run.is_queued())?;
-    let text = match job.active.range(..run.number).count() {
-        0 => return None,
-        1 => format!("run {first} is ahead of it"),
-        count => format!("{count} runs are ahead of it, from run {first} on"),
-    };
-    Some((ReasonCode::EarlierRun, text))
 }
 
 /// Lists a page of all attempts, including those of which the run retains only the agent.

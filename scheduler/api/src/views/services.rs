@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use routes::types::{self, InstanceState, ReasonCode, ServiceKind, ServiceState, ServiceSummary};
+use routes::types::{self, InstanceState, ServiceKind, ServiceState, ServiceSummary};
 use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::model::{Instance, Kind, Phase, Scale, Service, VERSIONS_MAX, Version};
-use scheduler_core::services::{Condition, Hold, Wait, condition, is_in_contact, status};
+use scheduler_core::services::{Condition, Hold, condition, is_in_contact, status};
 use scheduler_core::template::Template;
+use scheduler_core::waits::Wait;
 use scheduler_render::instance_name;
 
 use super::{deployments, plans};
@@ -46,11 +47,11 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         _ if serving == 0 => ServiceState::Down,
         _ => ServiceState::Degraded,
     };
-    let (wait, reason) = if status.demand.is_some() && *budget == 0 {
-        (Some(Wait::Placement), Some("waiting for an agent".into()))
+    let (reason_code, reason) = code_and_text(if status.demand.is_some() && *budget == 0 {
+        Some(Wait::Agent)
     } else {
-        status.wait(context.state, context.view).unzip()
-    };
+        status.wait(context.state, context.view)
+    });
     *budget = budget.saturating_sub(usize::from(status.demand.is_some()));
     let is_stopping = |it: &&Arc<Instance>| it.stopping.is_some() && !it.is_stopped();
     let template = &version.spec.template;
@@ -83,7 +84,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         waiting: status.waiting,
         evacuating: status.evacuating,
         reason: reason.or_else(|| failing.filter(|_| state == ServiceState::Degraded).cloned()),
-        reason_code: wait.map(reason_code),
+        reason_code,
         update_failure: status.failed_update.as_ref().map(|it| it.cause.to_string()),
         deployment: service.rollout.map(|it| it.deployment.to_string()),
         version: timestamp(version.at),
@@ -94,20 +95,9 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
     }
 }
 
-pub(crate) fn reason_code(wait: Wait) -> ReasonCode {
-    match wait {
-        Wait::Placement => ReasonCode::Placement,
-        Wait::Prerequisite | Wait::Hold(Hold::Dependencies) => ReasonCode::Dependency,
-        Wait::Volume | Wait::Hold(Hold::Data(_)) => ReasonCode::Volume,
-        Wait::RestartPolicy => ReasonCode::RestartPolicy,
-        Wait::AbsentAgent => ReasonCode::AgentDisconnected,
-        Wait::HealthCheck => ReasonCode::HealthCheck,
-        Wait::FailedUpdate => ReasonCode::UpdateFailed,
-        Wait::Hold(Hold::Backoff(_)) => ReasonCode::Backoff,
-        Wait::Hold(Hold::Promotion) => ReasonCode::Promotion,
-        Wait::Hold(Hold::Preparation(_)) => ReasonCode::Preparation,
-        Wait::Hold(Hold::Ceiling(_)) => ReasonCode::UpdateLimit,
-    }
+/// Returns the `reasonCode` and the `reason` of a response.
+pub(crate) fn code_and_text(wait: Option<Wait>) -> (Option<String>, Option<String>) {
+    wait.map(|wait| (wait.code().name.into(), wait.to_string())).unzip()
 }
 
 fn failure(context: Context<'_>, service: &Service) -> Option<types::Failure> {

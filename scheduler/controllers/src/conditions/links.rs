@@ -8,7 +8,6 @@ use scheduler_core::model::{EndCause, Failure, Service};
 use scheduler_core::placement::Site;
 use scheduler_core::services::{DataHold, Hold, Status};
 use scheduler_core::{State, View};
-use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Time};
 
 use super::findings::{Findings, Verdict};
@@ -23,9 +22,6 @@ pub(super) fn of_shortage(
     status: &Status,
     findings: &Findings,
 ) -> Option<Link> {
-    if view.cluster.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS {
-        return None;
-    }
     let host_with = |code: Code, agent: AgentId| -> Option<Arc<str>> {
         let host = &view.cluster.agents.get(&agent)?.description.hostname;
         let key = code.key(host);

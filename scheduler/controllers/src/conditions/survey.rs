@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::conditions::{Code, Problem, Source};
-use scheduler_core::model::Path;
-use scheduler_core::services::status;
+use platform_state::conditions::{Code, Link, Problem, Source};
+use scheduler_core::model::{Path, Service};
+use scheduler_core::services::{Status, status};
 use scheduler_core::{State, View};
 use statemachine::Time;
 
 use super::findings::{Findings, Verdict};
-use super::{backups, failover, hosts, platform, workloads};
+use super::{backups, failover, hosts, links, platform, workloads};
 
 /// How long a new leader needs before the absence of a [`Source::Collected`] problem means anything.
 const COLLECTION_MS: u64 = 60_000;
@@ -42,7 +42,7 @@ impl<'a> Survey<'a> {
             let is_known = match Code::named(&condition.problem.code)
                 .map_or(Source::Collected, |code| code.source)
             {
-                Source::State | Source::History => true,
+                Source::State | Source::History | Source::Plan => true,
                 Source::Report => reports.is_some(),
                 Source::Collected => {
                     reports.is_some() && findings.has_passed(collected_at, view.now)
@@ -101,9 +101,14 @@ impl<'a> Survey<'a> {
     /// Returns whether a problem differs from its record in more than its [explanation](Self::explained).
     pub(super) fn differs(&self, problem: &Problem, recorded: &Problem) -> bool {
         if self.unplaced.contains_key(&problem.key()) {
-            return !recorded.cause.starts_with(&*problem.cause) || problem.link != recorded.link;
+            return (&problem.shortage, &problem.link) != (&recorded.shortage, &recorded.link);
         }
         problem.truncated() != *recorded
+    }
+
+    /// Returns the recorded cause of a service's missing instances, also if they are no problem yet.
+    pub(super) fn link(&self, service: &Service, status: &Status) -> Option<Link> {
+        links::of_shortage((self.state, self.view), service, status, &self.findings)
     }
 
     pub(super) fn due(&self) -> Option<Time> {

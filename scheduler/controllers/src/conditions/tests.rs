@@ -1,6 +1,6 @@
 //! The recorder against the real state machines, with reports that flap, change and go missing.
 
-use platform_state::conditions::{Code, ENDED_MAX, State};
+use platform_state::conditions::{Code, ENDED_MAX, Shortage, Source, State};
 use platform_state::webhooks::{Command, Kind, Subscription};
 use proptest::prelude::*;
 use scheduler_core::Host;
@@ -8,6 +8,7 @@ use scheduler_core::model::Scale;
 use scheduler_core::testing::{Harness, job_spec, spec};
 use statemachine::TaskState;
 use statemachine::agent::{Cause, Disconnect};
+use statemachine::cluster::FeatureLevel;
 
 use super::{Findings, Recorder, Survey};
 
@@ -233,6 +234,10 @@ fn the_manual_lists_every_code() {
     for Code { name, kind, .. } in Code::of_conditions() {
         assert!(page.contains(&format!("| `{name}` | {kind} |")), "{name}");
     }
+    let page = include_str!("../../../../docs/services/workloads-api.md");
+    for Code { name, .. } in Code::ALL.iter().filter(|code| code.source == Source::Plan) {
+        assert!(page.contains(&format!("| `{name}` |")), "{name}");
+    }
 }
 
 proptest! {
@@ -278,4 +283,17 @@ fn a_service_on_a_disconnected_agent_names_its_host() {
     let super::findings::Verdict::Present(problem) = verdict else { panic!("{verdict:?}") };
     assert!(problem.cause.contains("the agent on node-0 is disconnected"), "{problem:?}");
     assert_eq!(problem.link, Some(platform_state::conditions::Link::AbsentHost("node-0".into())));
+}
+
+#[test]
+fn a_shortage_has_typed_details_from_level_8_on() {
+    for level in [FeatureLevel::MINIMUM, FeatureLevel::LATEST] {
+        let mut rig = Rig::new(Harness::at_level(level, &[]));
+        rig.harness.deploy("web", spec(1), Scale::Count(2));
+        hold(&mut rig, &Findings::default(), 5000);
+        let expected = Shortage { serving: 0, desired: 2, wait: Some("placement".into()) };
+        let problem = &recorded(&rig).open["service-down /web"].problem;
+        assert_eq!(problem.shortage, (level == FeatureLevel::LATEST).then_some(expected));
+        assert_eq!(events(&rig), 1, "its explanation is no change");
+    }
 }

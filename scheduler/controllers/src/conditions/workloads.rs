@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::conditions::{Code, Problem};
+use platform_state::conditions::{Code, Problem, Shortage};
 use scheduler_core::model::{Job, Path, Phase, RunCause, RunOutcome, Scale, Service};
 use scheduler_core::placement::never_fits;
 use scheduler_core::services::autoscale::settings_of;
 use scheduler_core::services::{Hold, Status, is_serving, status};
+use scheduler_core::waits::Wait;
 use scheduler_core::{State, View};
 use statemachine::Time;
+use statemachine::cluster::FeatureLevel;
 
 use super::findings::Findings;
 use super::links;
@@ -43,14 +45,7 @@ pub(super) fn check(
             continue;
         }
         let Some(code) = shortage(service, &status) else { continue };
-        let cause = format!(
-            "{} of {} serving: {}",
-            status.serving,
-            status.desired,
-            reason(state, view, service, &status)
-        );
-        let link = links::of_shortage((state, view), service, &status, findings);
-        findings.add(Problem { link, ..code.of(id, &cause) });
+        findings.add(of_shortage((state, view), code, service, &status, findings));
         if code == Code::SERVICE_DOWN {
             findings.supersede(Code::SERVICE_DEGRADED, id);
         }
@@ -157,29 +152,45 @@ fn shortage(service: &Service, status: &Status) -> Option<Code> {
     lacking.or(stalled).filter(|_| is_sick || is_blocked || is_failing)
 }
 
-fn reason(state: &State, view: View<'_>, service: &Service, status: &Status) -> String {
-    if status.demand.is_some() {
-        return "waiting for an agent".into();
+/// Describes the missing instances of a service. `findings` has the problems of the hosts.
+fn of_shortage(
+    (state, view): (&State, View<'_>),
+    code: Code,
+    service: &Service,
+    status: &Status,
+    findings: &Findings,
+) -> Problem {
+    let (serving, desired) = (status.serving, status.desired);
+    let wait = wait(state, view, service, status);
+    let reason = match (&wait, failure(service)) {
+        (Some(wait), _) => wait.to_string(),
+        (None, Some(message)) => format!("an instance failed: {message}"),
+        (None, None) => "its instances are not ready".into(),
+    };
+    let problem =
+        code.of(service.id.as_str(), &format!("{serving} of {desired} serving: {reason}"));
+    if view.cluster.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS {
+        return problem;
     }
-    // The text of a backoff counts down, and does not name the failure.
-    let reason = if matches!(status.hold, Some(Hold::Backoff(_))) {
-        None
-    } else {
-        status.reason(state, view)
-    };
-    let failed = || failure(service).map(|message| format!("an instance failed: {message}"));
-    let disconnected = || {
-        let mut agents = service
-            .instances
-            .values()
-            .filter_map(|instance| view.cluster.agents.get(&instance.agent));
-        let host = &agents.find(|agent| agent.session().is_none())?.description.hostname;
-        Some(format!("the agent on {host} is disconnected"))
-    };
-    reason
-        .or_else(disconnected)
-        .or_else(failed)
-        .unwrap_or_else(|| "its instances are not ready".into())
+    Problem {
+        link: links::of_shortage((state, view), service, status, findings),
+        shortage: Some(Shortage { serving, desired, wait: wait.map(|it| it.code().name.into()) }),
+        ..problem
+    }
+}
+
+/// Returns what a service waits for, without evaluating the agents. A backoff counts down, and hides the failure.
+fn wait(state: &State, view: View<'_>, service: &Service, status: &Status) -> Option<Wait> {
+    if status.demand.is_some() {
+        return Some(Wait::Agent);
+    }
+    let is_backoff = matches!(status.hold, Some(Hold::Backoff(_)));
+    status.wait(state, view).filter(|_| !is_backoff).or_else(|| {
+        let mut agents =
+            service.instances.values().filter_map(|it| view.cluster.agents.get(&it.agent));
+        let absent = agents.find(|agent| agent.session().is_none())?;
+        Some(Wait::Disconnected(absent.description.hostname.clone()))
+    })
 }
 
 fn of_scaling(service: &Service) -> Option<Problem> {

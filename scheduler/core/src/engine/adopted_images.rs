@@ -29,7 +29,7 @@ impl Step<'_> {
             let expected =
                 pinned.cloned().or_else(|| self.served_digest(service, image.revision, container));
             if expected.is_some_and(|digest| digest != image.digest) {
-                let stopping = Stopping { cause: StopCause::Outdated, kill_at: self.now() };
+                let stopping = Stopping::new(StopCause::Outdated, self.now());
                 let withdrawal = Event::InstanceWithdrawn {
                     service: service.id.clone(),
                     instance: instance.id,

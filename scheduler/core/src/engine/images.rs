@@ -71,6 +71,7 @@ impl Step<'_> {
                 run: number,
                 index,
                 task: task.clone(),
+                cause: None,
             });
             self.kill(task);
         } else if awaits || run.images.is_empty() && !images.is_empty() {
@@ -96,7 +97,7 @@ impl Step<'_> {
                 Some(Event::ImagesPinned { service, version: instance.version, images })
             }
             Some(pinned) => (*pinned != digest).then(|| {
-                let stopping = Stopping { cause: StopCause::Outdated, kill_at: view.now };
+                let stopping = Stopping::new(StopCause::Outdated, view.now);
                 Event::InstanceWithdrawn { service, instance: instance.id, stopping }
             }),
         }

@@ -17,7 +17,7 @@ use crate::jobs::{
     next_attempt, plan, strays,
 };
 use crate::model::{Attempt, DISK_LIMIT, EndCause, JobName, Owner, Verdict, Workload};
-use crate::placement::Allocation;
+use crate::placement::{Allocation, evacuation_of};
 
 impl Step<'_> {
     pub(super) fn supervise_job(&mut self, name: &JobName) {
@@ -181,7 +181,9 @@ impl Step<'_> {
             && let Some(Owner::Attempt(job, run, index)) =
                 self.scheduler.state.owners.get(task).cloned()
         {
-            self.record(&Event::AttemptEvacuated { job, run, index, task: task.clone() });
+            let agent = self.scheduler.state.find_attempt(task).map(|found| found.0);
+            let cause = agent.and_then(|agent| evacuation_of(self.host.view(), agent));
+            self.record(&Event::AttemptEvacuated { job, run, index, task: task.clone(), cause });
         }
         if self.end_slot(task, status).is_some() {
             return Some(());

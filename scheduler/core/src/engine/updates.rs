@@ -153,7 +153,7 @@ impl Step<'_> {
             state,
         });
         if is_unexpected {
-            let stopping = Stopping { cause: StopCause::TaskFailed, kill_at: self.now() };
+            let stopping = Stopping::new(StopCause::TaskFailed, self.now());
             self.record(&Event::InstanceWithdrawn { service, instance: key, stopping });
             self.judge_crash(&owner.id, &instance, status);
         } else {

@@ -248,8 +248,16 @@ events! {
     },
     /// A task that was launched in this entry runs on lent capacity.
     TaskBorrowed { job: JobName, task: TaskId },
-    /// A job's task is killed for a drain.
-    AttemptEvacuated { job: JobName, run: u64, index: u32, task: TaskId },
+    /// A job's task is killed, and is repeated without using a retry.
+    AttemptEvacuated {
+        job: JobName,
+        run: u64,
+        index: u32,
+        task: TaskId,
+        /// Set if its host is the cause.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<crate::model::Evacuation>,
+    },
     /// A job's task terminated, or was abandoned on an unreachable agent.
     AttemptEnded { job: JobName, run: u64, index: u32, task: TaskId, end: AttemptEnd },
     /// Indexes of an array succeeded in a task slot, were committed to it, or returned from it.

@@ -11,6 +11,7 @@ mod plan;
 mod start;
 mod strays;
 mod trigger;
+mod waits;
 
 pub use calendar::{Calendar, count_from_latest_slot};
 pub use command::{CAUSES, Command, JOBS_MAX, decide};
@@ -27,3 +28,4 @@ pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
 pub use strays::blocking_stray;
 pub(crate) use strays::{early_runs, strays};
 pub use trigger::COUNTED_SLOTS_MAX;
+pub use waits::{job_wait, run_wait};

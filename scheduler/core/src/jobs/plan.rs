@@ -13,7 +13,7 @@ use crate::host::View;
 use crate::model::{
     Attempt, Images, Job, JobSpec, Overlap, Run, RunOutcome, State, Verdict, Workload,
 };
-use crate::placement::{Demand, Requirement};
+use crate::placement::{Demand, Requirement, evacuation_of};
 use crate::volumes::rehearsal::is_withheld;
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
@@ -172,7 +172,8 @@ fn watch(
         plan.kill.push(attempt.task.clone());
         if is_evacuated && !attempt.is_evacuated {
             let (job, index, task) = (job.name.clone(), attempt.index, attempt.task.clone());
-            plan.events.push(Event::AttemptEvacuated { job, run: run.number, index, task });
+            let cause = evacuation_of(view, attempt.agent);
+            plan.events.push(Event::AttemptEvacuated { job, run: run.number, index, task, cause });
         }
     }
 }

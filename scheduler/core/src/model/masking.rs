@@ -50,6 +50,19 @@ impl JobSpec {
     }
 }
 
+impl Container {
+    /// Returns whether it is the form that a viewer gets, which would overwrite the real values.
+    pub fn is_masked(&self) -> bool {
+        let first = match &self.command {
+            Command::Shell(text) | Command::Exec { program: text, .. } => Some(text),
+            Command::Entrypoint(arguments) => arguments.first(),
+        };
+        let is_mask =
+            |value: &Variable| matches!(value, Variable::Text(text) if text == Spec::MASK);
+        first.is_some_and(|text| text == Spec::MASK) || self.environment.values().any(is_mask)
+    }
+}
+
 fn mask_command(command: &mut Command) {
     match command {
         Command::Shell(text) => mask([text]),

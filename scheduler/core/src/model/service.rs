@@ -193,6 +193,15 @@ pub struct Stopping {
     pub cause: StopCause,
     /// When it is killed.
     pub kill_at: Time,
+    /// Set if its host is the cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evacuation: Option<super::evacuation::Evacuation>,
+}
+
+impl Stopping {
+    pub fn new(cause: StopCause, kill_at: Time) -> Self {
+        Self { cause, kill_at, evacuation: None }
+    }
 }
 
 /// Why the scheduler stops an instance.

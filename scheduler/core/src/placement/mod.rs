@@ -4,6 +4,7 @@ mod assign;
 mod avoidance;
 mod backfill;
 mod demand;
+mod evacuation;
 mod explain;
 mod fit;
 mod links;
@@ -24,6 +25,7 @@ pub(crate) use backfill::{
 };
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
 pub(crate) use demand::{available, available_quantities, maintenance_period, regular_quantities};
+pub(crate) use evacuation::evacuation_of;
 pub(crate) use explain::exceeded_limit;
 pub use explain::{Explanation, Limit, Rejected, explain, obstacles, simulate};
 pub(crate) use fit::{

@@ -20,14 +20,10 @@ use crate::placement::{
     Demand, Explanation, Obstacle, Rejected, Shortage, Site, Spread, fits_when_empty, simulate,
 };
 use crate::preemption::{explain_wait, is_withheld, select};
+use crate::waits::{Outlook, Remedy, Wait};
 
 /// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
-
-/// The remedy for an update that needs the resources or ports of the instances that it replaces.
-const AT_MINIMUM: &str = ". To let the update stop an old instance first, lower minimumHealthy (in Marathon's \
-     format minimumHealthCapacity), or set `order: stop-first` in a Compose file";
-const TOO_LARGE: &str = ". It would not fit even on empty agents";
 
 /// The progress of a service towards its definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,19 +63,6 @@ pub struct Status {
     failover: Option<crate::template::Failover>,
 }
 
-/// The kind of a [`Status::reason`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
-    Prerequisite,
-    Volume,
-    RestartPolicy,
-    Placement,
-    AbsentAgent,
-    FailedUpdate,
-    HealthCheck,
-    Hold(Hold),
-}
-
 /// Returns the progress of a service.
 pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
     let plan = plan(state, view, service, false);
@@ -117,96 +100,72 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
 }
 
 impl Status {
-    /// Describes what the service waits for, unless it only waits for instances to start, or else why its
-    /// latest update failed. If instances wait for an agent, it evaluates every agent.
+    /// Describes its [`Self::wait`].
     pub fn reason(&self, state: &State, view: View<'_>) -> Option<String> {
-        self.wait(state, view).map(|(_, text)| text)
+        self.wait(state, view).map(|wait| wait.to_string())
     }
 
-    /// Returns the [`Self::reason`] with its kind.
-    pub fn wait(&self, state: &State, view: View<'_>) -> Option<(Wait, String)> {
+    /// Returns what the service waits for, unless it only waits for instances to start, or else the failure of its
+    /// latest update. If instances wait for an agent, it evaluates every agent.
+    pub fn wait(&self, state: &State, view: View<'_>) -> Option<Wait> {
         if let Some(other) = &self.awaited {
-            return Some((Wait::Prerequisite, format!("waiting for {other}")));
+            return Some(Wait::Prerequisite(other.clone()));
         } else if let Some(obstacle) = &self.volume_obstacle {
-            return Some((Wait::Volume, obstacle.to_string()));
+            return Some(Wait::Volume(obstacle.clone()));
         } else if self.has_given_up && self.failed_update.is_none() {
-            let text = "an instance failed, and its restart policy keeps it stopped";
-            return Some((Wait::RestartPolicy, text.into()));
+            return Some(Wait::RestartPolicy);
         }
         if let Some(demand) = &self.demand {
             let explanation = explain_wait(state, view, demand);
             let remedy = match () {
-                () if explanation.suitable > 0 => "",
-                () if is_too_large(view, demand, &explanation) => TOO_LARGE,
-                () if self.is_at_minimum => AT_MINIMUM,
-                () => "",
+                () if explanation.suitable > 0 => None,
+                () if is_too_large(view, demand, &explanation) => Some(Remedy::TooLarge),
+                () => self.is_at_minimum.then_some(Remedy::AtMinimum),
             };
-            return Some((Wait::Placement, format!("{explanation}{remedy}")));
+            return Some(Wait::Placement(explanation.into(), remedy));
         }
         if let Some(probe) = &self.probe
             && self.absent.is_none()
             && self.failed_update.is_none()
             && matches!(self.hold, None | Some(Hold::Ceiling(_)))
         {
-            return Some((Wait::HealthCheck, probe.to_string()));
+            return Some(Wait::HealthCheck(probe.clone()));
         }
-        let Some(hold) = self.hold else {
-            if let Some((id, stays)) = self.absent.filter(|_| self.serving < self.desired) {
-                let host = hostname(view, id);
-                let outlook = if self.failover.is_some() {
-                    "it fails over once its lease has expired, unless that is blocked"
-                } else if stays {
-                    "its instance cannot move, and waits for it"
-                } else {
-                    "its instances are replaced unless it returns"
-                };
-                let remedy = self.absent_replica.map(|it| format!(": {}", it.describe(view)));
-                let text = format!(
-                    "agent {host} is {}; {outlook}{}",
-                    if view.cluster.is_in_maintenance(id) {
-                        "down for maintenance"
-                    } else {
-                        "out of contact"
-                    },
-                    remedy.unwrap_or_default()
-                );
-                return Some((Wait::AbsentAgent, text));
-            }
-            let outcome = if self.is_failed { "failed" } else { "failed and was rolled back" };
-            let cause = &self.failed_update.as_ref()?.cause;
-            return Some((Wait::FailedUpdate, format!("the latest update {outcome}: {cause}")));
-        };
-        Some((Wait::Hold(hold), describe(hold, view)))
+        self.hold.map(|hold| of_hold(hold, view)).or_else(|| self.absence(view)).or_else(|| {
+            let cause = self.failed_update.as_ref()?.cause.clone();
+            Some(Wait::FailedUpdate { cause, is_rolled_back: !self.is_failed })
+        })
+    }
+
+    fn absence(&self, view: View<'_>) -> Option<Wait> {
+        let (id, stays) = self.absent.filter(|_| self.serving < self.desired)?;
+        Some(Wait::AbsentAgent {
+            host: hostname(view, id),
+            is_in_maintenance: view.cluster.is_in_maintenance(id),
+            outlook: match self.failover {
+                Some(_) => Outlook::FailsOver,
+                None if stays => Outlook::Stays,
+                None => Outlook::IsReplaced,
+            },
+            remedy: self.absent_replica.map(|hold| hold.describe(view).into()),
+        })
     }
 }
 
-fn describe(hold: Hold, view: View<'_>) -> String {
+fn of_hold(hold: Hold, view: View<'_>) -> Wait {
     match hold {
-        Hold::Dependencies => "its dependencies are not deployed yet".into(),
-        Hold::Backoff(until) => {
-            format!(
-                "backing off for {:.1} s after a failure",
-                until.since_ms(view.now) as f64 / 1000.0
-            )
-        }
-        Hold::Data(hold) => hold.describe(view),
-        Hold::Preparation(Some(agent)) => format!(
-            "waiting for agent {} to validate the new version and pull its images",
-            hostname(view, agent)
-        ),
-        Hold::Preparation(None) => {
-            "no agent satisfies the constraints and the size of the new version".into()
-        }
-        Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
-        Hold::Ceiling(ceiling) => {
-            format!("the update allows at most {ceiling} instances at a time")
-        }
+        Hold::Dependencies => Wait::Dependencies,
+        Hold::Backoff(until) => Wait::Backoff { remaining_ms: until.since_ms(view.now) },
+        Hold::Data(hold) => Wait::Volume(hold.describe(view).into()),
+        Hold::Preparation(agent) => Wait::Preparation(agent.map(|id| hostname(view, id))),
+        Hold::Promotion => Wait::Promotion,
+        Hold::Ceiling(ceiling) => Wait::Ceiling(ceiling),
     }
 }
 
-fn hostname(view: View<'_>, id: AgentId) -> String {
-    let known = view.cluster.agents.get(&id).map(|agent| agent.description.hostname.to_string());
-    known.unwrap_or_else(|| view.cluster.agent_text(id))
+fn hostname(view: View<'_>, id: AgentId) -> Arc<str> {
+    let known = view.cluster.agents.get(&id).map(|agent| agent.description.hostname.clone());
+    known.unwrap_or_else(|| view.cluster.agent_text(id).into())
 }
 
 /// Returns whether agents are short of a resource that none of them would have if it were empty.

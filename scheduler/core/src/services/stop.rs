@@ -51,6 +51,6 @@ pub(crate) fn withdrawal(
 ) -> Event {
     let delay_ms = if instance.accepts_traffic() { service.current.spec.withdrawal_ms } else { 0 };
     let kill_at = instance.stopping.map_or(now.after_ms(delay_ms), |it| it.kill_at);
-    let stopping = Stopping { cause, kill_at };
+    let stopping = Stopping::new(cause, kill_at);
     Event::InstanceWithdrawn { service: service.id.clone(), instance: instance.id, stopping }
 }

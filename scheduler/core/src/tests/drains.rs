@@ -30,7 +30,9 @@ fn a_drain_names_what_it_waits_for_and_stops_per_agent_instances_last() {
             ("service /shipper".to_owned(), Treatment::StopLast)
         ]
     );
-    assert!(report[0].reason.as_ref().is_some_and(|(_, text)| text.contains("none of 1 agents")));
+    assert!(
+        report[0].reason.as_ref().is_some_and(|it| it.to_string().contains("none of 1 agents"))
+    );
 
     let ships = |it: &Harness| {
         it.instances("shipper").iter().any(|it| it.agent == FIRST && it.stopping.is_none())

@@ -1,13 +1,15 @@
 //! Failures and skips are queued for webhooks in the entry that records them.
 
+use platform_state::failover;
 use platform_state::webhooks::{Command, Kind, Subscription};
-use statemachine::TaskState;
+use statemachine::cluster::FeatureLevel;
+use statemachine::{AgentId, TaskState, Time};
 
 use super::AGENT;
 use super::jobs::{end_all, every};
 use crate::model::{JobSpec, Missed, Overlap, Scale};
 use crate::testing::{Harness, job_spec, spec};
-use crate::{jobs, services};
+use crate::{Event, jobs, services};
 
 fn with_webhook() -> Harness {
     with_webhook_for(&[])
@@ -86,4 +88,29 @@ fn a_failed_deployment_is_reported() {
     harness.deploy("web", stuck, Scale::Count(9));
     harness.run(8, |_| ());
     assert_eq!(pending(&harness), ["deployment-failed: The deployment of service /web failed."]);
+}
+
+#[test]
+fn a_failover_reports_its_lost_writes_whatever_the_webhook_selects() {
+    let harness = with_webhook_for(&[Kind::RunFailed]);
+    let failover = failover::Failover {
+        services: vec!["/shop/db".into()],
+        reservations: Vec::new(),
+        former: AgentId(0),
+        former_host: "host2".into(),
+        target_host: "host3".into(),
+        saved_at: Time(1000),
+        stopped_at: Time(41_000),
+        completed_at: Some(Time(60_000)),
+    };
+    let event = failover::Event::FailoverCompleted { transfer: 1, failover: failover.into() };
+    let (mut state, event) = (harness.state().clone(), Event::Platform(event.into()));
+    let notice = |level| jobs::notice(harness.state(), (Time(60_000), level), &event);
+    assert_eq!(notice(FeatureLevel::MINIMUM), None, "the previous release lacks this kind");
+    crate::apply(&mut state, Time(60_000), &notice(FeatureLevel::LATEST).expect("a notification"));
+    let mut pending = state.platform.webhooks.webhooks["ops"].pending.values();
+    let sent = pending.next().map(|it| (it.kind, &*it.summary));
+    let text =
+        "/shop/db lost up to 40 s of writes in a failover. Only the copy on host host2 has them.";
+    assert_eq!((sent, pending.count()), (Some((Kind::DataLost, text)), 0));
 }

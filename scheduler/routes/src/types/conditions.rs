@@ -18,6 +18,8 @@ body! {
         /// The host that the object is, is on, or is routed at.
         pub host: Option<String>,
         pub cause: String,
+        /// The kind of what a service that lacks instances waits for, as in the service's own `reasonCode`.
+        pub reason_code: Option<String>,
         pub state: ConditionState,
         /// Null while it is pending.
         pub start: Option<String>,

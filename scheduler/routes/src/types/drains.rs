@@ -28,6 +28,7 @@ body! {
         pub serving_elsewhere: usize,
         /// Why its replacements cannot start, for the first 100 services of a running drain.
         pub reason: Option<String>,
-        pub reason_code: Option<super::reasons::ReasonCode>,
+        /// The kind of `reason`, such as `placement`. Clients must accept unknown codes.
+        pub reason_code: Option<String>,
     }
 }

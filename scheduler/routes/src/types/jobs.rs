@@ -108,7 +108,8 @@ body! {
         pub skips: Vec<Skip>,
         /// Why its tasks wait.
         pub reason: Option<String>,
-        pub reason_code: Option<super::reasons::ReasonCode>,
+        /// The kind of `reason`, such as `placement`. Clients must accept unknown codes.
+        pub reason_code: Option<String>,
         pub framework_id: Option<String>,
     }
 
@@ -169,7 +170,8 @@ body! {
         pub spec: Option<JobDefinition>,
         /// Why it waits.
         pub reason: Option<String>,
-        pub reason_code: Option<super::reasons::ReasonCode>,
+        /// The kind of `reason`, such as `placement`. Clients must accept unknown codes.
+        pub reason_code: Option<String>,
         pub framework_id: Option<String>,
     }
 

@@ -139,7 +139,8 @@ body! {
         pub evacuating: usize,
         /// What it waits for, or else why its latest update failed. In a list, only the first 100 waiting services have a detailed reason.
         pub reason: Option<String>,
-        pub reason_code: Option<super::reasons::ReasonCode>,
+        /// The kind of `reason`, such as `placement`. Clients must accept unknown codes.
+        pub reason_code: Option<String>,
         /// Why its latest update failed, until the next change.
         pub update_failure: Option<String>,
         /// The deployment that locks it.

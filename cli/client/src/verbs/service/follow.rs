@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use platform_state::conditions::Code;
 use routes::types::{
-    Deployment, DeploymentProgress, DeploymentState, Failure, ReasonCode, ServiceState,
-    ServiceSummary,
+    Deployment, DeploymentProgress, DeploymentState, Failure, ServiceState, ServiceSummary,
 };
 
 use super::delays::Delays;
@@ -270,7 +270,7 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     }
     // The remaining delay would print a line per poll.
     if let Some(reason) = &service.reason
-        && service.reason_code != Some(ReasonCode::Backoff)
+        && service.reason_code.as_deref() != Some(Code::BACKOFF.name)
     {
         let _ = write!(line, "; {reason}");
     }

@@ -9,8 +9,6 @@ mod waiting;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +31,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{proxy, reads};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::caller;
+use crate::frontends::tasks::fan_out;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::conditions;
@@ -50,6 +49,25 @@ const SEARCHED_ITEMS_MAX: usize = 20;
 const LATE: &str = "the agents did not return all evidence in time";
 const WITHOUT_LEADER: &str =
     "this master has no contact with a leader, so recent events may be missing";
+
+/// What both passes over the journal need of the running master.
+struct Reader {
+    master: Arc<Master>,
+    context: Context,
+    clearing: BTreeSet<Arc<str>>,
+}
+
+impl Reader {
+    fn with_live<T>(&self, request: &Request, read: impl FnOnce(&Live<'_>) -> T) -> T {
+        let may_read = |workload: &str| may_read_commands(request, workload);
+        let open = |sealed: &Sealed| {
+            let plaintext = self.master.keyring.open(COMMAND_CONTEXT, sealed).ok()?;
+            Some(String::from_utf8_lossy(&plaintext).into_owned())
+        };
+        let (context, clearing) = (self.context.clone(), self.clearing.clone());
+        read(&Live { may_read: &may_read, open: &open, context, clearing })
+    }
+}
 
 pub(super) async fn handle(
     master: &Arc<Master>,
@@ -72,41 +90,31 @@ pub(super) async fn handle(
     let (now, permissions) = (master.now(), caller::permissions(master, parts));
     let context =
         Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
-    let own = master.clone();
     let clearing = builtin::read(master, clearing).await.ok_or_else(reads::busy)?;
+    let reader = Arc::new(Reader { master: master.clone(), context, clearing });
+    let own = reader.clone();
     let read = move |engine: &Engine, request: &Request| {
-        let may_read = |workload: &str| may_read_commands(request, workload);
-        let open = |sealed: &Sealed| {
-            let plaintext = own.keyring.open(COMMAND_CONTEXT, sealed).ok()?;
-            Some(String::from_utf8_lossy(&plaintext).into_owned())
-        };
-        engine
-            .list_incidents(request, &Live { may_read: &may_read, open: &open, context, clearing })
+        own.with_live(request, |live| engine.list_incidents(request, live))
     };
     let (mut report, replayed) =
         master.queries.run(request.clone(), read).await.ok_or_else(reads::busy)??;
     let has_evidence = request.get("evidence") != Some("false");
+    let parts = &fan_out::with_memory(parts);
     if has_evidence {
         add_evidence(master, parts, &mut report, arrival + INCIDENTS_DEADLINE).await;
     }
     if has_evidence && report.until >= now.0 && report.host.is_none() {
         report = waiting::add(master, permissions, report).await.ok_or_else(reads::busy)?;
     }
-    let explain =
-        move |engine: &Engine, request: &Request| engine.explain(request, &(report, replayed));
+    let explain = move |engine: &Engine, request: &Request| {
+        reader.with_live(request, |live| engine.explain(request, live, &(report, replayed)))
+    };
     let mut report = master.queries.run(request, explain).await.ok_or_else(reads::busy)??;
     if has_evidence {
         let items = report.causes.iter_mut().take(SEARCHED_ITEMS_MAX);
-        let has_failed = &AtomicBool::new(false);
-        let reads = items.map(|item| {
-            let read = logs::add_errors(master, parts, item);
-            read.map(|is_complete| {
-                has_failed.fetch_or(!is_complete, Relaxed);
-            })
-            .boxed()
-        });
-        let is_complete =
-            read_all(reads.collect(), arrival + CAUSES_DEADLINE).await && !has_failed.load(Relaxed);
+        let reads = items.map(|item| logs::add_errors(master, parts, item).boxed()).collect();
+        let results = read_all(reads, arrival + CAUSES_DEADLINE).await;
+        let is_complete = results.is_some_and(|all| !all.contains(&false));
         report.warnings.extend((!is_complete).then(|| LATE.to_owned()));
         report.warnings.dedup();
     }
@@ -147,14 +155,14 @@ fn may_read_commands(request: &Request, workload: &str) -> bool {
         || !viewer.hides_definitions && is_administrator(&viewer.rights)
 }
 
-/// Returns whether all reads have ended in time.
-async fn read_all(reads: Vec<BoxFuture<'_, ()>>, deadline: Instant) -> bool {
-    let all = futures::stream::iter(reads).buffer_unordered(CONCURRENT_INCIDENTS).count().boxed();
-    timeout_at(deadline, all).await.is_ok()
+/// Returns the results of all reads, unless one has not ended in time.
+async fn read_all<T: Send>(reads: Vec<BoxFuture<'_, T>>, deadline: Instant) -> Option<Vec<T>> {
+    let all = futures::stream::iter(reads).buffer_unordered(CONCURRENT_INCIDENTS).collect().boxed();
+    timeout_at(deadline, all).await.ok()
 }
 
 async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report, deadline: Instant) {
-    if !read_all(vec![usage::discover(master, parts, report).boxed()], deadline).await {
+    if timeout_at(deadline, usage::discover(master, parts, report).boxed()).await.is_err() {
         report.warnings.push(LATE.into());
         return;
     }
@@ -175,7 +183,7 @@ async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report, 
         };
         reads.push(read.boxed());
     }
-    if !read_all(reads, deadline).await {
+    if read_all(reads, deadline).await.is_none() {
         report.warnings.push(LATE.into());
     }
     report.incidents.extend(outages.into_iter().flatten());

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use platform_state::conditions::Code;
 use query::incidents::{Incident, LIMIT_DEFAULT, Report};
-use scheduler_api::{Context, wait_reason};
+use scheduler_api::Context;
+use scheduler_core::jobs::job_wait;
 use scheduler_core::services::status;
 
 use crate::auth::Permissions;
@@ -23,7 +24,7 @@ fn add_jobs(context: Context<'_>, report: &mut Report) {
         Some(Incident {
             kind: Code::WAITING.name.into(),
             summary: "has a waiting run now".into(),
-            cause: Some(wait_reason(context, job)?.1),
+            cause: Some(job_wait(context.state, context.view, job)?.to_string()),
             ..Incident::of_workload(&job.name, context.view.now.0)
         })
     });
@@ -50,13 +51,13 @@ pub(super) async fn add(
         let short: Vec<_> = statuses.filter(|(_, it)| it.serving < it.desired).collect();
         // Explaining a placement evaluates every agent.
         for (service, status) in short.iter().take(LIMIT_DEFAULT) {
-            let cause = status
-                .reason(context.state, context.view)
-                .unwrap_or_else(|| "its instances are starting".into());
+            let wait = status.reason(context.state, context.view);
+            let cause = wait.as_deref().unwrap_or("its instances are starting");
             report.incidents.push(Incident {
                 kind: Code::WAITING.name.into(),
                 summary: format!("has {} of {} instances now", status.serving, status.desired),
-                cause: Some(protocol::redact::uri_passwords(&cause).into_owned()),
+                cause: Some(protocol::redact::uri_passwords(cause).into_owned()),
+                is_description: wait.is_none(),
                 ..Incident::of_workload(service.id.as_str(), context.view.now.0)
             });
         }

@@ -5,7 +5,7 @@ mod hosts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use platform_state::conditions::{Code, Notice, Problem};
+use platform_state::conditions::{Code, Link, Notice, Problem};
 use platform_state::webhooks::Member;
 use scheduler_core::model::{EndCause, Instance, Path, Service, StopCause, Trigger};
 use scheduler_core::services::{DataHold, Hold, Status, status};
@@ -320,7 +320,7 @@ impl<'a> Causes<'a> {
             return known.clone();
         }
         let status = status(self.state, self.view, service);
-        let has_failed = self.has_failed(service, |_| true);
+        let has_failed = self.has_failed(service);
         let failure =
             service.last_failure.as_ref().filter(|_| has_failed && status.demand.is_some());
         let failed_on = failure.map(|it| it.agent);
@@ -336,12 +336,12 @@ impl<'a> Causes<'a> {
     }
 
     /// Returns whether an instance has failed recently, and none has become ready since. Maintenance ends some tasks as lost.
-    fn has_failed(&self, service: &Service, counts: impl Fn(EndCause) -> bool) -> bool {
+    fn has_failed(&self, service: &Service) -> bool {
         standing_failure(service, self.view.now).is_some_and(|failure| {
             let is_shut_down = failure.cause() == EndCause::Lost
                 && self.has_withheld_host
                 && self.host_of(failure.agent).is_none_or(|host| self.released.contains(host));
-            counts(failure.cause()) && !is_shut_down
+            !is_shut_down
         })
     }
 
@@ -349,12 +349,10 @@ impl<'a> Causes<'a> {
         if service.is_removed || status.desired == 0 {
             return Origin::Planned;
         }
-        let agents = tied_agents(service, status);
-        let of_hosts = self.of_hosts(agents.iter().filter_map(|agent| self.host_of(*agent)));
-        if matches!(of_hosts, Origin::AbsentHost(_))
-            && !self.has_failed(service, |cause| cause != EndCause::Lost)
+        if let Some(Link::AbsentHost(host)) = self.survey.link(service, status)
+            && let origin @ Origin::AbsentHost(_) = self.of_hosts([&host])
         {
-            return of_hosts;
+            return origin;
         }
         let is_sick = |instance: &Arc<Instance>| {
             instance.stopping.is_none()
@@ -377,7 +375,11 @@ impl<'a> Causes<'a> {
             let open = self.state.platform.conditions.open.get(&code.key(service.id.as_str()));
             open.is_some_and(|condition| self.view.now.since_ms(condition.start) >= WITHHELD_MS)
         };
-        let is_on_withheld_host = of_hosts == Origin::Planned || agents.iter().any(is_draining);
+        let is_released =
+            |agent: &AgentId| self.host_of(*agent).is_some_and(|host| self.released.contains(host));
+        let is_on_withheld_host = tied_agents(service, status)
+            .iter()
+            .any(|agent| is_released(agent) || is_draining(agent));
         // The withheld host may have nothing to do with it.
         let may_need_withheld_host = lacks_agent
             && self.has_withheld_host

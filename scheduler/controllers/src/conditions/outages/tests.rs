@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::conditions::{Code, Problem};
+use platform_state::ingress;
 use platform_state::webhooks::{Command, Kind, Subscription};
 use proptest::prelude::*;
 use scheduler_core::Host;
 use scheduler_core::model::{Fault, Overlap, Recurrence, Scale, Schedule, Spec, Trigger};
 use scheduler_core::testing::{Harness, job_spec, path, spec};
 use statemachine::agent::{Cause, Disconnect, DrainAgent};
+use statemachine::resources::Scalar;
 use statemachine::{AgentId, TaskState};
 
 use crate::conditions::{Findings, Recorder, Verdict};
@@ -227,6 +229,40 @@ fn runs_that_keep_being_replaced_are_an_outage_and_a_manual_run_is_none() {
     }
     site.run(40);
     assert_eq!(site.sent("shop.ops"), ["Job shop.report is failing.", "resolved"]);
+}
+
+#[test]
+fn a_scheduled_job_that_fits_no_host_is_an_outage_until_one_joins() {
+    let mut site = Site::new(&[]);
+    let (mut job, rule) = (job_spec(), Recurrence::Cron("* * * * *".into()));
+    job.trigger = Trigger::Schedule(Schedule { zone: "UTC".into(), rule });
+    Arc::make_mut(&mut Arc::make_mut(&mut job.task).needs).tasks[0].cpus = Scalar(16_000);
+    site.rig.harness.define_job("shop.report", job);
+    site.run(120);
+    site.rig.harness.add_agent("cpus:32;mem:4096;disk:1000", &[]);
+    site.run(60);
+    assert_eq!(site.sent("shop.ops"), ["Job shop.report cannot start.", "resolved"]);
+}
+
+#[test]
+fn an_uploaded_certificate_is_reported_before_it_expires_and_again_then() {
+    let mut site = Site::new(&[]);
+    let renew_at = site.rig.harness.host.view().now;
+    let certificate = ingress::Certificate {
+        issuer: ingress::Issuer::Uploaded,
+        chain: "chain".into(),
+        key: platform_state::Sealed { key: 1, bytes: "key".into() },
+        expires_at: renew_at.after_ms(400_000),
+        renew_at,
+    };
+    site.rig.request(ingress::Command::StoreCertificate { host: "shop.test".into(), certificate });
+    site.run(190);
+    assert_eq!(site.sent("ops"), NOTHING);
+    site.run(40);
+    let soon = "The certificate of shop.test expires soon.";
+    assert_eq!(site.sent("ops"), [soon]);
+    site.run(200);
+    assert_eq!(site.sent("ops"), [soon, "The certificate of shop.test has expired."]);
 }
 
 #[test]
