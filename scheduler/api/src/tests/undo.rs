@@ -80,11 +80,12 @@ fn roll_back_with_data(client: &mut Client, fails: bool) -> String {
         client.harness.run(20, |_| ());
         let active = client.harness.state().platform.backups.active().next();
         let Some((number, transfer)) = active else { return used };
-        assert_eq!(serving(client), [0; 3], "a service runs during the restore");
+        let is_extracting = matches!(transfer.phase, Phase::Copying(_));
+        assert!(is_extracting || serving(client) == [0; 3], "a service runs during the restore");
         let Source::Backup { snapshot, .. } = &transfer.source else { panic!("not a restore") };
         used = snapshot.to_string();
         let phase = match &transfer.phase {
-            Phase::Copying(_) if fails => Phase::Failed("the disk is full".into()),
+            Phase::Stopping(_) if fails => Phase::Failed("the disk is full".into()),
             Phase::Copying(agent) => Phase::Stopping(*agent),
             Phase::Stopping(agent) => Phase::Installing(*agent),
             Phase::Installing(agent) => Phase::Done(*agent),

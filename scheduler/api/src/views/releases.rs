@@ -51,7 +51,7 @@ fn word(stage: &Stage) -> ReleaseState {
         Stage::Waiting => ReleaseState::Waiting,
         Stage::Saving(_) => ReleaseState::Saving,
         Stage::Stopping(_) => ReleaseState::Stopping,
-        Stage::Restoring(_) | Stage::Reverting(_) => ReleaseState::Restoring,
+        Stage::Extracting(_) | Stage::Restoring(_) | Stage::Reverting(_) => ReleaseState::Restoring,
         Stage::Deploying(_) => ReleaseState::Deploying,
         Stage::Succeeded => ReleaseState::Succeeded,
         Stage::Failed(_) => ReleaseState::Failed,
@@ -68,7 +68,7 @@ fn detail(context: Context<'_>, project: &Path, release: &Release) -> Option<Str
                 format!("release {} is {}", earlier.number, word(&earlier.stage))
             }
         }),
-        Stage::Restoring(numbers) => {
+        Stage::Extracting(numbers) | Stage::Restoring(numbers) => {
             let (number, transfer) = context
                 .state
                 .platform

@@ -1,5 +1,6 @@
 //! Records the stages of releases.
 
+use platform_state::backups::{self, Phase};
 use statemachine::Principal;
 
 use super::Step;
@@ -28,6 +29,7 @@ impl Step<'_> {
         let Reply::Release { number, is_new: true, .. } = decision.reply else {
             return Ok(decision.reply);
         };
+        self.end_abandoned_extractions(&proposal.project);
         self.advance_release(&proposal.project, number);
         let state = &self.scheduler.state;
         let started = state
@@ -43,6 +45,7 @@ impl Step<'_> {
 
     /// Advances one release of a project, which is then due again. A project without workloads loses its releases.
     pub(super) fn supervise_project(&mut self, project: &Path) {
+        self.end_abandoned_extractions(project);
         let state = &self.scheduler.state;
         let Some(history) = state.projects.get(project).cloned() else { return };
         let is_empty = state.project_services(project).next().is_none()
@@ -54,6 +57,22 @@ impl Step<'_> {
             if self.advance_release(project, release.number) {
                 return;
             }
+        }
+    }
+
+    /// Fails the transfers of the rollbacks that will not install their data.
+    fn end_abandoned_extractions(&mut self, project: &Path) {
+        let state = &self.scheduler.state;
+        let abandoned = state.projects.get(project).into_iter().flat_map(|history| {
+            let is_active =
+                |number: &u64| state.platform.backups.active().any(|it| it.0 == *number);
+            history.abandoned_extractions().filter(is_active)
+        });
+        for number in abandoned.collect::<Vec<_>>() {
+            let phase = Phase::Failed("its rollback no longer needs it".into());
+            let failure = backups::Event::TransferAdvanced { number, phase };
+            self.record(&Event::Platform(platform_state::Event::Backups(failure)));
+            self.plan_volume_users();
         }
     }
 

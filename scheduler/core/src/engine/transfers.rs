@@ -14,7 +14,7 @@ use crate::model::{Instance, Release};
 use crate::placement::available;
 use crate::services::Rejection;
 use crate::volumes::targets::take_space;
-use crate::volumes::transfers::{blocker, former_copies, is_connected};
+use crate::volumes::transfers::{awaited_rollback, blocker, former_copies, is_connected};
 use crate::volumes::units::{Part, Unit, owners, units};
 use crate::volumes::{Holding, is_lost};
 
@@ -24,6 +24,9 @@ impl Step<'_> {
         let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
         match command {
             Command::AdvanceTransfer { number, phase: Phase::Installing(target) } => {
+                if awaited_rollback(state, *number).is_some() {
+                    return Err(Rejection::Conflict("its project has not stopped".into()));
+                }
                 let transfer = state.platform.backups.transfers.get(number).cloned();
                 transfer.map_or(Ok(()), |it| self.change_owner(&it, *target))?;
             }

@@ -31,6 +31,7 @@ impl Release {
             original: number,
             fallback: None,
             ended_at: None,
+            extractions: Vec::new(),
         }
     }
 }
@@ -78,7 +79,11 @@ impl State {
             release.previous = history.current;
         }
         match stage {
-            Stage::Restoring(_) => history.has_unmatched_data = true,
+            Stage::Extracting(transfers) => release.extractions.clone_from(transfers),
+            Stage::Restoring(_) => {
+                release.extractions.clear();
+                history.has_unmatched_data = true;
+            }
             Stage::Deploying(deployment) => {
                 let mut content = self.deployed_content(project);
                 content.services.extend(

@@ -49,6 +49,9 @@ pub struct Release {
     /// The release that a rollback returns to while this one is current.
     pub fallback: Option<u64>,
     pub ended_at: Option<Time>,
+    /// The transfers that extract the data of a rollback, until they may install it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extractions: Vec<u64>,
 }
 
 /// What has caused a release.
@@ -142,6 +145,8 @@ pub enum Stage {
     Waiting,
     /// It has requested its snapshot at this time.
     Saving(Time),
+    /// These transfers read its data from the repository, while the project keeps running.
+    Extracting(Vec<u64>),
     /// This deployment stops the project, so that its volumes can be restored.
     Stopping(Uuid),
     /// These transfers restore them.
@@ -168,7 +173,7 @@ impl Stage {
 
     /// Returns whether the release is yet to change anything.
     pub fn is_pending(&self) -> bool {
-        matches!(self, Self::Waiting | Self::Saving(_))
+        matches!(self, Self::Waiting | Self::Saving(_) | Self::Extracting(_))
     }
 
     /// Returns whether the project must stay stopped.
@@ -188,6 +193,7 @@ impl Stage {
         match self {
             Self::Waiting => "waiting",
             Self::Saving(_) => "saving",
+            Self::Extracting(_) => "extracting",
             Self::Stopping(_) => "stopping",
             Self::Restoring(_) => "restoring",
             Self::Reverting(_) => "reverting",
@@ -230,6 +236,13 @@ impl History {
     /// Iterates over those that have not ended.
     pub fn active(&self) -> impl Iterator<Item = &Release> {
         self.all().filter(|release| release.stage.is_active())
+    }
+
+    /// Iterates over the transfers that were started for a rollback which no longer needs their data.
+    pub fn abandoned_extractions(&self) -> impl Iterator<Item = u64> {
+        self.all()
+            .filter(|release| !matches!(release.stage, Stage::Extracting(_) | Stage::Stopping(_)))
+            .flat_map(|release| release.extractions.iter().copied())
     }
 
     /// Iterates over those that the next rollback can return to.

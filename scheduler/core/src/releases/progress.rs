@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platform_state::backups::{self, Phase};
+use statemachine::cluster::FeatureLevel;
 use statemachine::{Principal, Time};
 
 use super::snapshot;
@@ -148,15 +149,31 @@ impl Driver<'_> {
         let is_blocked = release.stage.is_pending() && obstacle(state, project, release).is_some();
         Ok(Some(match &release.stage {
             Stage::Waiting if !is_blocked => self.begin()?,
-            // The backups could have half of that step's writes.
-            Stage::Saving(_) if is_blocked => Move::to(Stage::Waiting, Vec::new()),
+            // The backups could have half of that step's writes, and the transfers would stop the services that it uses.
+            Stage::Saving(_) | Stage::Extracting(_) if is_blocked => {
+                Move::to(Stage::Waiting, Vec::new())
+            }
+            Stage::Extracting(transfers) => {
+                self.check_extractions("nothing has changed")?;
+                let is_extracted = |phase: Option<&Phase>| phase.is_some_and(Phase::is_holding);
+                if !self.phases(transfers).all(is_extracted) {
+                    return Ok(None);
+                }
+                self.stop()?
+            }
             Stage::Saving(since) => {
                 match snapshot::taken(state, view, project, *since).map_err(Rejection::Conflict)? {
                     None => return Ok(None),
                     snapshot => Move { snapshot, ..self.deploy(self.change()?, Stage::Deploying)? },
                 }
             }
-            Stage::Stopping(_) => self.restore()?,
+            Stage::Stopping(_) if release.extractions.is_empty() => {
+                self.start_transfers(Stage::Restoring)?
+            }
+            Stage::Stopping(_) => {
+                self.check_extractions("the project is stopped, and its data is unchanged")?;
+                Move::to(Stage::Restoring(release.extractions.clone()), Vec::new())
+            }
             Stage::Restoring(transfers) => return self.revert(transfers),
             Stage::Reverting(_) => self.deploy(self.change()?, Stage::Deploying)?,
             Stage::Deploying(_) => {
@@ -207,18 +224,10 @@ impl Driver<'_> {
         }
         if request.data.is_some() {
             snapshot::check(state, view, project, request).map_err(Rejection::Conflict)?;
-            let stop = |service: &Arc<Service>| Definition {
-                id: service.id.clone(),
-                spec: stopped(service.started_spec(view.cluster)),
-                scale: service.current.scale,
-                restart: false,
-                restores: Some(service.current.at),
-            };
-            let is_own = |service: &&Arc<Service>| {
-                release.named.contains(&service.id) || request.removed.contains(&service.id)
-            };
-            let services = state.project_services(project).filter(is_own).map(stop).collect();
-            self.deploy(Change { services, deleted: Vec::new(), ..self.change()? }, Stage::Stopping)
+            if view.cluster.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS {
+                return self.stop();
+            }
+            self.start_transfers(Stage::Extracting)
         } else if request.takes_snapshot {
             Ok(Move::to(
                 Stage::Saving(view.now),
@@ -361,7 +370,40 @@ impl Driver<'_> {
         failures
     }
 
-    fn restore(&self) -> Result<Move, Rejection> {
+    /// Stops the services whose volumes a rollback replaces.
+    fn stop(&self) -> Result<Move, Rejection> {
+        let Self { state, view, project, release, request, .. } = *self;
+        let stop = |service: &Arc<Service>| Definition {
+            id: service.id.clone(),
+            spec: stopped(service.started_spec(view.cluster)),
+            scale: service.current.scale,
+            restart: false,
+            restores: Some(service.current.at),
+        };
+        let is_own = |service: &&Arc<Service>| {
+            release.named.contains(&service.id) || request.removed.contains(&service.id)
+        };
+        let services = state.project_services(project).filter(is_own).map(stop).collect();
+        self.deploy(Change { services, deleted: Vec::new(), ..self.change()? }, Stage::Stopping)
+    }
+
+    fn phases(&self, transfers: &[u64]) -> impl Iterator<Item = Option<&Phase>> {
+        let known = &self.state.platform.backups.transfers;
+        transfers.iter().map(|number| known.get(number).map(|transfer| &transfer.phase))
+    }
+
+    /// Fails if a transfer has ended before it could install its data. `result` describes the project then.
+    fn check_extractions(&self, result: &str) -> Result<(), Rejection> {
+        let mut phases = self.phases(&self.release.extractions);
+        phases.find(|phase| !phase.is_some_and(Phase::is_active)).map_or(Ok(()), |phase| {
+            Err(Rejection::Conflict(format!(
+                "cannot extract a volume: {}; {result}, so repeat the rollback",
+                cause_of(phase)
+            )))
+        })
+    }
+
+    fn start_transfers(&self, stage: fn(Vec<u64>) -> Stage) -> Result<Move, Rejection> {
         let data =
             self.request.data.as_ref().ok_or_else(|| Rejection::NotFound("its snapshot".into()))?;
         let transfers = snapshot::restores(self.state, self.view, self.project, data)
@@ -374,7 +416,7 @@ impl Driver<'_> {
             }
             _ => None,
         });
-        let stage = Stage::Restoring(numbers.collect());
+        let stage = stage(numbers.collect());
         Ok(Move {
             transfers: Some(command),
             ..Move::to(stage, events.into_iter().map(Event::Platform).collect())
@@ -383,19 +425,11 @@ impl Driver<'_> {
 
     /// Gives the services and jobs their earlier definitions, once all volumes have their earlier data.
     fn revert(&self, transfers: &[u64]) -> Result<Option<Move>, Rejection> {
-        let phases = || {
-            transfers.iter().map(|number| {
-                self.state.platform.backups.transfers.get(number).map(|transfer| &transfer.phase)
-            })
-        };
+        let phases = || self.phases(transfers);
         if phases().flatten().any(Phase::is_active) {
             return Ok(None);
         } else if let Some(phase) = phases().find(|phase| !matches!(phase, Some(Phase::Done(_)))) {
-            let cause = if let Some(Phase::Failed(cause)) = phase {
-                cause
-            } else {
-                "its result is no longer known"
-            };
+            let cause = cause_of(phase);
             return Err(Rejection::Conflict(format!(
                 "cannot restore a volume: {cause}; the project stays stopped, so repeat the rollback"
             )));
@@ -434,6 +468,10 @@ impl Driver<'_> {
             .collect();
         jobs::decide(self.state, self.view, &jobs::Command::Change { defined, deleted })
     }
+}
+
+fn cause_of(phase: Option<&Phase>) -> &str {
+    if let Some(Phase::Failed(cause)) = phase { cause } else { "its result is no longer known" }
 }
 
 pub(super) fn stopped(mut spec: Spec) -> Arc<Spec> {

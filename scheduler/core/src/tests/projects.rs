@@ -4,18 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::Sealed;
-use platform_state::backups::{self, Backup, Content, Phase, Policy, Source};
-use statemachine::{TaskId, TaskState};
+use platform_state::backups::{self, Backup, Content, Phase, Policy, Source, Transfer};
+use statemachine::resources::Resource;
+use statemachine::{AgentId, TaskId, TaskState, Time};
 
 use super::group_volumes::mounting;
 use super::transfers::{add_host, request, unit};
 use super::{fingerprints, with_needs};
+use crate::event::Event;
 use crate::model::releases::{History, Kind, RELEASES_MAX, Request, Stage};
 use crate::model::{Origin, Port, Reply, Scale, Spec, Uuid};
 use crate::releases::{Choice, roll_back};
 use crate::services::{Change, Command, Proposal};
 use crate::template::{Milestone, Prerequisite, Restart};
 use crate::testing::{Harness, definition, path, spec};
+use crate::volumes::driver::{Agents, Driver, Progress, Work};
 
 const WITH_DATA: Choice =
     Choice { to: None, with_data: true, snapshot_of: None, interrupts: false };
@@ -152,9 +155,10 @@ impl Shop {
             .next()
             .map(|(number, transfer)| (number, transfer.clone()));
         let Some((number, transfer)) = active else { return false };
-        assert_eq!(self.harness.serving("a/web") + self.harness.serving("a/db"), 0);
+        let serving = self.harness.serving("a/web") + self.harness.serving("a/db");
+        assert!(serving == 0 || matches!(transfer.phase, Phase::Copying(_)));
         let phase = match (&transfer.phase, &transfer.source) {
-            (Phase::Copying(_), _) if fails => Phase::Failed("the disk is full".into()),
+            _ if fails => Phase::Failed("the disk is full".into()),
             (Phase::Copying(agent), _) => Phase::Stopping(*agent),
             (Phase::Stopping(agent), _) => Phase::Installing(*agent),
             (Phase::Installing(agent), Source::Backup { snapshot, .. }) => {
@@ -299,6 +303,7 @@ fn a_rollback_with_data_undoes_only_the_latest_release_and_keeps_the_scale() {
         shop.back_up();
         assert!(shop.scale(2));
         shop.roll_back(WITH_DATA).expect("accepted");
+        shop.transfer(false);
         assert!(!shop.scale(1), "nothing starts during the restore");
         shop.transfer(true);
         assert!(!shop.scale(1), "nor after its failure");
@@ -309,6 +314,62 @@ fn a_rollback_with_data_undoes_only_the_latest_release_and_keeps_the_scale() {
             (&Stage::Succeeded, (vec![2, 2], 2))
         );
     }
+}
+
+#[test]
+fn a_rollback_whose_data_cannot_be_read_stops_nothing() {
+    let mut shop = Shop::new();
+    shop.release(2, TaskState::Finished);
+    let before = shop.harness.state().services.clone();
+    let number = shop.roll_back(WITH_DATA).expect("accepted");
+    assert!(shop.transfer(true));
+    assert!(matches!(shop.stage(number), Stage::Failed(cause) if cause.contains("disk is full")));
+    assert_eq!(shop.harness.state().services, before);
+    assert!(shop.scale(2), "its data matches its code");
+    shop.roll_back(WITH_DATA).expect("repeated");
+    while shop.transfer(false) {}
+    assert_eq!(shop.code_and_data(), (vec![1, 1], 1));
+}
+
+#[test]
+fn a_rollback_that_ends_early_installs_no_data() {
+    let mut shop = Shop::new();
+    shop.release(2, TaskState::Finished);
+    let number = shop.roll_back(WITH_DATA).expect("accepted");
+    let later = shop.up(Request { interrupts: true, ..definitions(3) });
+    assert_eq!(*shop.stage(number), Stage::Superseded(later));
+    assert!(!shop.transfer(false), "its transfer has ended with it");
+}
+
+/// Agents that have extracted the data of some transfers.
+struct Extracted(Vec<u64>);
+
+impl Agents for Extracted {
+    fn work(&mut self, _: AgentId, (number, _): (u64, &Transfer), _: Work) -> Progress {
+        if self.0.contains(&number) { Progress::Done } else { Progress::Running("reading".into()) }
+    }
+
+    fn retire(&mut self, _: AgentId, _: &[Resource], _: bool) -> Progress {
+        Progress::Done
+    }
+}
+
+#[test]
+fn the_transfers_of_a_rollback_stop_their_users_only_together() {
+    let mut shop = Shop::new();
+    shop.release(2, TaskState::Finished);
+    let number = shop.roll_back(WITH_DATA).expect("accepted");
+    let (mut state, first) =
+        (shop.harness.state().clone(), shop.history().releases[&number].extractions[0]);
+    let transfer = state.platform.backups.transfers[&first].clone();
+    state.platform.backups.transfers.insert(first + 1, transfer);
+    let both = Stage::Extracting(vec![first, first + 1]);
+    crate::apply(&mut state, Time(0), &Event::release_advanced(&path("a"), number, both));
+    let stops = |extracted: Vec<u64>| {
+        let world = (&state, crate::Host::view(&shop.harness.host));
+        Driver::default().advance(world, &[], &mut Extracted(extracted)).commands.len()
+    };
+    assert_eq!([stops(vec![first]), stops(vec![first, first + 1])], [0, 2]);
 }
 
 #[test]

@@ -9,7 +9,9 @@ use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
 use super::targets::{choose_target_with_space, has_volume};
-use super::transfers::{blocker, former_copies, is_connected, may_be_newer, running_job};
+use super::transfers::{
+    awaited_rollback, blocker, former_copies, is_connected, may_be_newer, running_job,
+};
 use super::units::Unit;
 use crate::host::View;
 use crate::model::State;
@@ -64,6 +66,41 @@ pub struct Outcome {
     pub commands: Vec<Command>,
     /// What the other transfers wait for, by their numbers.
     pub progress: Vec<(u64, String)>,
+}
+
+impl Outcome {
+    fn retire_former_copies(&mut self, (state, view): (&State, View<'_>), agents: &mut dyn Agents) {
+        for ((agent, labels), volumes) in former_copies(state, view.cluster) {
+            let may_be_newer = may_be_newer(state, agent, &labels)
+                || super::failover::has_diverged(state, view.cluster, agent, &labels);
+            if crate::planted("FormerCopyDeleted")
+                || agents.retire(agent, &volumes, may_be_newer) == Progress::Done
+            {
+                self.commands.push(Command::ReleaseFormerCopy { agent, labels: labels.to_vec() });
+            }
+        }
+    }
+
+    /// Lets the transfers of a rollback stop their users only together, once all of its data is extracted.
+    fn postpone_early_stops(&mut self, state: &State) {
+        let stop_of = |command: &Command| match command {
+            Command::AdvanceTransfer { number, phase: Phase::Stopping(_) } => Some(*number),
+            _ => None,
+        };
+        let ready: Vec<u64> = self.commands.iter().filter_map(stop_of).collect();
+        let is_extracted = |number: &u64| {
+            let transfer = state.platform.backups.transfers.get(number);
+            ready.contains(number) || transfer.is_some_and(|it| it.phase.is_holding())
+        };
+        self.commands.retain(|command| {
+            let early = stop_of(command).filter(|number| {
+                awaited_rollback(state, *number)
+                    .is_some_and(|release| !release.extractions.iter().all(is_extracted))
+            });
+            self.progress.extend(early.map(|it| (it, "waiting for the other volumes".into())));
+            early.is_none()
+        });
+    }
 }
 
 /// What one leadership retains between rounds, by the number of a transfer.
@@ -148,6 +185,9 @@ impl Driver {
                     outcome.progress.push((number, UNCONFIRMED.into()));
                 }
                 Step::Wait(progress) => outcome.progress.push((number, progress)),
+                Step::Enter(Phase::Installing(_)) if awaited_rollback(state, number).is_some() => {
+                    outcome.progress.push((number, "waiting for the project to stop".into()));
+                }
                 Step::Enter(phase) => {
                     if let (Phase::Stopping(_), Source::Agent(_)) = (&phase, &transfer.source) {
                         // The scheduler rejects this phase until the target can start the services.
@@ -157,17 +197,8 @@ impl Driver {
                 }
             }
         }
-        for ((agent, labels), volumes) in former_copies(state, view.cluster) {
-            let may_be_newer = may_be_newer(state, agent, &labels)
-                || super::failover::has_diverged(state, view.cluster, agent, &labels);
-            if crate::planted("FormerCopyDeleted")
-                || agents.retire(agent, &volumes, may_be_newer) == Progress::Done
-            {
-                outcome
-                    .commands
-                    .push(Command::ReleaseFormerCopy { agent, labels: labels.to_vec() });
-            }
-        }
+        outcome.postpone_early_stops(state);
+        outcome.retire_former_copies((state, view), agents);
         outcome
     }
 }

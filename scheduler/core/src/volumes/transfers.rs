@@ -17,6 +17,7 @@ use super::targets::{choose_target, silent_agents};
 use super::units::{Part, Purpose, Unit, owners};
 use super::users::reservations;
 use crate::host::View;
+use crate::model::releases::Release;
 use crate::model::{Instance, Service, State, Workload};
 use crate::template::VolumeKind;
 
@@ -191,6 +192,12 @@ pub(crate) fn blocker(
         .filter(|_| !crate::planted("WriterNotAwaited"))
         .map(|(it, _)| Workload::Service(it.id.clone()))
         .or_else(|| running_job(state, cluster, transfer))
+}
+
+/// Returns the rollback that a transfer extracts data for, as long as that has not stopped its project.
+pub(crate) fn awaited_rollback(state: &State, transfer: u64) -> Option<&Release> {
+    let mut releases = state.projects.values().flat_map(|history| history.all());
+    releases.find(|release| release.extractions.contains(&transfer))
 }
 
 /// Returns whether any backup has a volume of a reservation.

@@ -101,6 +101,7 @@ mod tests {
     fn deployed(number: u64, original: u64, ended_ms: Option<u64>) -> Release {
         let id = Uuid::new(number, Time(0));
         Release {
+            extractions: Vec::new(),
             number,
             at: Time(0),
             author: None,
